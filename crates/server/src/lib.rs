@@ -3,6 +3,7 @@
 //! Start at [`Server::start`]. Other crates hold the command line, configuration files, method handlers and type bytes.
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
+mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod forwarding; // calls that another server answers
 mod founding; // first catalog entries of a new cluster
@@ -22,6 +23,7 @@ mod tombstones; // reaping of tombstones
 
 pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};
 pub use advertise::Advertise;
+pub use cluster::{Bootstrap, ClusterConfig, MixedRole};
 pub use config::{AdminAt, Config, GRPC_PORT_DEFAULT, GRPC_TLS_PORT_DEFAULT, ListenAt, NodeId, PortAt};
 pub use gossip::{
     EncryptionKey, GATEWAY_IDLE_MAX, GATEWAY_MEMBERS_MAX, GATEWAY_PACKET_BYTES_MAX, GATEWAY_PACKETS_MAX, GossipConfig,

@@ -94,6 +94,10 @@ macro_rules! metrics {
 metrics! {
     AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener"],
         "until the certificate that a listener shows expires, or the first of its chain; below zero once it has";
+    AUTOPILOT_FAILURE_TOLERANCE = "autopilot.failure_tolerance", Gauge, Count, [],
+        "voters that may fail without a loss of the quorum";
+    AUTOPILOT_HEALTHY = "autopilot.healthy", Gauge, Count, [],
+        "1 while every server is healthy, else 0";
     CATALOG_CONNECT_QUERY = "catalog.connect.query", Counter, Count, [],
         "calls of `Catalog.ServiceNodes` for what the mesh reaches, other than refused ones";
     CATALOG_DEREGISTER = "catalog.deregister", Histogram, Milliseconds, [],
@@ -120,6 +124,10 @@ metrics! {
         "calls of `Health.ServiceNodes` for a service, other than refused ones";
     KVS_APPLY = "kvs.apply", Histogram, Milliseconds, [],
         "from a call of `KVS.Apply` to its answer";
+    LEADER_BARRIER = "leader.barrier", Histogram, Milliseconds, [],
+        "from an election won to the start of the leader's duties";
+    LEADER_RECONCILE = "leader.reconcile", Histogram, Milliseconds, [],
+        "time to compare all gossip members with the catalog";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
         "health score of this member: 0 is good; above it, its probes take longer";
     MEMBERLIST_MSG_ALIVE = "memberlist.msg.alive", Counter, Count, ["network"],
@@ -138,6 +146,38 @@ metrics! {
         "bytes received in gossip packets";
     MEMBERLIST_UDP_SENT = "memberlist.udp.sent", Counter, Count, ["network"],
         "bytes sent in gossip packets";
+    RAFT_APPLIED_INDEX = "raft.applied_index", Gauge, Count, [],
+        "index of the last entry that the store shows";
+    RAFT_APPLY = "raft.apply", Counter, Count, [],
+        "commands that this server proposed as the leader";
+    RAFT_COMMIT_TIME = "raft.commitTime", Histogram, Milliseconds, [],
+        "from a command's proposal until it is applied, on the leader";
+    RAFT_FSM_APPLY = "raft.fsm.apply", Histogram, Milliseconds, [],
+        "time to apply a batch of committed entries";
+    RAFT_LAST_INDEX = "raft.last_index", Gauge, Count, [],
+        "index of the last entry in the log";
+    RAFT_LEADER_LAST_CONTACT = "raft.leader.lastContact", Histogram, Milliseconds, [],
+        "time since a quorum last answered this leader, sampled with each heartbeat";
+    RAFT_RPC_APPEND_ENTRIES = "raft.rpc.appendEntries", Histogram, Milliseconds, [],
+        "time to store and answer a leader's entries";
+    RAFT_RPC_INSTALL_SNAPSHOT = "raft.rpc.installSnapshot", Histogram, Milliseconds, [],
+        "time to receive and install a leader's snapshot";
+    RAFT_SNAPSHOT_PERSIST = "raft.snapshot.persist", Histogram, Milliseconds, [],
+        "time to write a snapshot to disk";
+    RAFT_STATE_CANDIDATE = "raft.state.candidate", Counter, Count, [],
+        "elections that this server began";
+    RAFT_STATE_LEADER = "raft.state.leader", Counter, Count, [],
+        "elections that this server won";
+    RAFT_STORE_COMPARED = "raft.store.compared", Counter, Count, [],
+        "comparisons of another server's store with this leader's";
+    RAFT_STORE_DIFFERING = "raft.store.differing", Gauge, Count, [],
+        "servers whose store differed from most others at the last comparison; alert above 0";
+    RAFT_WAL_LOG_APPENDS = "raft.wal.log_appends", Counter, Count, [],
+        "groups of entries written to the log, each with one `fdatasync`";
+    RAFT_WAL_LOG_ENTRIES_WRITTEN = "raft.wal.log_entries_written", Counter, Count, [],
+        "entries written to the log";
+    RAFT_WAL_WRITE_ERRORS = "raft.wal.write_errors", Counter, Count, [],
+        "writes to the log that failed, as on a full disk";
     ROUTER_CALL = "router.call", Histogram, Milliseconds, ["datacenter", "server"],
         "from a call to another server to its answer, one sample per attempt; 256 servers have labels, the others are `other`";
     ROUTER_FAILED = "router.failed", Counter, Count, ["datacenter", "server"],
@@ -148,12 +188,16 @@ metrics! {
         "accepts that failed, for example for want of descriptors";
     RPC_CONN_CLOSED = "rpc.conn.closed", Counter, Count, ["reason"],
         "connections that were refused or ended, by reason";
+    RPC_CONSISTENT_READ = "rpc.consistentRead", Histogram, Milliseconds, [],
+        "time to confirm leadership for a consistent read";
     RPC_CROSS_DC = "rpc.cross-dc", Counter, Count, ["datacenter"],
         "calls passed on to another datacenter, one per attempt";
     RPC_QUERIES_BLOCKING = "rpc.queries_blocking", Gauge, Count, [],
         "queries that are parked now";
     RPC_QUERY = "rpc.query", Counter, Count, [],
         "reads that may wait, whether they did or not";
+    RPC_RAFT_HANDOFF = "rpc.raft_handoff", Counter, Count, [],
+        "connections handed to Raft";
     RPC_RATE_LIMIT_EXCEEDED = "rpc.rate_limit.exceeded", Counter, Count, ["limit_type", "op", "mode"],
         "calls beyond a rate of `limits.request_limits`; in mode `permissive` they were answered all the same";
     RPC_REQUEST = "rpc.request", Counter, Count, [],
@@ -178,6 +222,8 @@ metrics! {
         "members whose tags or address changed";
     SERF_QUERIES = "serf.queries", Counter, Count, ["network"],
         "queries taken, each once";
+    SERVER_IS_LEADER = "server.isLeader", Gauge, Count, [],
+        "1 while this server leads, else 0";
     SESSION_APPLY = "session.apply", Histogram, Milliseconds, [],
         "from a call of `Session.Apply` to its answer";
     SESSION_RENEW = "session.renew", Histogram, Milliseconds, [],
@@ -214,7 +260,7 @@ mod tests {
             assert!(!metric.help.is_empty() && !metric.help.contains('|'), "{}", metric.name);
             let word = |text: &str| {
                 !text.is_empty()
-                    && text.bytes().all(|byte| byte.is_ascii_lowercase() || matches!(byte, b'_' | b'.' | b'-'))
+                    && text.bytes().all(|byte| byte.is_ascii_alphabetic() || matches!(byte, b'_' | b'.' | b'-'))
             };
             assert!(word(metric.name) && metric.labels.iter().copied().all(word), "{}", metric.name);
             assert!(metric.kind != Kind::Counter || metric.unit == Unit::Count, "{}", metric.name);

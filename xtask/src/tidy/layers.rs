@@ -14,6 +14,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-router", Some(4)),
     ("proconsul-services", Some(4)),
     ("proconsul-decode", Some(4)),
+    ("proconsul-raft", Some(4)),
     ("proconsul-mux", Some(3)),
     ("proconsul-netrpc", Some(3)),
     ("proconsul-grpc-server", Some(3)),

@@ -96,14 +96,14 @@ impl Tables {
         Ok(())
     }
 
-    /// Pieces of large log entries that were incomplete. This program's log has none. Pieces that another server saved are kept
-    /// for the next one.
-    pub(crate) fn saved_chunking(&self) -> ChunkingState {
+    /// Chunks of large log entries that were incomplete when the snapshot was taken.
+    pub fn saved_chunking(&self) -> ChunkingState {
         let chunk_map = self.chunking.chunk_map.clone();
         ChunkingState { chunk_map: Some(chunk_map.unwrap_or_default()) }
     }
 
-    pub(crate) fn restore_chunking(&mut self, state: ChunkingState) {
+    /// Sets the chunks that a snapshot of these tables holds.
+    pub fn restore_chunking(&mut self, state: ChunkingState) {
         let chunk_map = state.chunk_map.filter(|map| !map.is_empty());
         *self.chunking = ChunkingState { chunk_map };
     }

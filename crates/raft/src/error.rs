@@ -1,0 +1,25 @@
+//! Errors of requests to a running server.
+
+/// Reason why a request was not carried out. Texts are hashicorp/raft's where it has the case, as Consul's clients match on them.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// This server does not lead. Nothing was appended.
+    #[error("node is not the leader")]
+    NotLeader,
+    /// This server stopped leading after the append. The entry may be committed, or not.
+    #[error("leadership lost while committing log")]
+    LeadershipLost,
+    /// Too many proposals wait already. Nothing was appended.
+    #[error("timed out enqueuing operation")]
+    Overloaded,
+    /// The log cannot be written, as on a full disk. Nothing was appended.
+    #[error("the log cannot be written: {0}")]
+    Disk(String),
+    /// This server has stopped. Nothing was appended.
+    #[error("raft is already shutdown")]
+    Shutdown,
+    /// The request cannot be carried out; the text says why.
+    #[error("{0}")]
+    Refused(String),
+}

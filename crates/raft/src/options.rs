@@ -1,0 +1,50 @@
+//! Settings of a server.
+use std::{path::PathBuf, time::Duration};
+
+/// Settings of a server. Defaults are those of Consul with `raft_multiplier = 1`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Id of this server.
+    pub id: String,
+    /// Address at which other servers reach this one.
+    pub address: String,
+    /// Directory of log, vote and snapshots: `data_dir/raft`.
+    pub directory: PathBuf,
+    /// Silence of the leader after which a follower may stand for election. Heartbeats go out ten times in it, and a leader
+    /// that no quorum answers for half of it stops leading.
+    pub heartbeat_timeout: Duration,
+    /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.
+    pub pre_vote: bool,
+    /// Number of entries since the last snapshot from which on another one is taken.
+    pub snapshot_threshold: u64,
+    /// Shortest time between two looks at that number; the longest is twice as long.
+    pub snapshot_interval: Duration,
+    /// Number of entries that the log keeps although a snapshot holds them, for followers that lag.
+    pub trailing_logs: u64,
+    /// Bytes of the log's newest entries that stay in memory. Older ones are read from disk.
+    pub cache_bytes: usize,
+    /// Bytes of a log file after which the next one is begun.
+    pub segment_bytes: u64,
+    /// Seed of the random parts of timeouts.
+    pub seed: u64,
+}
+
+impl Options {
+    /// Creates the default settings of a server.
+    pub fn new(id: impl Into<String>, address: impl Into<String>, directory: impl Into<PathBuf>) -> Self {
+        Self {
+            id: id.into(),
+            address: address.into(),
+            directory: directory.into(),
+            heartbeat_timeout: Duration::from_secs(1),
+            pre_vote: true,
+            snapshot_threshold: 16_384,
+            snapshot_interval: Duration::from_secs(30),
+            trailing_logs: 10_240,
+            cache_bytes: 16 << 20,
+            segment_bytes: 16 << 20,
+            seed: fastrand::u64(..),
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Connections between servers.
+use std::io;
+
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Byte stream between two servers, after its type byte and TLS handshake.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
+
+/// Dialler of other servers.
+pub trait Connect: Send + Sync + 'static {
+    /// Opens a stream to the server with `id`, which the configuration lists with `address`.
+    ///
+    /// # Errors
+    /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) says that no process listens there. Followers do not wait for the
+    /// timeout of a leader that has closed its connections and refuses new ones.
+    fn connect<'a>(&'a self, id: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
+}
