@@ -5,6 +5,7 @@ mod error; // errors of requests
 mod machine; // the replicated state
 mod options; // settings
 mod status; // role, leader and positions
+pub mod storage; // log, vote and snapshots on disk
 mod transport; // connections between servers
 
 pub use configuration::{Change, Configuration, Server};

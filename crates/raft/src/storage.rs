@@ -1,0 +1,21 @@
+//! Log, vote and snapshots in a server's `raft` directory.
+//!
+//! Every call blocks, and belongs inside [`Disk::offload`]. A change is durable when its call returns. `docs/data-directory.md`
+//! has the format.
+mod disk; // file operations, real or simulated
+mod document; // small files with a version and a checksum
+mod error; // damage, and its remedy
+mod frame; // bytes of one append
+mod log; // changes of log and vote
+mod recovery; // the log at a start
+mod segment; // files of entries, and their reader
+mod snapshot_meta; // meta.json
+mod snapshots; // the store of snapshots
+
+pub use disk::{Disk, File, FileSystem, read_file, remove_durably, write_durably};
+pub use error::StorageError;
+pub use log::{Log, Vote};
+pub use recovery::Recovered;
+pub use segment::LogReader;
+pub use snapshot_meta::SnapshotMeta;
+pub use snapshots::{SnapshotReader, SnapshotWriter, Snapshots};

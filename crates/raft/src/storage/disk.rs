@@ -1,0 +1,269 @@
+//! File operations, and durable changes that are made of them.
+use std::{
+    any::Any,
+    fs,
+    io::{self, ErrorKind},
+    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
+    path::Path,
+};
+
+use super::error::At;
+
+/// Ending of files and directories that are unfinished, or about to be removed.
+pub(super) const TEMPORARY: &str = ".tmp";
+
+/// A file system. A name is durable once its directory is synced, content once its file is. Errors are the operating system's.
+pub trait Disk: Send + Sync + 'static {
+    /// Runs a job that blocks on this disk, away from the caller's thread.
+    fn offload(&self, job: Box<dyn FnOnce() + Send>);
+
+    /// Creates a file that only its owner may use, or empties the one that is there.
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
+
+    /// Opens a file for reading and writing.
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>>;
+
+    /// Creates a directory in one that exists.
+    fn create_directory(&self, path: &Path) -> io::Result<()>;
+
+    /// Opens a directory for [`File::sync`].
+    fn open_directory(&self, path: &Path) -> io::Result<Box<dyn File>>;
+
+    /// Returns the names in a directory, in any order.
+    fn list(&self, path: &Path) -> io::Result<Vec<String>>;
+
+    /// Renames a file or directory within its directory, atomically.
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    /// Removes a file, or a directory with its content. Open files stay readable.
+    fn remove(&self, path: &Path) -> io::Result<()>;
+
+    /// Holds the lock of this name until the result is dropped. [`ErrorKind::WouldBlock`] says that it is taken.
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send + Sync>>;
+}
+
+/// An open file of a [`Disk`].
+pub trait File: Send + Sync {
+    /// Returns the length in bytes.
+    fn size(&self) -> io::Result<u64>;
+
+    /// Sets the length. New bytes read as zeros, and need not take room.
+    fn resize(&self, size: u64) -> io::Result<()>;
+
+    /// Fills the whole buffer from `offset` on.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// Writes all bytes from `offset` on. An error may leave some of them written.
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+
+    /// Makes content and length durable. After an error, earlier writes may stay readable and yet never reach the disk.
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// The operating system's files. Jobs run on the blocking threads of the current tokio runtime.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileSystem;
+
+impl Disk for FileSystem {
+    fn offload(&self, job: Box<dyn FnOnce() + Send>) {
+        tokio::task::spawn_blocking(job);
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        opened(private().create(true).truncate(true).open(path), fs::File::sync_data)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        // A file that an operator put there, such as peers.json, may be readable only.
+        let file = private().open(path).or_else(|error| match error.kind() {
+            ErrorKind::PermissionDenied => fs::File::open(path),
+            _ => Err(error),
+        });
+        opened(file, fs::File::sync_data)
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        fs::DirBuilder::new().mode(0o700).create(path)
+    }
+
+    fn open_directory(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        opened(fs::File::open(path), fs::File::sync_all)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send + Sync>> {
+        let file = private().create(true).truncate(false).open(path)?;
+        file.try_lock()?;
+        Ok(Box::new(Lock(file)))
+    }
+}
+
+/// Replaces a file, so that a crash leaves the old content or the new. Missing directories are created.
+///
+/// # Errors
+/// The disk failed; the text names the file.
+pub fn write_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    create_directories(disk, parent(path)).at(parent(path))?;
+    Ok(replace(disk, path, bytes).at(path)?)
+}
+
+/// Returns the content of a small file, or `None` if it does not exist.
+///
+/// # Errors
+/// The disk failed; the text names the file.
+pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    Ok(read(disk, path).at(path)?)
+}
+
+/// Removes a file, if it exists, so that no crash brings it back.
+///
+/// # Errors
+/// The disk failed; the text names the file.
+pub fn remove_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    found(disk.remove(path)).at(path)?;
+    found(sync_directory(disk, parent(path))).at(path)?;
+    Ok(())
+}
+
+pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(file) = found(disk.open(path))? else { return Ok(None) };
+    let mut bytes = vec![0; file.size()? as usize];
+    file.read_at(0, &mut bytes)?;
+    Ok(Some(bytes))
+}
+
+/// Replaces a file in a durable directory. An error that [`is_shortage`] has left the old content in place.
+pub(super) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut temporary = path.to_owned();
+    temporary.as_mut_os_string().push(TEMPORARY);
+    write_synced(disk, &temporary, bytes)?;
+    rename_durably(disk, &temporary, path)
+}
+
+pub(super) fn write_synced(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = disk.create(path)?;
+    file.write_at(0, bytes)?;
+    file.sync()
+}
+
+pub(super) fn rename_durably(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
+    let directory = disk.open_directory(parent(to))?;
+    disk.rename(from, to)?;
+    directory.sync().map_err(failed_sync)
+}
+
+pub(super) fn sync_directory(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    disk.open_directory(path)?.sync().map_err(failed_sync)
+}
+
+/// Creates a directory and its ancestors, durably.
+pub(super) fn create_directories(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let exists = found(disk.open_directory(path))?.is_some();
+    if !exists && parent(path) != path {
+        create_directories(disk, parent(path))?;
+        match disk.create_directory(path) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+    }
+    // The process that made it may have ended before this sync. A parent that is closed to us was not changed by us.
+    let closed = [ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem, ErrorKind::InvalidInput];
+    match disk.open_directory(parent(path)).and_then(|parent| parent.sync()) {
+        Err(error) if exists && closed.contains(&error.kind()) => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Removes a file or directory that nothing refers to. The next start tries again.
+pub(super) fn discard(disk: &dyn Disk, path: &Path) {
+    if let Err(error) = found(disk.remove(path)) {
+        tracing::warn!(path = %path.display(), %error, "cannot remove an unused file");
+    }
+}
+
+pub(super) fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// True for a lack of room or of file descriptors, after which a call may be repeated.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Makes the error of a sync final, whatever its kind: a second sync would succeed without writing anything.
+pub(super) fn failed_sync(error: io::Error) -> io::Error {
+    io::Error::other(format!("fsync failed: {error}; check the disk, then start the server again"))
+}
+
+fn parent(path: &Path) -> &Path {
+    Some(path.parent().unwrap_or(path)).filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn private() -> fs::OpenOptions {
+    let mut options = fs::OpenOptions::new();
+    options.read(true).write(true).mode(0o600);
+    options
+}
+
+fn opened(file: io::Result<fs::File>, sync: fn(&fs::File) -> io::Result<()>) -> io::Result<Box<dyn File>> {
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    match file {
+        Ok(file) => Ok(Box::new(SystemFile { file, sync })),
+        // A flood of connections that takes every descriptor must not stop the server.
+        Err(error) if matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) => {
+            Err(io::Error::new(ErrorKind::QuotaExceeded, error))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+struct SystemFile {
+    file: fs::File,
+    sync: fn(&fs::File) -> io::Result<()>,
+}
+
+impl File for SystemFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn resize(&self, size: u64) -> io::Result<()> {
+        self.file.set_len(size)
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(buffer, offset)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        (self.sync)(&self.file)
+    }
+}
+
+struct Lock(fs::File);
+
+/// Closing alone would leave the lock with a child process that is between fork and exec.
+impl Drop for Lock {
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}

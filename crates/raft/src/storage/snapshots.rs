@@ -1,0 +1,298 @@
+//! Snapshots, laid out as hashicorp/raft's file store has them. A directory has its final name only while it is whole.
+use std::{
+    fmt,
+    io::{self, BufReader, Read, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use crc64fast::Digest;
+use parking_lot::Mutex;
+
+use super::{
+    Disk, File, SnapshotMeta, StorageError,
+    disk::{self, TEMPORARY},
+    error::At,
+    recovery,
+};
+use crate::{Configuration, Position};
+
+pub(super) const SNAPSHOTS: &str = "snapshots";
+const META: &str = "meta.json";
+const STATE: &str = "state.bin";
+/// Number of snapshots that are kept.
+const RETAINED: usize = 2;
+/// Size of reads and writes of the state.
+const BUFFER_BYTES: usize = 256 << 10;
+/// Bytes after which a writer syncs. A sync of the log can have to wait for all that is unsynced on its disk.
+const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
+
+/// The snapshots of a `raft` directory. Clones share them.
+#[derive(Clone)]
+pub struct Snapshots(Arc<Store>);
+
+struct Store {
+    disk: Arc<dyn Disk>,
+    directory: PathBuf,
+    next_number: AtomicU64,
+    /// Finished snapshots, oldest first. Locked while one is finished or opened.
+    finished: Mutex<Vec<Name>>,
+    /// Never locked during a disk operation.
+    newest: Mutex<Option<SnapshotMeta>>,
+}
+
+/// Name of a snapshot's directory. The number counts up, so that the order does not depend on a clock.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Name {
+    last: Position,
+    number: u64,
+}
+
+impl Name {
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(3, '-').map(|part| part.parse().ok());
+        Some(Self { last: Position { term: parts.next()??, index: parts.next()?? }, number: parts.next()?? })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}", self.last.term, self.last.index, self.number)
+    }
+}
+
+impl Snapshots {
+    /// Opens the snapshots, and removes unfinished ones. [`Log::open`](super::Log::open) comes first, as it takes the lock.
+    ///
+    /// # Errors
+    /// The directory is Consul's, the newest snapshot's description is damaged or missing, or the disk failed.
+    pub fn open(disk: Arc<dyn Disk>, raft_dir: &Path) -> Result<Self, StorageError> {
+        recovery::refuse_consul(&*disk, raft_dir)?;
+        let directory = raft_dir.join(SNAPSHOTS);
+        disk::create_directories(&*disk, &directory).at(&directory)?;
+        disk::sync_directory(&*disk, &directory).at(&directory)?;
+        let names = disk.list(&directory).at(&directory)?;
+        for name in names.iter().filter(|name| name.ends_with(TEMPORARY)) {
+            disk.remove(&directory.join(name)).at(&directory.join(name))?;
+        }
+        let mut finished: Vec<_> = names.iter().filter_map(|name| Name::parse(name)).collect();
+        finished.sort_unstable();
+        let describe = |name: &Name| {
+            let path = directory.join(name.to_string()).join(META);
+            match disk::read(&*disk, &path).at(&path)? {
+                Some(bytes) => SnapshotMeta::decode(&bytes, &path),
+                None => Err(StorageError::Missing(path)),
+            }
+        };
+        let newest = Mutex::new(finished.last().map(describe).transpose()?);
+        let next_number = finished.iter().map(|name| name.number).max().unwrap_or(0).saturating_add(1).into();
+        Ok(Self(Arc::new(Store { disk, directory, next_number, finished: Mutex::new(finished), newest })))
+    }
+
+    /// Returns the snapshot with the highest position. It does not block.
+    pub fn newest(&self) -> Option<SnapshotMeta> {
+        self.0.newest.lock().clone()
+    }
+
+    /// Begins a snapshot of the state after `last`. Several may be unfinished at a time.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn create(
+        &self,
+        last: Position,
+        configuration: Configuration,
+        configuration_at: Position,
+    ) -> io::Result<SnapshotWriter> {
+        let store = &self.0;
+        let unfinished = Unfinished { store: store.clone(), path: store.temporary(store.name(last)) };
+        store.disk.create_directory(&unfinished.path).at(&unfinished.path)?;
+        let path = unfinished.path.join(STATE);
+        let file = store.disk.create(&path).at(&path)?.into();
+        let meta = SnapshotMeta { last, configuration, configuration_at, size: 0, id: String::new(), checksum: 0 };
+        Ok(SnapshotWriter { meta, file, path, buffer: Vec::new(), digest: Digest::new(), synced: Some(0), unfinished })
+    }
+
+    /// Opens a snapshot's state. The reader works on when the snapshot is removed.
+    ///
+    /// # Errors
+    /// [`NotFound`](io::ErrorKind::NotFound): newer snapshots have replaced it. [`InvalidData`](io::ErrorKind::InvalidData): its
+    /// file is missing or has the wrong length.
+    pub fn read(&self, meta: &SnapshotMeta) -> io::Result<SnapshotReader> {
+        let finished = self.0.finished.lock();
+        if !Name::parse(&meta.id).is_some_and(|name| finished.contains(&name)) {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("snapshot {} is no longer kept", meta.id)));
+        }
+        let path = self.0.directory.join(&meta.id).join(STATE);
+        let file =
+            disk::found(self.0.disk.open(&path)).at(&path)?.ok_or_else(|| StorageError::Missing(path.clone()))?;
+        match file.size().at(&path)? {
+            size if size == meta.size => Ok(SnapshotReader::new(file.into(), path, meta)),
+            size => Err(StorageError::damaged(&path, format!("it has {size} bytes instead of {}", meta.size)).into()),
+        }
+    }
+}
+
+impl Store {
+    fn name(&self, last: Position) -> Name {
+        Name { last, number: self.next_number.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    fn temporary(&self, name: Name) -> PathBuf {
+        self.directory.join(format!("{name}{TEMPORARY}"))
+    }
+
+    /// Describes the synced state in `unfinished`, gives the directory its name, and removes the oldest snapshots.
+    fn publish(&self, unfinished: &Path, mut meta: SnapshotMeta) -> io::Result<SnapshotMeta> {
+        let (disk, mut finished) = (&*self.disk, self.finished.lock());
+        let name = self.name(meta.last);
+        meta.id = name.to_string();
+        disk::write_synced(disk, &unfinished.join(META), &meta.encode()?)?;
+        disk::sync_directory(disk, unfinished)?;
+        disk::rename_durably(disk, unfinished, &self.directory.join(&meta.id))?;
+        finished.push(name);
+        finished.sort_unstable();
+        if finished.last() == Some(&name) {
+            *self.newest.lock() = Some(meta.clone());
+        }
+        let surplus = finished.len().saturating_sub(RETAINED);
+        for name in finished.drain(..surplus) {
+            match disk.rename(&self.directory.join(name.to_string()), &self.temporary(name)) {
+                Ok(()) => disk::discard(disk, &self.temporary(name)),
+                // A full disk can refuse the rename, and needs the room all the more.
+                Err(_) => disk::discard(disk, &self.directory.join(name.to_string())),
+            }
+        }
+        Ok(meta)
+    }
+}
+
+/// Directory that is removed unless it was renamed.
+struct Unfinished {
+    store: Arc<Store>,
+    path: PathBuf,
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        disk::discard(&*self.store.disk, &self.path);
+    }
+}
+
+/// Buffered writer of a snapshot's state. Dropping it before [`finish`](Self::finish) removes the snapshot.
+pub struct SnapshotWriter {
+    /// Its size and checksum cover the file, without the buffer.
+    meta: SnapshotMeta,
+    file: Arc<dyn File>,
+    path: PathBuf,
+    buffer: Vec<u8>,
+    digest: Digest,
+    /// Number of durable bytes; `None` once a sync has failed.
+    synced: Option<u64>,
+    unfinished: Unfinished,
+}
+
+impl SnapshotWriter {
+    /// Returns a reader of the bytes so far.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn read_back(&mut self) -> io::Result<SnapshotReader> {
+        self.flush()?;
+        Ok(SnapshotReader::new(self.file.clone(), self.path.clone(), &self.meta))
+    }
+
+    /// Makes the snapshot durable, and removes all but the newest two. Of two at one position, the later is the newer.
+    ///
+    /// # Errors
+    /// The disk failed. Unless it was full, the next start may find the snapshot all the same.
+    pub fn finish(mut self) -> io::Result<SnapshotMeta> {
+        self.flush()?;
+        self.sync_from(0)?;
+        let Unfinished { store, path } = &self.unfinished;
+        Ok(store.publish(path, self.meta).at(path)?)
+    }
+
+    /// Syncs if at least `unsynced_bytes` wait for it.
+    fn sync_from(&mut self, unsynced_bytes: u64) -> Result<(), StorageError> {
+        let synced = self.synced.ok_or_else(|| io::Error::other("an earlier fsync failed")).at(&self.path)?;
+        if self.meta.size - synced >= unsynced_bytes {
+            self.synced = None;
+            self.file.sync().at(&self.path)?;
+            self.synced = Some(self.meta.size);
+        }
+        Ok(())
+    }
+}
+
+impl Write for SnapshotWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.buffer.len() == BUFFER_BYTES {
+            self.flush()?;
+        }
+        let taken = bytes.len().min(BUFFER_BYTES - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..taken]);
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.write_at(self.meta.size, &self.buffer).at(&self.path)?;
+        self.digest.write(&self.buffer);
+        self.meta.size += self.buffer.len() as u64;
+        self.meta.checksum = self.digest.sum64();
+        self.buffer.clear();
+        Ok(self.sync_from(UNSYNCED_BYTES_MAX)?)
+    }
+}
+
+/// Buffered reader of a snapshot's state. Damage fails it with [`InvalidData`](io::ErrorKind::InvalidData) in place of the last bytes.
+pub struct SnapshotReader(BufReader<Verified>);
+
+impl SnapshotReader {
+    fn new(file: Arc<dyn File>, path: PathBuf, meta: &SnapshotMeta) -> Self {
+        let verified =
+            Verified { file, path, offset: 0, size: meta.size, checksum: meta.checksum, digest: Digest::new() };
+        Self(BufReader::with_capacity(meta.size.min(BUFFER_BYTES as u64) as usize, verified))
+    }
+
+    /// Runs a parser on the state, and verifies all of it.
+    ///
+    /// # Errors
+    /// The file's damage if it has any, as a parser that stumbles over it cannot name it. Otherwise the parser's error.
+    pub fn parse<T>(mut self, parser: impl FnOnce(&mut dyn Read) -> io::Result<T>) -> io::Result<T> {
+        let parsed = parser(&mut self);
+        io::copy(&mut self.0, &mut io::sink())?;
+        parsed
+    }
+}
+
+impl Read for SnapshotReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+struct Verified {
+    file: Arc<dyn File>,
+    path: PathBuf,
+    offset: u64,
+    size: u64,
+    checksum: u64,
+    digest: Digest,
+}
+
+impl Read for Verified {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = (self.size - self.offset).min(buffer.len() as u64) as usize;
+        self.file.read_at(self.offset, &mut buffer[..length]).at(&self.path)?;
+        self.digest.write(&buffer[..length]);
+        self.offset += length as u64;
+        if self.offset == self.size && self.digest.sum64() != self.checksum {
+            return Err(StorageError::damaged(&self.path, "its checksum does not match").into());
+        }
+        Ok(length)
+    }
+}
