@@ -6,11 +6,13 @@
 mod at_once; // methods that neither wait nor write
 mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
+pub mod autopilot; // health of servers, and the changes of membership that follow
 pub mod blocking; // blocking queries: parked as data, evaluated once for identical requests
 mod catalog; // Catalog: nodes and services
 pub mod central; // central proxy settings from config entries
 mod context; // server state and traits that services depend on
 mod coordinate; // Coordinate: network coordinates of nodes
+pub mod duties; // duties of a leader that this server lacks
 mod echo; // errors that repeat the caller's input
 pub mod events; // events of state changes, by topic and subject
 mod filter; // fields that filter expressions can select
@@ -21,7 +23,7 @@ mod internal; // Internal: methods that agents call for the UI, for operators an
 mod kvs; // KVS: the key-value store
 pub mod members; // members of the datacenter's pool as catalog entries
 mod near; // sorts answers by network distance
-mod operator; // Operator: usage counts
+mod operator; // Operator: Raft, autopilot and usage counts
 mod reads; // catalog reads for other parts of this process
 mod rights; // access checks
 mod session; // Session: sessions that lock keys
@@ -43,6 +45,7 @@ pub use coordinate::{
 pub use fragments::{FRAGMENT_BYTES_MAX, FRAGMENTS_BYTES_MAX};
 use gossip::Gossip;
 pub use internal::MANUAL_VIRTUAL_IPS_MAX;
+pub use operator::{Consensus, ConsensusFuture, SoleServer, register_consensus};
 use proconsul_netrpc::Registry;
 pub use reads::{Reader, Reads};
 pub use rights::{Access, AllowAll, Authorizer, Authorizers, Rights};

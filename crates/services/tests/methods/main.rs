@@ -7,6 +7,7 @@ mod events; // recorded subscriptions
 mod gossip; // events and keys on a server with gossip
 mod insecure; // methods of byte 7
 mod mutate; // arguments with missing or wrong parts
+mod operator; // Raft and autopilot on a server without Raft
 mod recorded; // recorded answers of Consul
 mod server; // server for tests, with a log that applies at once
 mod sessions; // sessions, locks and time
@@ -51,6 +52,13 @@ const SERVED: &[&str] = &[
     "KVS.Get",
     "KVS.List",
     "KVS.ListKeys",
+    "Operator.AutopilotGetConfiguration",
+    "Operator.AutopilotSetConfiguration",
+    "Operator.AutopilotState",
+    "Operator.RaftGetConfiguration",
+    "Operator.RaftRemovePeerByAddress",
+    "Operator.RaftRemovePeerByID",
+    "Operator.ServerHealth",
     "Operator.Usage",
     "Session.Apply",
     "Session.Get",

@@ -11,7 +11,8 @@ use std::{
 use proconsul_msgpack::Value;
 use proconsul_netrpc::{Answer, Call, Dispatch, Fault, Parked, Registry, Reply, ReplyTo, SendAnswer};
 use proconsul_services::{
-    AllowAll, Appended, Authorizers, Context, Leadership, LeadershipFacts, Log, SESSION_TTL_MIN, SessionClock,
+    AllowAll, Appended, Authorizers, Consensus, Context, Leadership, LeadershipFacts, Log, SESSION_TTL_MIN,
+    SessionClock, SoleServer,
     blocking::{Counts, Lot, QueryTimes},
     gossip::Gossip,
 };
@@ -162,6 +163,10 @@ impl Server {
         let context = Arc::new(context);
         let mut registry = Registry::new(&METHODS, listener);
         register(&mut registry, &context);
+        if listener == Listener::Rpc {
+            let consensus: Arc<dyn Consensus> = Arc::new(SoleServer::new(&context, "id", "1.21.4"));
+            proconsul_services::register_consensus(&mut registry, &context, &consensus);
+        }
         let (sender, sent) = mpsc::channel(ANSWERS_MAX);
         Self {
             methods: registry.into_service(),

@@ -158,6 +158,13 @@ fn session() -> Vec<Row> {
 
 fn operator_and_status() -> Vec<Row> {
     vec![
+        row("Operator.AutopilotGetConfiguration", &[], "operator:read"),
+        row("Operator.AutopilotSetConfiguration", &[], "operator:write"),
+        row("Operator.AutopilotState", &[], "operator:read"),
+        row("Operator.RaftGetConfiguration", &[], "operator:read"),
+        row("Operator.RaftRemovePeerByAddress", &[], "operator:write"),
+        row("Operator.RaftRemovePeerByID", &[], "operator:write"),
+        row("Operator.ServerHealth", &[], "operator:read"),
         row("Operator.Usage", &[], "operator:read"),
         row("Status.Leader", &[], ""),
         row("Status.Peers", &[], ""),
