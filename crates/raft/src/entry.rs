@@ -1,8 +1,10 @@
 //! Entries of the log, as hashicorp/raft has them.
-use std::fmt;
+use std::{fmt, time::SystemTime};
 
 use bytes::Bytes;
 use proconsul_msgpack::{Time, Wire};
+
+use crate::Configuration;
 
 /// Place of an entry in the log. Positions are ordered by term, then by index. The default stands before the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,8 +49,18 @@ impl Entry {
     pub const NOOP: u8 = 1;
     /// Kind of an entry whose proposer waits until all earlier ones are applied.
     pub const BARRIER: u8 = 4;
-    /// Kind of an entry that holds a [`Configuration`](crate::Configuration).
+    /// Kind of an entry that holds a [`Configuration`].
     pub const CONFIGURATION: u8 = 5;
+
+    /// Creates an empty entry that has no position yet.
+    pub(crate) fn proposed(kind: u8) -> Self {
+        Self { kind, appended_at: SystemTime::now().into(), ..Self::default() }
+    }
+
+    /// Configuration that the entry holds; `None`: it is of another kind.
+    pub fn configuration(&self) -> Option<Configuration> {
+        (self.kind == Self::CONFIGURATION).then(|| Configuration::decode(&self.data).ok()).flatten()
+    }
 
     /// Term and index.
     pub fn position(&self) -> Position {

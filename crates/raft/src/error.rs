@@ -23,3 +23,9 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
 }
+
+impl From<Error> for std::io::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}

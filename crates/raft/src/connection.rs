@@ -1,0 +1,110 @@
+//! Requests and replies on a stream.
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
+
+use crate::{
+    Stream,
+    wire::{Decoder, Request, encode_reply},
+};
+
+/// Longest time in which a peer neither sends the rest of a message nor takes ours.
+pub const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// Room for one read, in bytes.
+const READ_BYTES: usize = 16 << 10;
+
+/// A connection between two servers. After an error, or a dropped future, it is useless.
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    decoder: Decoder,
+    out: Vec<u8>,
+}
+
+impl Connection {
+    pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
+        Self { stream, decoder: Decoder::default(), out: Vec::new() }
+    }
+
+    /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
+    pub(crate) async fn request(&mut self) -> io::Result<Option<Request>> {
+        if self.decoder.buffer.is_empty() {
+            match self.fill().await {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+                filled => filled?,
+            }
+        }
+        loop {
+            if let Some(request) = self.decoder.request().map_err(invalid)? {
+                return Ok(Some(request));
+            }
+            timeout(STALL_MAX, self.fill()).await??;
+        }
+    }
+
+    /// Reads a reply. Its error text becomes an error.
+    pub(crate) async fn response<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        let error: String = self.value().await?;
+        if error.is_empty() { self.value().await } else { Err(io::Error::other(error)) }
+    }
+
+    /// Reads exactly `length` bytes of a snapshot.
+    pub(crate) async fn raw(&mut self, length: usize) -> io::Result<Bytes> {
+        self.decoder.buffer.reserve(length + READ_BYTES);
+        while self.decoder.buffer.len() < length {
+            timeout(STALL_MAX, self.fill()).await??;
+        }
+        Ok(self.decoder.raw(length))
+    }
+
+    pub(crate) async fn send(&mut self, request: &Request) -> io::Result<()> {
+        self.out.clear();
+        request.encode(&mut self.out).map_err(invalid)?;
+        write(&mut self.stream, &self.out).await
+    }
+
+    pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
+        write(&mut self.stream, bytes).await
+    }
+
+    pub(crate) async fn reply(&mut self, error: &str, response: &impl Serialize) -> io::Result<()> {
+        self.out.clear();
+        encode_reply(&mut self.out, error, response).map_err(invalid)?;
+        write(&mut self.stream, &self.out).await
+    }
+
+    async fn value<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        loop {
+            if let Some(value) = self.decoder.value().map_err(invalid)? {
+                return Ok(value);
+            }
+            self.fill().await?;
+        }
+    }
+
+    async fn fill(&mut self) -> io::Result<()> {
+        self.decoder.buffer.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.decoder.buffer).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn write(stream: &mut Box<dyn Stream>, bytes: &[u8]) -> io::Result<()> {
+    let written = async {
+        stream.write_all(bytes).await?;
+        stream.flush().await
+    };
+    timeout(STALL_MAX, written).await?
+}
+
+/// Error for bytes that break the protocol.
+pub(crate) fn invalid(cause: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
+}

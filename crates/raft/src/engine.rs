@@ -1,0 +1,55 @@
+//! openraft, behind hashicorp/raft's log and wire.
+//!
+//! openraft matches logs, counts votes, commits, and tracks replication. Its clock is off: heartbeats, leases, pre-votes and
+//! transfers are [`node`](crate::node)'s, because they must agree with those of Go's servers.
+mod applier; // committed entries and snapshots for the state machine
+mod log_store; // the log and the vote
+mod network; // requests to other servers
+mod types; // openraft's types for this log
+
+use std::{io, sync::Arc};
+
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
+
+pub(crate) use self::{
+    applier::snapshot_of,
+    types::{Id, Payload, Responder, Types, Vote, log_id, membership, position},
+};
+use crate::node::Node;
+
+/// The consensus engine.
+pub(crate) type Engine = openraft::Raft<Types, Adapter>;
+
+/// Most entries in one request.
+const BATCH_ENTRIES_MAX: u64 = 1024;
+
+/// A year in milliseconds: openraft's own lease never ends.
+const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
+
+/// Storage, state machine and network of a server, as openraft asks for them.
+#[derive(Clone)]
+pub(crate) struct Adapter(Arc<Node>);
+
+/// Starts the engine of a server whose committed entries are applied.
+pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
+    let config = Config {
+        enable_tick: false,
+        heartbeat_interval: NEVER_MS / 4,
+        election_timeout_min: NEVER_MS / 2,
+        election_timeout_max: NEVER_MS,
+        // A restarted leader may have lost entries that it had sent, and would make others at their positions.
+        enable_leader_restore: Some(false),
+        removed_leader_step_down: StepDownPolicy::Never,
+        // The remedy for a damaged disk is to come back with an empty one.
+        allow_log_reversion: Some(true),
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: node.options.trailing_logs,
+        max_payload_entries: BATCH_ENTRIES_MAX,
+        backoff: format!("{}ms", node.timing.step.as_millis().max(1)),
+        ..Config::default()
+    };
+    let config = Arc::new(config.validate().map_err(io::Error::other)?);
+    let adapter = Adapter(Arc::clone(node));
+    let id = Id::from(node.options.id.as_str());
+    Box::pin(Engine::new(id, config, adapter.clone(), adapter.clone(), adapter)).await.map_err(io::Error::other)
+}

@@ -1,0 +1,37 @@
+//! An event that happens once.
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+/// An event that happens once. Waiters wake in the order in which they came, which keeps simulations repeatable.
+#[derive(Clone, Debug)]
+pub(crate) struct Latch(Arc<Semaphore>);
+
+impl Default for Latch {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(0)))
+    }
+}
+
+impl Latch {
+    pub(crate) fn set(&self) {
+        self.0.close();
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub(crate) async fn wait(&self) {
+        let _closed = self.0.acquire().await;
+    }
+
+    /// Runs `work` until the event; `None`: the event came first.
+    pub(crate) async fn until<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait() => None,
+            done = work => Some(done),
+        }
+    }
+}

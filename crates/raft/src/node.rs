@@ -1,0 +1,232 @@
+//! A running server: its state, and the tasks around the engine.
+mod elections; // timeouts, pre-votes, steps down
+mod follower; // requests of other servers
+mod leader; // heartbeats, changes of servers, transfers
+mod log_io; // the log's writer and its reads
+mod metrics; // handles of metrics
+mod peer; // requests to another server
+mod proposals; // entries on their way into the log
+mod replica; // a follower's log, as its leader knows it
+mod snapshot_transfer; // snapshots between servers
+mod snapshots; // snapshots of the own state, and restores
+mod start; // recovery from disk
+
+use std::{
+    io,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+};
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    runtime::Handle,
+    sync::{Mutex as AsyncMutex, Notify, mpsc, oneshot, watch},
+    time::Instant,
+};
+
+use self::{
+    log_io::LogIo,
+    metrics::{Metrics, elapsed_ms},
+    proposals::Proposal,
+};
+pub(crate) use self::{log_io::Operation, peer::Peer, replica::Replica};
+pub use self::{proposals::ENTRY_BYTES_MAX, start::StartError};
+use crate::{
+    Connect, Entry, Error, Image, Options, Output, Role, StateMachine, View,
+    engine::Engine,
+    latch::Latch,
+    state::State,
+    storage::{Disk, SnapshotMeta, Snapshots},
+    timing::Timing,
+    wire::Header,
+};
+
+/// Parts that the tasks of a server share.
+pub(crate) struct Node {
+    pub(crate) options: Options,
+    pub(crate) timing: Timing,
+    pub(crate) view: watch::Sender<View>,
+    header: Header,
+    disk: Arc<dyn Disk>,
+    connect: Arc<dyn Connect>,
+    machine: Arc<dyn StateMachine>,
+    runtime: Handle,
+    /// `None` before the start and after the stop.
+    engine: Mutex<Option<Engine>>,
+    state: Mutex<State>,
+    /// Wakes all that wait for a condition of the state.
+    changed: Notify,
+    /// Wakes the task that keeps time.
+    timer: Notify,
+    started: Instant,
+    /// End of the leader's lease in microseconds since the start; 0: it has none. Every read looks at it, without a lock.
+    lease_end: AtomicU64,
+    /// Held while the state machine changes, so that an image belongs to one index.
+    applying: Mutex<()>,
+    /// Held from the decision on a new term or leader until the engine has it.
+    ballot: AsyncMutex<()>,
+    /// Held by a change of servers, a transfer or a restore.
+    administration: AsyncMutex<()>,
+    /// Held while a snapshot of the own state is written.
+    saving: AsyncMutex<()>,
+    /// Ends the snapshot that is being received. A newer one does, as the sender of the older may be gone.
+    receiving: Mutex<Latch>,
+    proposals: mpsc::Sender<Proposal>,
+    log: LogIo,
+    snapshots: Snapshots,
+    stopped: Latch,
+    /// The engine has ended, and the log's files are closed.
+    ended: Latch,
+    metrics: Metrics,
+}
+
+impl Node {
+    /// Locks the state for a look at it.
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        state.now = Instant::now();
+        state
+    }
+
+    /// Changes the state, and publishes what follows from it.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state();
+        let result = change(&mut state);
+        let lease_end = match state.confirmed_at().filter(|_| state.is_serving()) {
+            Some(_) if state.is_alone() => u64::MAX,
+            Some(confirmed) => self.micros(confirmed + self.timing.lease),
+            None => 0,
+        };
+        self.lease_end.store(lease_end, SeqCst);
+        if std::mem::take(&mut state.view_changed) {
+            self.publish(state.view());
+            self.timer.notify_one();
+        }
+        drop(state);
+        self.changed.notify_waiters();
+        result
+    }
+
+    fn publish(&self, view: View) {
+        self.view.send_if_modified(|old| {
+            if (old.role, &old.leader) != (view.role, &view.leader) {
+                let leader = view.leader.as_ref().map_or("none", |leader| &leader.address);
+                tracing::info!(role = view.role.as_str(), term = view.term, leader, "leadership changed");
+                self.metrics.elections_won.increment(u64::from(view.role == Role::Leader));
+            }
+            std::mem::replace(old, view) != *old
+        });
+    }
+
+    fn micros(&self, at: Instant) -> u64 {
+        u64::try_from(at.duration_since(self.started).as_micros()).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        match self.lease_end.load(SeqCst) {
+            0 => false,
+            u64::MAX => true,
+            end => self.micros(Instant::now()) < end,
+        }
+    }
+
+    /// Waits until the state satisfies `condition`, or the server stops.
+    pub(crate) async fn wait_for(&self, mut condition: impl FnMut(&mut State) -> bool) -> Result<(), Error> {
+        loop {
+            let changed = pin!(self.changed.notified());
+            match &mut *self.state() {
+                state if state.stopped => return Err(Error::Shutdown),
+                state => {
+                    if condition(state) {
+                        return Ok(());
+                    }
+                }
+            }
+            changed.await;
+        }
+    }
+
+    fn engine(&self) -> Result<Engine, Error> {
+        self.engine.lock().clone().ok_or(Error::Shutdown)
+    }
+
+    /// Runs a task until the server stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let (stopped, task) = (self.stopped.clone(), Box::pin(task));
+        self.runtime.spawn(async move { stopped.until(task).await });
+    }
+
+    /// Runs `work` to its end on the server's own runtime, also if the caller goes.
+    pub(crate) fn detach<T, F>(&self, work: F) -> impl Future<Output = Result<T, Error>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let cut_short = if self.stopped.is_set() { Error::Shutdown } else { Error::LeadershipLost };
+        let (done, result) = oneshot::channel();
+        self.spawn(async move { drop(done.send(work.await)) });
+        async move { result.await.unwrap_or(Err(cut_short)) }
+    }
+
+    /// Applies committed entries. One that cannot be applied stops the server.
+    pub(crate) fn apply(&self, entries: &[Entry]) -> io::Result<Vec<Output>> {
+        let Some(last) = entries.last() else { return Ok(Vec::new()) };
+        let (_applying, began) = (self.applying.lock(), Instant::now());
+        if self.stopped.is_set() {
+            return Err(Error::Shutdown.into());
+        }
+        let known = [Entry::COMMAND, Entry::NOOP, Entry::BARRIER, Entry::CONFIGURATION];
+        let applied = match entries.iter().find(|entry| !known.contains(&entry.kind)) {
+            Some(Entry { index, kind, .. }) => Err(format!(
+                "the log entry at index {index} is of Raft's type {kind}, which this version cannot apply; run a version that can"
+            )),
+            None => self.machine.apply(entries),
+        };
+        let outputs = applied.map_err(|reason| self.fail(io::Error::other(reason)))?;
+        self.update(|state| state.set_applied(last.position()));
+        self.metrics.apply_time.record(elapsed_ms(began));
+        Ok(outputs)
+    }
+
+    /// Replaces the state by the content of a snapshot that is on disk.
+    pub(crate) fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
+        let _applying = self.applying.lock();
+        let old = self.machine.image();
+        self.machine.replace(meta.last.index, image);
+        self.update(|state| state.set_installed(meta));
+        // Freeing a large state takes longer than heartbeats may wait.
+        self.disk.offload(Box::new(move || drop(old)));
+    }
+
+    /// Stops the server for an error after which it cannot vouch for its data.
+    fn fail(&self, error: io::Error) -> io::Error {
+        self.stop(Some(error.to_string()));
+        error
+    }
+
+    fn stop(&self, failure: Option<String>) {
+        self.update(|state| {
+            if !state.stopped {
+                failure.iter().for_each(|reason| tracing::error!(reason, "Raft stops"));
+                (state.stopped, state.failure, state.tenure) = (true, failure.map(Arc::from), None);
+                (state.catch_up_to, state.view_changed) = (None, true);
+            }
+        });
+        self.stopped.set();
+    }
+
+    pub(crate) async fn shutdown(&self) {
+        self.stop(None);
+        self.ended.wait().await;
+    }
+}
+
+/// Runs a blocking job beside the server's tasks.
+async fn offload<T: Send + 'static>(disk: &dyn Disk, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    let (done, result) = oneshot::channel();
+    disk.offload(Box::new(move || drop(done.send(job()))));
+    result.await.map_err(|_| io::Error::other("a job on the disk did not end"))
+}

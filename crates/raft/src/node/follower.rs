@@ -1,0 +1,204 @@
+//! Requests of other servers.
+use std::{io, sync::Arc};
+
+use openraft::raft::{self as engine, AppendEntriesResponse as Outcome};
+use tokio::time::{Instant, timeout};
+
+use super::{Node, elapsed_ms, elections::NOBODY};
+use crate::{
+    Configuration, Entry, Error, Position, Stream,
+    connection::{Connection, STALL_MAX, invalid},
+    engine::{Payload, Vote, log_id},
+    wire::{AppendEntriesRequest, AppendEntriesResponse, Header, Request, VoteRequest, VoteResponse},
+};
+
+impl Node {
+    /// Answers the requests of a connection until it ends.
+    pub(crate) async fn serve(self: &Arc<Self>, stream: Box<dyn Stream>) -> io::Result<()> {
+        let (mut connection, mut sender) = (Connection::new(stream), None);
+        let serving = async {
+            while let Some(request) = connection.request().await? {
+                sender.get_or_insert_with(|| request.header().clone());
+                if let Err(error) = self.answer(request, &mut connection).await {
+                    let _gone = connection.reply(&error.to_string(), &self.header).await;
+                    return Err(error);
+                }
+            }
+            Ok(())
+        };
+        let served = self.stopped.until(Box::pin(serving)).await.unwrap_or(Ok(()));
+        if let Some(leader) = sender.filter(|sender| self.state().leader.as_ref() == Some(sender)) {
+            self.spawn(Arc::clone(self).probe_leader(leader));
+        }
+        served
+    }
+
+    async fn answer(&self, request: Request, connection: &mut Connection) -> io::Result<()> {
+        request.validate().map_err(invalid)?;
+        if request.header().id == self.header.id {
+            return Err(invalid("the sender has this server's id: give each server a node id of its own"));
+        }
+        match request {
+            Request::AppendEntries(request) => {
+                connection.reply("", &timeout(STALL_MAX, self.on_append(request)).await??).await
+            }
+            Request::Vote(request) => connection.reply("", &timeout(STALL_MAX, self.on_vote(request)).await??).await,
+            Request::PreVote(request) => connection.reply("", &self.on_pre_vote(&request)).await,
+            Request::InstallSnapshot(request) => {
+                let response = Box::pin(self.on_snapshot(request, connection)).await?;
+                connection.reply("", &response).await
+            }
+            Request::TimeoutNow(from) => {
+                timeout(STALL_MAX, self.on_timeout_now(&from)).await??;
+                connection.reply("", &self.header).await
+            }
+        }
+    }
+
+    /// Accepts the sender as the leader of `term`. False: there is a later term.
+    async fn follow(&self, term: u64, leader: &Header) -> io::Result<bool> {
+        if self.update(|state| state.heard(term, leader)) {
+            return Ok(true);
+        }
+        self.check_disk()?;
+        let _ballot = self.ballot.lock().await;
+        match &*self.state() {
+            state if state.vote.term > term => return Ok(false),
+            state if state.vote.term == term && state.decided && state.vote.candidate != leader.id => {
+                return Err(invalid(format!("term {term} has another leader: the sender is of another cluster")));
+            }
+            _ => {}
+        }
+        self.append(term, &leader.id, None, Vec::new(), None).await?;
+        Ok(self.update(|state| state.heard(term, leader)))
+    }
+
+    pub(super) async fn on_append(&self, request: AppendEntriesRequest) -> io::Result<AppendEntriesResponse> {
+        let (success, lacks_previous) = match self.follow(request.term, &request.header).await? {
+            true if !request.is_heartbeat() => {
+                let outcome = self.store(request).await?;
+                (outcome == Outcome::Success, outcome == Outcome::Conflict)
+            }
+            follows => (follows, false),
+        };
+        let state = self.state();
+        Ok(AppendEntriesResponse {
+            header: self.header.clone(),
+            term: state.vote.term,
+            last_log: state.tail.last().index,
+            success,
+            no_retry_backoff: lacks_previous,
+        })
+    }
+
+    /// Stores the leader's entries, and returns when they are on disk.
+    async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome<crate::engine::Types>> {
+        self.check_disk()?;
+        self.check_history(&request)?;
+        let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
+        let commit = self.state().commit_of(&request);
+        // A commit index at the end of the entries may have been cut to them. A new leader's is complete once it is of its own term.
+        let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
+        let whole = commit.filter(|commit| is_whole && commit.term == request.term);
+        let outcome = self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?;
+        if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
+            self.state().catch_up_to.get_or_insert(commit.index);
+        }
+        if !is_empty {
+            self.metrics.append_time.record(elapsed_ms(began));
+        }
+        Ok(outcome)
+    }
+
+    /// Refuses a leader that lacks what this server holds as committed. openraft would take the logs for equal.
+    fn check_history(&self, request: &AppendEntriesRequest) -> io::Result<()> {
+        let mut state = self.state();
+        let mut positions = request.entries.iter().map(Entry::position).chain([request.previous()]);
+        if state.vote.term != request.term || !positions.any(|position| state.contradicts(position)) {
+            return Ok(());
+        }
+        let text = format!(
+            "this server's data, up to {}, is of another history than the leader's: of another cluster, or of a restore or recovery \
+             that the others did not take. Stop it, move {} away, and start it again",
+            state.committed,
+            self.options.directory.display()
+        );
+        if state.catch_up_to.take().is_some() {
+            tracing::error!("{text}");
+        }
+        Err(invalid(text))
+    }
+
+    async fn append(
+        &self,
+        term: u64,
+        leader: &str,
+        previous: Option<Position>,
+        entries: Vec<Entry>,
+        commit: Option<Position>,
+    ) -> Result<Outcome<crate::engine::Types>, Error> {
+        let request = engine::AppendEntriesRequest {
+            vote: Vote::new_committed(term, leader.into()),
+            prev_log_id: previous.map(log_id),
+            entries: entries.into_iter().map(Payload::wrap).collect(),
+            leader_commit: commit.map(log_id),
+        };
+        self.engine()?.append_entries(request).await.map_err(|_| Error::Shutdown)
+    }
+
+    /// Writes a new cluster's configuration as entry 1 of term 1, which has no leader.
+    pub(crate) async fn bootstrap(self: Arc<Self>, configuration: Configuration) -> Result<(), Error> {
+        configuration.check().map_err(Error::Refused)?;
+        if !configuration.is_voter(&self.header.id) {
+            return Err(Error::Refused("node is not a voter".to_owned()));
+        }
+        let _ballot = self.ballot.lock().await;
+        if self.has_state() {
+            return Err(Error::Refused("bootstrap only works on new clusters".to_owned()));
+        }
+        let data = configuration.encode();
+        let first = Entry { index: 1, term: 1, kind: Entry::CONFIGURATION, data, ..Entry::default() };
+        self.append(1, NOBODY, Some(Position::default()), vec![first], None).await?;
+        self.update(|state| state.campaign_soon(self.options.pre_vote));
+        Ok(())
+    }
+
+    /// True once this server has an entry, or has met a candidate or leader. A bootstrap that was cut short does not count.
+    pub(crate) fn has_state(&self) -> bool {
+        let state = self.state();
+        state.tail.last().index > 0 || state.vote.term > 1 || state.vote.candidate != NOBODY
+    }
+
+    async fn on_vote(&self, request: VoteRequest) -> Result<VoteResponse, Error> {
+        let _ballot = self.ballot.lock().await;
+        let would = self.state().would_vote(&request);
+        let granted = would && self.cast_vote(request.term, &request.header.id, request.last()).await?;
+        tracing::debug!(candidate = request.header.id, term = request.term, granted, "asked for a vote");
+        Ok(VoteResponse { header: self.header.clone(), term: self.state().vote.term, granted })
+    }
+
+    fn on_pre_vote(&self, request: &VoteRequest) -> VoteResponse {
+        let mut state = self.state();
+        let granted = state.would_vote(request);
+        if granted {
+            // Two elections at once would split the vote.
+            state.campaign_at = state.campaign_at.max(state.now + self.timing.step / 2);
+        }
+        let term = if granted { request.term } else { state.vote.term };
+        VoteResponse { header: self.header.clone(), term, granted }
+    }
+
+    async fn on_timeout_now(&self, from: &Header) -> Result<(), Error> {
+        self.check_disk()?;
+        let _ballot = self.ballot.lock().await;
+        let may = {
+            let state = self.state();
+            state.decided && state.vote.candidate == from.id && state.is_eligible()
+        };
+        if !may {
+            return Err(Error::Refused("this server has no vote, or another leader than the sender".to_owned()));
+        }
+        self.elect(true).await;
+        Ok(())
+    }
+}

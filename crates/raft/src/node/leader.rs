@@ -1,0 +1,184 @@
+//! A leader's heartbeats, confirmations, changes of servers, and transfers.
+use std::{io, sync::Arc};
+
+use openraft::Precondition;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use super::{
+    Node, Peer,
+    proposals::{not_leading, refusal},
+    replica::{Common, search},
+};
+use crate::{
+    Change, Entry, Error, PROPOSED_BYTES_MAX, Position,
+    engine::{Payload, log_id, membership},
+    latch::Latch,
+    state::State,
+};
+
+/// Guard of a leader that serves nothing. Dropping it lets the leader go on, if it still is one.
+pub(super) struct Pause<'n> {
+    node: &'n Node,
+    pub(super) term: u64,
+}
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.node.update(|state| state.tenure_of(self.term).map(|tenure| tenure.paused = false));
+    }
+}
+
+impl Node {
+    /// Starts the heartbeats of followers that get none yet.
+    pub(super) fn start_heartbeats(self: &Arc<Self>) {
+        let mut state = self.state();
+        let term = state.vote.term;
+        let followers = state.tenure.iter_mut().flat_map(|tenure| &mut tenure.followers);
+        for (id, follower) in followers.filter(|(_, follower)| follower.dismissed.is_none()) {
+            let dismissed = follower.dismissed.insert(Latch::default()).clone();
+            let beating = Arc::clone(self).beat(term, id.clone(), Arc::clone(&follower.beat));
+            self.spawn(async move { dismissed.until(beating).await.unwrap_or_default() });
+        }
+    }
+
+    /// Sends heartbeats on a connection of their own, where they wait for no entries and no disk.
+    async fn beat(self: Arc<Self>, term: u64, id: String, wanted: Arc<Notify>) {
+        let (timing, mut peer) = (self.timing, Peer::new(self, &id));
+        loop {
+            let next = Instant::now() + timing.heartbeat;
+            match peer.append(term, Position::default(), Vec::new(), 0).await {
+                Ok(_) => timeout_at(next, wanted.notified()).await.unwrap_or_default(),
+                Err(_) => sleep(timing.step).await,
+            }
+        }
+    }
+
+    /// Waits until a leader that was just elected serves, and returns its term.
+    pub(crate) async fn serving_term(&self) -> Result<u64, Error> {
+        let mut term = None;
+        let settled = |state: &mut State| {
+            term = state.is_serving().then_some(state.vote.term);
+            term.is_some() || state.tenure.as_ref().is_none_or(|tenure| tenure.paused)
+        };
+        self.wait_for(settled).await?;
+        term.ok_or(Error::NotLeader)
+    }
+
+    /// Waits until a quorum has answered a request that the leader of `term` sent after this call.
+    pub(crate) async fn confirm_term(&self, term: u64) -> Result<(), Error> {
+        let read = {
+            let mut state = self.state();
+            let (configuration, is_alone) = (Arc::clone(state.configuration()), state.is_alone());
+            state.tenure_of(term).filter(|_| !is_alone).map(|tenure| tenure.read(&configuration))
+        };
+        if let Some(read) = read {
+            read.wait().await;
+        }
+        let mut state = self.state();
+        state.tenure_of(term).map(drop).ok_or_else(|| not_leading(&state))
+    }
+
+    /// Changes one server by one entry, and waits until that is committed.
+    pub(crate) async fn change(self: Arc<Self>, change: Change) -> Result<(), Error> {
+        let _administration = self.administration.lock().await;
+        let term = self.serving_term().await?;
+        self.check_disk()?;
+        let (current, lost) = {
+            let mut state = self.state();
+            (Arc::clone(state.configuration()), state.tenure_of(term).ok_or(Error::NotLeader)?.lost.clone())
+        };
+        let next = current.changed(&change);
+        next.check().map_err(Error::Refused)?;
+        if next == *current {
+            return Ok(());
+        }
+        let removed = if let Change::Remove(id) = &change { Some(Peer::new(Arc::clone(&self), id)) } else { None };
+        let (engine, entry) = (self.engine()?, Entry { data: next.encode(), ..Entry::proposed(Entry::CONFIGURATION) });
+        let leader =
+            Precondition::CommittedLeaderId { committed_leader_id: log_id(Position { term, index: 0 }).leader_id };
+        let appended = lost.until(engine.append_membership(membership(&next), Payload(entry), [leader])).await;
+        let appended = appended.ok_or(Error::LeadershipLost)?;
+        let index =
+            appended.map_err(|error| error.into_api_error().map_or(Error::LeadershipLost, refusal))?.log_id.index;
+        tracing::info!(?change, index, "changed the cluster's servers");
+        if let Some(removed) = removed.filter(|removed| removed.id != self.header.id) {
+            let told = timeout(self.timing.timeout, tell_removal(removed, term, index));
+            self.spawn(async move { drop(told.await) });
+        }
+        Ok(())
+    }
+
+    /// Stops serving, and waits until every proposal so far is applied. The caller holds the administration.
+    pub(super) async fn pause(&self) -> Result<Pause<'_>, Error> {
+        let pause = Pause { node: self, term: self.serving_term().await? };
+        let paused = self.update(|state| {
+            let tenure = state.tenure_of(pause.term)?;
+            tenure.paused = true;
+            Some((Arc::clone(&tenure.budget), tenure.lost.clone()))
+        });
+        let (budget, lost) = paused.ok_or(Error::NotLeader)?;
+        let drained =
+            timeout(self.timing.timeout * 2, lost.until(budget.acquire_many(PROPOSED_BYTES_MAX as u32))).await;
+        drained.map_err(|_| Error::Overloaded)?.map(|_| pause).ok_or(Error::NotLeader)
+    }
+
+    /// Hands leadership to another voter, and waits until that has begun its election.
+    pub(crate) async fn transfer(self: Arc<Self>, to: Option<String>) -> Result<(), Error> {
+        let _administration = self.administration.lock().await;
+        self.serving_term().await?;
+        self.successor(to.as_deref())?;
+        let pause = self.pause().await?;
+        // Chosen again: now the logs stand still.
+        let (term, to) = (pause.term, self.successor(to.as_deref())?);
+        tracing::info!(to, "handing leadership over");
+        let handed = async {
+            let has_all = |state: &mut State| {
+                let last = state.tail.last().index;
+                state.tenure_of(term).and_then(|tenure| tenure.followers.get(&to)).is_none_or(|it| it.matched >= last)
+            };
+            self.wait_for(has_all).await?;
+            self.state().tenure_of(term).ok_or(Error::NotLeader)?;
+            let asked = Peer::new(Arc::clone(&self), &to).timeout_now().await;
+            asked.map_err(|error| Error::Refused(format!("failed to make TimeoutNow RPC to {to}: {error}")))?;
+            self.wait_for(|state| state.vote.term > term).await
+        };
+        let late = |_| Error::Refused("leadership transfer timeout".to_owned());
+        timeout(self.timing.timeout, handed).await.map_err(late)??;
+        // The election may need this server's vote, so its caller should not stop it yet.
+        let _unheard = timeout(self.timing.lease, self.wait_for(|state| state.leader.is_some())).await;
+        Ok(())
+    }
+
+    /// The voter `wanted`, or the one with the longest log among those that answer.
+    fn successor(&self, wanted: Option<&str>) -> Result<String, Error> {
+        if wanted == Some(&self.header.id) {
+            return Err(Error::Refused("cannot transfer leadership to itself".to_owned()));
+        }
+        let state = self.state();
+        let followers = state.tenure.as_ref().ok_or(Error::NotLeader)?.followers.iter();
+        let fitting = followers.filter(|(id, follower)| {
+            let answers = follower.answered.is_some_and(|stamp| state.now < stamp.at + self.timing.lease);
+            state.configuration().is_voter(id) && wanted.map_or(answers, |wanted| wanted == *id)
+        });
+        let best = fitting.max_by_key(|(_, follower)| (follower.matched, follower.answered));
+        best.map(|(id, _)| id.clone()).ok_or_else(|| {
+            Error::Refused(
+                wanted.map_or("cannot find peer".to_owned(), |id| format!("cannot find peer: {id} is no voter")),
+            )
+        })
+    }
+}
+
+/// Sends a removed server the log up to its removal at `index`, which a Consul server that leaves waits for.
+async fn tell_removal(mut peer: Peer, term: u64, index: u64) -> io::Result<()> {
+    let Common::At(mut previous) = search(&mut peer, term).await? else { return Ok(()) };
+    let (node, mut missing) = (Arc::clone(&peer.node), previous.index + 1..index + 1);
+    while let Some(batch) = node.next_batch(&mut missing).await? {
+        let last = batch.last().map_or(previous, Entry::position);
+        peer.append(term, std::mem::replace(&mut previous, last), batch, index).await?;
+    }
+    Ok(())
+}

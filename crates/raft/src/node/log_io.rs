@@ -1,0 +1,182 @@
+//! The log's writer, which joins all appends that wait into one sync, and its reads.
+use std::{collections::VecDeque, io, ops::Range};
+
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, oneshot},
+    time::sleep,
+};
+
+use super::{Node, offload};
+use crate::{
+    Entry, Error, Position,
+    storage::{Log, LogReader, Vote},
+};
+
+/// Bytes of entries in one read, and so in one request to a follower. The last entry may exceed them.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// A change of the files.
+pub(crate) enum Operation {
+    /// `committed`: index up to which the next start may apply entries without a leader.
+    Append {
+        entries: Vec<Entry>,
+        committed: u64,
+    },
+    Vote(Vote),
+    TruncateAfter(u64),
+    Purge(Position),
+    Reset(Position),
+    /// Changes nothing, and is done when all before it are.
+    Flush,
+}
+
+type Done = Box<dyn FnOnce() + Send>;
+
+/// Queue of the writer, and the reader beside it.
+pub(super) struct LogIo {
+    /// Bounded by the senders: the engine awaits votes and truncations, and entries are refused while too many wait.
+    queue: Mutex<VecDeque<(Operation, Vec<Done>)>>,
+    queued: Notify,
+    reader: LogReader,
+}
+
+impl LogIo {
+    pub(super) fn new(reader: LogReader) -> Self {
+        Self { queue: Mutex::default(), queued: Notify::new(), reader }
+    }
+}
+
+impl Operation {
+    fn run(&self, log: &mut Log) -> io::Result<()> {
+        match self {
+            Self::Append { entries, committed } => log.append(entries, *committed),
+            Self::Vote(vote) => log.save_vote(vote),
+            Self::TruncateAfter(index) => log.truncate_after(*index),
+            Self::Purge(upto) => log.purge(*upto),
+            Self::Reset(start) => log.reset(*start),
+            Self::Flush => Ok(()),
+        }
+    }
+}
+
+impl Node {
+    /// Queues an operation. `done` is called when it is durable.
+    pub(crate) fn enqueue(&self, operation: Operation, done: impl FnOnce() + Send + 'static) {
+        let mut queue = self.log.queue.lock();
+        match (queue.back_mut(), operation) {
+            (
+                Some((Operation::Append { entries: group, committed: hint }, waiting)),
+                Operation::Append { entries, committed },
+            ) => {
+                group.extend(entries);
+                *hint = committed;
+                waiting.push(Box::new(done));
+            }
+            (_, operation) => queue.push_back((operation, vec![Box::new(done)])),
+        }
+        self.log.queued.notify_one();
+    }
+
+    /// Queues an operation, and waits until it is durable.
+    pub(crate) async fn write(&self, operation: Operation) -> io::Result<()> {
+        let (done, durable) = oneshot::channel();
+        self.enqueue(operation, move || done.send(()).unwrap_or_default());
+        Ok(self.stopped.until(durable).await.and_then(Result::ok).ok_or(Error::Shutdown)?)
+    }
+
+    /// Carries out operations in their order until the server stops. A full disk is tried again; any other error ends it, since
+    /// the kernel may have dropped the pages that it could not write.
+    pub(super) async fn run_writer(&self, mut log: Log) -> io::Result<()> {
+        while !self.stopped.is_set() {
+            let Some((operation, waiting)) = self.log.queue.lock().pop_front() else {
+                self.stopped.until(self.log.queued.notified()).await;
+                continue;
+            };
+            let (result, operation, returned) =
+                offload(&*self.disk, move || (operation.run(&mut log), operation, log)).await?;
+            log = returned;
+            match result {
+                Ok(()) => {
+                    self.written(&operation);
+                    waiting.into_iter().for_each(|done| done());
+                }
+                Err(error) => {
+                    self.not_written(error)?;
+                    self.log.queue.lock().push_front((operation, waiting));
+                    self.stopped.until(sleep(self.timing.step)).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn written(&self, operation: &Operation) {
+        let mut state = self.state();
+        if state.disk_error.take().is_some() {
+            tracing::info!("the log is written again");
+        }
+        if let Operation::Append { entries, .. } = operation {
+            state.tail.evict(entries.last().map_or(0, |entry| entry.index), self.options.cache_bytes);
+            self.metrics.groups_written.increment(1);
+            self.metrics.entries_written.increment(entries.len() as u64);
+        }
+    }
+
+    fn not_written(&self, error: io::Error) -> io::Result<()> {
+        self.metrics.write_errors.increment(1);
+        let directory = self.options.directory.display();
+        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+            let text = format!(
+                "the log in {directory} cannot be written: {error}; check the disk, then start the server again"
+            );
+            return Err(io::Error::new(error.kind(), text));
+        }
+        let mut state = self.state();
+        if state.disk_error.replace(format!("the disk is full ({error})")).is_none() {
+            tracing::error!(%directory, %error, "the disk is full: this server takes no writes until there is room");
+        }
+        // Other voters commit without this disk. Without them, proposers would wait for as long as it is full.
+        if state.configuration().voters().count() < 3
+            && let Some(tenure) = &mut state.tenure
+        {
+            std::mem::take(&mut tenure.lost).set();
+        }
+        Ok(())
+    }
+
+    /// Reads the first entries of `range`; none if the log lacks the first. Damage stops the server.
+    pub(crate) async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let cached = self.state().tail.read(range, BATCH_BYTES);
+        match cached {
+            Ok(entries) => Ok(entries),
+            Err(range) => {
+                let reader = self.log.reader.clone();
+                offload(&*self.disk, move || reader.read(range, BATCH_BYTES)).await?.map_err(|error| self.fail(error))
+            }
+        }
+    }
+
+    /// Reads the first entries of a range that the log must have, and takes them off it; `None`: it is empty.
+    pub(crate) async fn next_batch(&self, range: &mut Range<u64>) -> io::Result<Option<Vec<Entry>>> {
+        if range.is_empty() {
+            return Ok(None);
+        }
+        let batch = self.read_batch(range.clone()).await?;
+        let last = batch.last().ok_or_else(|| io::Error::other(format!("the log lacks entry {}", range.start)))?;
+        range.start = last.index + 1;
+        Ok(Some(batch))
+    }
+
+    /// Reads the entries of `range` that the log has.
+    pub(crate) async fn read_all(&self, mut range: Range<u64>) -> io::Result<Vec<Entry>> {
+        range.start = range.start.max(self.state().tail.start().index + 1);
+        let mut all = Vec::new();
+        loop {
+            let batch = self.read_batch(range.clone()).await?;
+            let Some(last) = batch.last() else { return Ok(all) };
+            range.start = last.index + 1;
+            all.extend(batch);
+        }
+    }
+}

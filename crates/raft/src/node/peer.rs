@@ -1,0 +1,164 @@
+//! Requests to another server.
+use std::{io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use super::Node;
+use crate::{
+    Entry, Error, Position,
+    connection::{Connection, invalid},
+    wire::{AppendEntriesRequest, AppendEntriesResponse, COUNTER_MAX, Header, Request, VoteRequest, VoteResponse},
+};
+
+/// Slowest transfer that is waited for, in bytes a second: as Go's transport, 256 KiB in 10 s.
+const BYTES_A_SECOND_MIN: u64 = 25 << 10;
+
+/// Another server, with one connection to it.
+pub(crate) struct Peer {
+    pub(crate) node: Arc<Node>,
+    pub(super) id: String,
+    /// Last address that a configuration gave it.
+    pub(super) address: String,
+    /// In a mutex, because openraft wants its links to be `Sync`.
+    connection: Mutex<Option<Connection>>,
+}
+
+/// A follower's answer to entries.
+pub(super) enum Appended {
+    /// Its log equals the leader's up to their end.
+    Matched,
+    /// It lacks the previous entry, or has compacted it.
+    Lacking { last_index: u64 },
+}
+
+impl Peer {
+    pub(crate) fn new(node: Arc<Node>, id: &str) -> Self {
+        let mut peer = Self { node, id: id.to_owned(), address: String::new(), connection: Mutex::default() };
+        peer.look_up();
+        peer
+    }
+
+    fn look_up(&mut self) {
+        if let Some(server) = self.node.state().configuration().server(&self.id) {
+            self.address.clone_from(&server.address);
+        }
+    }
+
+    /// Takes the connection, or opens one. It comes back only with a whole reply read, so a dropped call leaves nothing behind.
+    pub(super) async fn take_connection(&mut self) -> io::Result<Connection> {
+        if self.node.stopped.is_set() {
+            return Err(Error::Shutdown.into());
+        }
+        if let Some(connection) = self.connection.get_mut().take() {
+            return Ok(connection);
+        }
+        self.look_up();
+        let connected = timeout(self.node.timing.timeout, self.node.connect.connect(&self.id, &self.address));
+        Ok(Connection::new(connected.await??))
+    }
+
+    /// Time limit of an answer to `bytes` that the peer must store.
+    pub(super) fn patience(&self, bytes: u64) -> Duration {
+        self.node.timing.timeout * 2 + Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
+    }
+
+    async fn call<T: DeserializeOwned>(&mut self, request: Request, limit: Duration) -> io::Result<T> {
+        let mut connection = self.take_connection().await?;
+        let exchange = async {
+            connection.send(&request).await?;
+            connection.response().await
+        };
+        let response = timeout(limit, exchange).await??;
+        *self.connection.get_mut() = Some(connection);
+        Ok(response)
+    }
+
+    /// Checks the sender of an answer to a request of `term`, and adopts a later term that it tells of.
+    pub(super) async fn check(&mut self, term: u64, from: &Header, its_term: u64) -> io::Result<()> {
+        // Another server at the same address must not be counted in this one's place. Go leaves some headers empty.
+        if !from.id.is_empty() && from.id != self.id || its_term > COUNTER_MAX {
+            *self.connection.get_mut() = None;
+            return Err(invalid(format!("{} answers as server {:?} in term {its_term}", self.address, from.id)));
+        }
+        if its_term > term {
+            self.node.adopt_term(its_term, &self.id).await;
+            return Err(Error::NotLeader.into());
+        }
+        Ok(())
+    }
+
+    /// Sends entries as the leader of `term`. With the default position and none, this is a heartbeat.
+    pub(super) async fn append(
+        &mut self,
+        term: u64,
+        previous: Position,
+        entries: Vec<Entry>,
+        commit: u64,
+    ) -> io::Result<Appended> {
+        // After the entries were read: if this server still leads the term, they are of that leader's log.
+        let stamp = {
+            let mut state = self.node.state();
+            let now = state.now;
+            state.tenure_of(term).ok_or(Error::NotLeader)?.stamp(now)
+        };
+        let covered = previous.index + entries.len() as u64;
+        let limit = self.patience(entries.iter().map(|entry| entry.data.len() as u64).sum());
+        let request = AppendEntriesRequest {
+            header: self.node.header.clone(),
+            term,
+            leader: self.node.header.addr.clone(),
+            prev_log_entry: previous.index,
+            prev_log_term: previous.term,
+            // A Go follower commits its own tail up to this index, whether or not that is the leader's. An empty request tells the
+            // whole commit index or none, so that a follower knows from it that it has caught up.
+            leader_commit_index: if entries.is_empty() && commit > covered { 0 } else { commit.min(covered) },
+            entries,
+        };
+        let response: AppendEntriesResponse = self.call(Request::AppendEntries(request), limit).await?;
+        self.check(term, &response.header, response.term).await?;
+        let matched = (response.success && covered > 0).then_some(covered);
+        self.node.update(|state| state.answered(term, &self.id, stamp, matched));
+        match response {
+            AppendEntriesResponse { success: true, .. } => Ok(Appended::Matched),
+            AppendEntriesResponse { no_retry_backoff: true, last_log, .. } if previous.index > 0 => {
+                Ok(Appended::Lacking { last_index: last_log })
+            }
+            _ => Err(io::Error::other("it could not store the entries")),
+        }
+    }
+
+    /// Asks for a vote in `term`.
+    pub(crate) async fn vote(&mut self, term: u64, last: Position) -> io::Result<bool> {
+        let leadership_transfer = self.node.state().invited == term;
+        self.ask(term, Request::Vote(VoteRequest { leadership_transfer, ..self.candidacy(term, last) })).await
+    }
+
+    /// Asks whether a vote in `term` would be granted. Go repeats that term in its answer, so only a later one is adopted.
+    pub(super) async fn pre_vote(&mut self, term: u64, last: Position) -> io::Result<bool> {
+        self.ask(term, Request::PreVote(self.candidacy(term, last))).await
+    }
+
+    fn candidacy(&self, term: u64, last: Position) -> VoteRequest {
+        VoteRequest {
+            header: self.node.header.clone(),
+            term,
+            candidate: self.node.header.addr.clone(),
+            last_log_index: last.index,
+            last_log_term: last.term,
+            leadership_transfer: false,
+        }
+    }
+
+    async fn ask(&mut self, term: u64, request: Request) -> io::Result<bool> {
+        let response: VoteResponse = self.call(request, self.patience(0)).await?;
+        self.check(term, &response.header, response.term).await?;
+        Ok(response.granted)
+    }
+
+    /// Asks the server to stand for election at once.
+    pub(super) async fn timeout_now(&mut self) -> io::Result<()> {
+        self.call::<Header>(Request::TimeoutNow(self.node.header.clone()), self.patience(0)).await.map(drop)
+    }
+}

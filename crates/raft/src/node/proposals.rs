@@ -1,0 +1,101 @@
+//! Entries on their way into the log.
+use std::sync::Arc;
+
+use openraft::{errors::ClientWriteError, raft::ClientWriteResult};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
+
+use super::{Node, elapsed_ms};
+use crate::{
+    Entry, Error, Output, PROPOSALS_MAX, PROPOSED_BYTES_MAX, Position,
+    engine::{Engine, Payload, Responder, Types, position},
+    latch::Latch,
+    state::State,
+};
+
+/// Bytes of the largest entry. With a whole batch before it, it fits a message.
+pub const ENTRY_BYTES_MAX: usize = 32 << 20;
+
+/// An entry that waits for the engine.
+pub(super) struct Proposal {
+    /// Term that this server led when it took the proposal.
+    term: u64,
+    entry: Entry,
+    responder: Responder<ClientWriteResult<Types>>,
+}
+
+impl Node {
+    /// Queues an entry at once. The future tells its outcome.
+    pub(crate) fn propose(&self, entry: Entry) -> impl Future<Output = Result<(Position, Output), Error>> + use<> {
+        let (to, outcome) = oneshot::channel();
+        let (queued, commit_time) = (self.queue(entry, to), self.metrics.commit_time.clone());
+        async move {
+            let (began, lost) = queued?;
+            let outcome = tokio::select! {
+                biased;
+                outcome = outcome => outcome.map_err(|_| Error::LeadershipLost)?,
+                () = lost.wait() => return Err(Error::LeadershipLost),
+            };
+            let applied = outcome.map_err(refusal)?;
+            commit_time.record(elapsed_ms(began));
+            Ok((position(applied.log_id), applied.data.into_inner()))
+        }
+    }
+
+    fn queue(&self, entry: Entry, to: oneshot::Sender<ClientWriteResult<Types>>) -> Result<(Instant, Latch), Error> {
+        if entry.size() > ENTRY_BYTES_MAX {
+            return Err(Error::Refused(format!("a log entry has more than {ENTRY_BYTES_MAX} bytes")));
+        }
+        let state = self.state();
+        let tenure = state.tenure.as_ref().filter(|_| self.leads()).ok_or_else(|| not_leading(&state))?;
+        self.check_backlog(&state)?;
+        let cost = entry.size().max(PROPOSED_BYTES_MAX / PROPOSALS_MAX) as u32;
+        let share = Arc::clone(&tenure.budget).try_acquire_many_owned(cost).map_err(|_| Error::Overloaded)?;
+        self.metrics.proposals.increment(u64::from(entry.kind == Entry::COMMAND));
+        let (term, queued) = (state.vote.term, (state.now, tenure.lost.clone()));
+        drop(state);
+        let proposal = Proposal { term, entry, responder: Responder { to, _share: share } };
+        self.proposals.try_send(proposal).map(|()| queued).map_err(|_| Error::Overloaded)
+    }
+
+    /// Checks that the disk keeps up with the log.
+    pub(super) fn check_disk(&self) -> Result<(), Error> {
+        self.check_backlog(&self.state())
+    }
+
+    fn check_backlog(&self, state: &State) -> Result<(), Error> {
+        match &state.disk_error {
+            Some(error) => Err(Error::Disk(error.clone())),
+            None if state.tail.cache_bytes().saturating_sub(self.options.cache_bytes) > PROPOSED_BYTES_MAX => {
+                Err(Error::Overloaded)
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Hands proposals to the engine in their order. It checks role and term in the step in which it appends, so that a deposed leader
+/// appends nothing under a later term.
+pub(super) async fn run(engine: Engine, mut proposals: mpsc::Receiver<Proposal>) {
+    while let Some(Proposal { term, entry, responder }) = proposals.recv().await {
+        if engine.write(Payload(entry)).with_leader(term).responder(responder).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Error of a server that does not lead.
+pub(super) fn not_leading(state: &State) -> Error {
+    if state.stopped { Error::Shutdown } else { Error::NotLeader }
+}
+
+pub(super) fn refusal(error: ClientWriteError<Types>) -> Error {
+    match error {
+        ClientWriteError::ForwardToLeader(_) => Error::NotLeader,
+        // Another server may have the entry, and commit it.
+        ClientWriteError::LogEntryDiscarded(_) => Error::LeadershipLost,
+        other => Error::Refused(other.to_string()),
+    }
+}

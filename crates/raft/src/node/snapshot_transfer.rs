@@ -1,0 +1,152 @@
+//! Snapshots between servers. They pass from disk to disk in pieces.
+use std::{
+    io::{self, Read, Write},
+    sync::Arc,
+};
+
+use tokio::time::{Instant, timeout};
+
+use super::{
+    Node, Peer, elapsed_ms, offload,
+    replica::{Common, search},
+    snapshots::read_image,
+};
+use crate::{
+    Configuration, Position,
+    connection::{Connection, STALL_MAX, invalid},
+    engine::{Vote, snapshot_of},
+    latch::Latch,
+    storage::{SnapshotMeta, SnapshotWriter},
+    wire::{AppendEntriesRequest, InstallSnapshotRequest, InstallSnapshotResponse, Request},
+};
+
+/// Bytes of a snapshot that are in memory at a time.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Factor by which a follower reads a snapshot from its disk faster than the slowest network brings it.
+const INSTALL_SPEED_UP: u64 = 100;
+
+impl Peer {
+    /// Brings the follower's state up to a snapshot's, as the leader of `term`.
+    pub(crate) async fn send_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
+        // A Go follower installs a snapshot that is older than its state, and loses what came after it.
+        let its_last = match search(self, term).await? {
+            Common::At(common) if common.index >= meta.last.index => return Ok(()),
+            Common::At(common) => common.index,
+            Common::Compacted { last_index } => last_index,
+        };
+        let node = Arc::clone(&self.node);
+        if meta.last.index < its_last.min(node.state().applied.index) {
+            node.save_snapshot().await?;
+            return Err(io::Error::other("the server may have a newer state than the snapshot; another was taken"));
+        }
+        tracing::info!(id = self.id, index = meta.last.index, bytes = meta.size, "sending a snapshot");
+        let sent = self.stream_snapshot(term, meta).await;
+        sent.inspect_err(|error| tracing::warn!(id = self.id, %error, "a snapshot did not arrive"))
+    }
+
+    async fn stream_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
+        let (node, size) = (Arc::clone(&self.node), meta.size);
+        let request = InstallSnapshotRequest {
+            header: node.header.clone(),
+            snapshot_version: 1,
+            term,
+            leader: node.header.addr.clone(),
+            last_log_index: meta.last.index,
+            last_log_term: meta.last.term,
+            configuration: meta.configuration.encode(),
+            configuration_index: meta.configuration_at.index,
+            size: i64::try_from(size).map_err(invalid)?,
+            ..InstallSnapshotRequest::default()
+        };
+        let snapshots = node.snapshots.clone();
+        let mut file = node.read_or_replace(move || snapshots.read(&meta)).await?;
+        let mut connection = self.take_connection().await?;
+        connection.send(&Request::InstallSnapshot(request)).await?;
+        let mut piece = Vec::new();
+        for length in pieces(size) {
+            piece.resize(length, 0);
+            (file, piece) = node.read_or_replace(move || file.read_exact(&mut piece).map(|()| (file, piece))).await?;
+            connection.send_raw(&piece).await?;
+        }
+        let limit = (self.patience(0) * 4).min(STALL_MAX) + self.patience(size / INSTALL_SPEED_UP);
+        let response: InstallSnapshotResponse = timeout(limit, connection.response()).await??;
+        self.check(term, &response.header, response.term).await?;
+        if response.success { Ok(()) } else { Err(io::Error::other("the server did not install it")) }
+    }
+}
+
+impl Node {
+    /// Reads from a snapshot's file. If that fails, a new snapshot is written for the next try.
+    async fn read_or_replace<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let result = offload(&*self.disk, read).await?;
+        if let Err(error) = &result {
+            tracing::error!(%error, "a snapshot cannot be read; writing a new one");
+            self.save_snapshot().await?;
+        }
+        result
+    }
+
+    /// Receives a leader's snapshot. It replaces the state only if it holds entries that this server lacks.
+    pub(super) async fn on_snapshot(
+        &self,
+        request: InstallSnapshotRequest,
+        connection: &mut Connection,
+    ) -> io::Result<InstallSnapshotResponse> {
+        let (began, last) = (Instant::now(), request.last());
+        let probe = AppendEntriesRequest {
+            header: request.header.clone(),
+            term: request.term,
+            prev_log_entry: last.index,
+            prev_log_term: last.term,
+            ..AppendEntriesRequest::default()
+        };
+        let mut answer = self.on_append(probe.clone()).await?;
+        if answer.no_retry_backoff {
+            let superseded = Latch::default();
+            std::mem::replace(&mut *self.receiving.lock(), superseded.clone()).set();
+            let received = superseded.until(self.receive(&request, connection)).await;
+            let mut file = received.ok_or_else(|| io::Error::other("another snapshot is being received"))??;
+            let machine = Arc::clone(&self.machine);
+            // Read before it is kept, so that no start meets a snapshot that it cannot read; kept before the log is dropped.
+            let keep = move || io::Result::Ok((read_image(&*machine, file.read_back()?)?, file.finish()?));
+            let (image, meta) = offload(&*self.disk, keep).await??;
+            let vote = Vote::new_committed(request.term, request.header.id.as_str().into());
+            let snapshot = snapshot_of(Some(meta), Some(image));
+            self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+            self.metrics.install_time.record(elapsed_ms(began));
+            tracing::info!(index = last.index, bytes = request.size, "received the leader's snapshot");
+            answer = self.on_append(probe).await?;
+        } else {
+            tracing::info!(index = last.index, "ignoring a snapshot: this server has its entries, or a later leader");
+            for length in pieces(request.size.unsigned_abs()) {
+                connection.raw(length).await?;
+            }
+        }
+        Ok(InstallSnapshotResponse { header: answer.header, term: answer.term, success: answer.success })
+    }
+
+    async fn receive(
+        &self,
+        request: &InstallSnapshotRequest,
+        connection: &mut Connection,
+    ) -> io::Result<SnapshotWriter> {
+        let (last, snapshots) = (request.last(), self.snapshots.clone());
+        let configuration = Configuration::decode(&request.configuration).map_err(invalid)?;
+        let configuration_at = Position { index: request.configuration_index, ..last };
+        let mut file = offload(&*self.disk, move || snapshots.create(last, configuration, configuration_at)).await??;
+        for length in pieces(request.size.unsigned_abs()) {
+            let piece = connection.raw(length).await?;
+            file = offload(&*self.disk, move || file.write_all(&piece).map(|()| file)).await??;
+        }
+        Ok(file)
+    }
+}
+
+/// Lengths of the pieces of `size` bytes.
+fn pieces(size: u64) -> impl Iterator<Item = usize> {
+    (0..size).step_by(PIECE_BYTES as usize).map(move |at| (size - at).min(PIECE_BYTES) as usize)
+}

@@ -1,0 +1,116 @@
+//! Snapshots of the own state, and restores.
+use std::{io, sync::Arc};
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Node, elapsed_ms, elections::NOBODY, offload};
+use crate::{
+    Configuration, Error, Image, Position, StateMachine,
+    engine::{Vote, snapshot_of},
+    state::Servers,
+    storage::{SnapshotMeta, SnapshotReader, SnapshotWriter},
+    wire::COUNTER_MAX,
+};
+
+impl Node {
+    /// Takes a snapshot whenever enough entries have come since the last one. Servers do so at different times.
+    pub(super) async fn run_snapshots(self: Arc<Self>) {
+        let interval = self.options.snapshot_interval;
+        loop {
+            let jitter = self.state().jitter(interval);
+            sleep(interval.saturating_add(jitter)).await;
+            let new = {
+                let state = self.state();
+                state.applied.index - state.snapshot_position().index
+            };
+            if new >= self.options.snapshot_threshold.max(1)
+                && let Err(error) = self.save_snapshot().await
+            {
+                tracing::error!(%error, "no snapshot was taken; the log grows until one is");
+            }
+        }
+    }
+
+    /// Writes the current state to disk while entries go on being applied, and has the log compacted.
+    pub(crate) async fn save_snapshot(&self) -> Result<Position, Error> {
+        let (_saving, began) = (self.saving.lock().await, Instant::now());
+        let (image, last, servers) = {
+            let _applying = self.applying.lock();
+            let (image, state) = (self.machine.image(), self.state());
+            (image, state.applied, state.applied_servers.clone())
+        };
+        if last.index == 0 {
+            return Err(Error::Refused("nothing new to snapshot".to_owned()));
+        }
+        let file = self.write_image(image, last, servers).await?;
+        let meta = self.keep(file).await?;
+        self.metrics.persist_time.record(elapsed_ms(began));
+        tracing::info!(index = last.index, bytes = meta.size, "took a snapshot");
+        self.update(|state| {
+            if last >= state.snapshot_position() {
+                state.snapshot = Some(meta);
+            }
+        });
+        self.engine()?.trigger().snapshot().await.map_err(|_| Error::Shutdown)?;
+        Ok(last)
+    }
+
+    /// Writes an image to a file that no start reads yet.
+    pub(super) async fn write_image(
+        &self,
+        image: Arc<dyn Image>,
+        last: Position,
+        servers: Servers,
+    ) -> Result<SnapshotWriter, Error> {
+        let snapshots = self.snapshots.clone();
+        let write = move || {
+            let mut file = snapshots.create(last, Configuration::clone(&servers.configuration), servers.at)?;
+            image.write(&mut file).map(|()| file)
+        };
+        offload(&*self.disk, write).await.flatten().map_err(not_written)
+    }
+
+    /// Makes a written snapshot durable.
+    pub(super) async fn keep(&self, file: SnapshotWriter) -> Result<SnapshotMeta, Error> {
+        offload(&*self.disk, move || file.finish()).await.flatten().map_err(not_written)
+    }
+
+    /// Replaces the cluster's state. As in Go, the leader puts a snapshot beyond the end of its log, so that every follower needs it.
+    ///
+    /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log.
+    pub(crate) async fn restore(self: Arc<Self>, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
+        if index > COUNTER_MAX / 2 {
+            return Err(Error::Refused(format!("the snapshot's index {index} is too high for a log to go on from")));
+        }
+        let _administration = self.administration.lock().await;
+        let pause = self.pause().await?;
+        let (term, engine) = (pause.term, self.engine()?);
+        let (last, servers) = {
+            let state = self.state();
+            (Position { term, index: index.max(state.tail.last().index) + 1 }, state.servers().clone())
+        };
+        let file = self.write_image(Arc::clone(&image), last, servers).await?;
+        self.confirm_term(term).await?;
+        {
+            let _ballot = self.ballot.lock().await;
+            self.state().tenure_of(term).ok_or(Error::NotLeader)?;
+            let snapshot = snapshot_of(Some(self.keep(file).await?), Some(image));
+            let installed = engine.install_full_snapshot(Vote::new_committed(term + 1, NOBODY.into()), snapshot);
+            installed.await.map_err(|_| Error::LeadershipLost)?;
+            self.elect(true).await;
+        }
+        let won = self.wait_for(|state| state.tenure.is_some() || state.leader.is_some());
+        timeout(self.timing.reluctance, won).await.ok().and_then(Result::ok).ok_or(Error::LeadershipLost)?;
+        let settled = self.wait_for(|state| state.tenure.is_none() || state.applied > last).await;
+        if settled.is_ok() && self.state().applied > last { Ok(()) } else { Err(Error::LeadershipLost) }
+    }
+}
+
+/// Reads a snapshot's file. Damage to the file is reported before whatever the state machine makes of its bytes.
+pub(super) fn read_image(machine: &dyn StateMachine, file: SnapshotReader) -> io::Result<Arc<dyn Image>> {
+    file.parse(|from| machine.read(from))
+}
+
+fn not_written(error: io::Error) -> Error {
+    Error::Refused(format!("failed to write snapshot: {error}"))
+}

@@ -1,0 +1,198 @@
+//! Handle of a running server.
+use std::{fmt, io, ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use crate::{
+    Change, Configuration, Connect, Entry, Error, FollowerProgress, Image, Options, Output, Position, Progress,
+    StartError, StateMachine, Stream, View, node::Node, storage::Disk,
+};
+
+/// A server of a cluster. Clones share it, and it runs until [`shutdown`](Self::shutdown).
+///
+/// Dropping the future of a request does not withdraw the request.
+#[derive(Clone)]
+pub struct Raft(Arc<Node>);
+
+impl Raft {
+    /// Opens the directory, applies the entries that are known to be committed, and starts the server's tasks on the current
+    /// runtime. A `peers.json` in the directory replaces the configuration, and is removed.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(
+        options: Options,
+        disk: Arc<dyn Disk>,
+        connect: Arc<dyn Connect>,
+        machine: Arc<dyn StateMachine>,
+    ) -> Result<Self, StartError> {
+        Box::pin(Node::start(options, disk, connect, machine)).await.map(Self)
+    }
+
+    /// Answers another server's connection until it ends or this server stops. The caller vouches for the peer.
+    ///
+    /// # Errors
+    /// The connection failed, or a request was refused: [`InvalidData`](io::ErrorKind::InvalidData) if it broke the protocol.
+    pub async fn serve(&self, stream: impl Stream) -> io::Result<()> {
+        self.0.serve(Box::new(stream)).await
+    }
+
+    /// Founds a cluster. Either one of its voters does so, or several with the same servers.
+    ///
+    /// # Errors
+    /// The server [has state](Self::has_state), or no vote in the configuration.
+    pub async fn bootstrap(&self, configuration: Configuration) -> Result<(), Error> {
+        self.0.detach(Arc::clone(&self.0).bootstrap(configuration)).await
+    }
+
+    /// True once the server has been part of a cluster.
+    pub fn has_state(&self) -> bool {
+        self.0.has_state()
+    }
+
+    /// Id of this server.
+    pub fn id(&self) -> &str {
+        &self.0.options.id
+    }
+
+    /// Current role, leader and servers.
+    pub fn view(&self) -> View {
+        self.0.view.borrow().clone()
+    }
+
+    /// Changes of the [`view`](Self::view). The server waits while a value is borrowed: call none of its methods meanwhile.
+    pub fn watch(&self) -> watch::Receiver<View> {
+        self.0.view.subscribe()
+    }
+
+    /// Current positions in the log.
+    pub fn progress(&self) -> Progress {
+        let state = self.0.state();
+        let followers = state.tenure.iter().flat_map(|tenure| &tenure.followers);
+        let followers = followers.map(|(id, follower)| FollowerProgress {
+            id: id.clone(),
+            matched: follower.matched,
+            last_contact: follower.answered.map(|stamp| state.now - stamp.at),
+        });
+        Progress {
+            last: state.tail.last(),
+            committed: state.committed.index,
+            applied: state.applied,
+            snapshot: state.snapshot_position(),
+            followers: followers.collect(),
+        }
+    }
+
+    /// True if this server leads, has applied all that earlier leaders committed, and holds its lease at this moment.
+    pub fn leads(&self) -> bool {
+        self.0.leads()
+    }
+
+    /// Time since a leader was heard; zero while this server [leads](Self::leads). `None`: none was since the start.
+    pub fn last_contact(&self) -> Option<Duration> {
+        if self.leads() {
+            return Some(Duration::ZERO);
+        }
+        let state = self.0.state();
+        state.confirmed_at().or(state.contact).map(|at| state.now - at)
+    }
+
+    /// True once the state machine has all that the cluster had committed at some moment after this server's start. Before that it
+    /// may be empty, or older than what this server has answered before.
+    pub fn has_caught_up(&self) -> bool {
+        let state = self.0.state();
+        state.catch_up_to.is_some_and(|index| state.applied.index >= index)
+    }
+
+    /// Appends a command. It is queued by this call, so commands keep the order of their calls. The future is ready when the command
+    /// is on a quorum's disks and applied here.
+    ///
+    /// # Errors
+    /// After [`Error::LeadershipLost`] the command may take effect; after any other it does not.
+    pub fn propose(
+        &self,
+        data: Bytes,
+        extensions: Bytes,
+    ) -> impl Future<Output = Result<(Position, Output), Error>> + Send + use<> {
+        self.0.propose(Entry { data, extensions, ..Entry::proposed(Entry::COMMAND) })
+    }
+
+    /// Appends a barrier, and waits until it is applied with all entries before it.
+    ///
+    /// # Errors
+    /// As [`propose`](Self::propose).
+    pub async fn barrier(&self) -> Result<Position, Error> {
+        self.0.serving_term().await?;
+        Ok(self.0.propose(Entry::proposed(Entry::BARRIER)).await?.0)
+    }
+
+    /// Has a quorum confirm this leader. A read of the state machine after it shows every command that was acknowledged before
+    /// it, whatever clocks do. All callers between two heartbeats share one round.
+    ///
+    /// # Errors
+    /// This server does not lead, or stops leading.
+    pub async fn confirm(&self) -> Result<(), Error> {
+        self.0.confirm_term(self.0.serving_term().await?).await
+    }
+
+    /// Changes one server, after all earlier changes are committed, and waits until this one is.
+    ///
+    /// # Errors
+    /// As [`propose`](Self::propose); also if the result fails [`Configuration::check`].
+    pub async fn change(&self, change: Change) -> Result<(), Error> {
+        self.0.detach(Arc::clone(&self.0).change(change)).await
+    }
+
+    /// Hands leadership to the voter with the id `to`, or to the one with the longest log. Earlier commands end first; later ones
+    /// are refused.
+    ///
+    /// # Errors
+    /// This server does not lead, or no such voter took over within the heartbeat timeout.
+    pub async fn transfer(&self, to: Option<&str>) -> Result<(), Error> {
+        self.0.detach(Arc::clone(&self.0).transfer(to.map(str::to_owned))).await
+    }
+
+    /// Leaves elections to the others. A reluctant server still stands after six heartbeat timeouts without a leader, since it may
+    /// be the only one whose log can win.
+    pub fn set_reluctant(&self, reluctant: bool) {
+        self.0.state().reluctant = reluctant;
+    }
+
+    /// Takes a snapshot now, and begins to compact the log. Returns the snapshot's last entry.
+    ///
+    /// # Errors
+    /// Nothing is applied yet, or the snapshot cannot be written.
+    pub async fn snapshot(&self) -> Result<Position, Error> {
+        let node = Arc::clone(&self.0);
+        self.0.detach(async move { node.save_snapshot().await }).await
+    }
+
+    /// Replaces the state of the whole cluster by `image`, and waits until a quorum has it. The log goes on above `index`, in a new
+    /// term. This is for recovery from a backup: as in Go, the leader takes the state before it is committed.
+    ///
+    /// # Errors
+    /// After [`Error::LeadershipLost`] some servers may have the image and others not; after any other nothing has changed.
+    pub async fn restore(&self, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
+        self.0.detach(Arc::clone(&self.0).restore(index, image)).await
+    }
+
+    /// Reads the entries of `range` that the log still has.
+    ///
+    /// # Errors
+    /// The log's files cannot be read. The server stops then.
+    pub async fn entries(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        self.0.read_all(range).await
+    }
+
+    /// Stops the server and closes its log. Leadership is not handed over: [`transfer`](Self::transfer) does that.
+    pub async fn shutdown(&self) {
+        self.0.shutdown().await;
+    }
+}
+
+impl fmt::Debug for Raft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Raft").field("id", &self.id()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,295 @@
+//! Everything that a server knows of its cluster, and the decisions that follow from it.
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use crate::{
+    Configuration, Entry, Position, Role, Server, View,
+    storage::{SnapshotMeta, Vote},
+    tail::Tail,
+    tenure::{Stamp, Tenure},
+    timing::Timing,
+    wire::{AppendEntriesRequest, Header, VoteRequest},
+};
+
+/// A configuration with the position of its entry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Servers {
+    pub(crate) at: Position,
+    pub(crate) configuration: Arc<Configuration>,
+}
+
+/// State of a server. The engine changes vote and log here before it tells any peer of them.
+#[derive(Debug)]
+pub(crate) struct State {
+    own: Header,
+    timing: Timing,
+    random: fastrand::Rng,
+    /// Time of the current update.
+    pub(crate) now: Instant,
+    pub(crate) vote: Vote,
+    /// The vote's candidate has won.
+    pub(crate) decided: bool,
+    pub(crate) tail: Tail,
+    pub(crate) committed: Position,
+    pub(crate) applied: Position,
+    /// Newest snapshot of applied entries.
+    pub(crate) snapshot: Option<SnapshotMeta>,
+    pub(crate) applied_servers: Servers,
+    /// Configurations in the log that are not applied yet.
+    unapplied_servers: VecDeque<Servers>,
+    /// `Some` while this server is the elected leader.
+    pub(crate) tenure: Option<Tenure>,
+    /// Other server that leads this term, until it falls silent.
+    pub(crate) leader: Option<Header>,
+    /// Last time at which a leader was heard, or this server was a confirmed one.
+    pub(crate) contact: Option<Instant>,
+    /// Time of the next campaign.
+    pub(crate) campaign_at: Instant,
+    /// Elections that this server began since it last had a leader.
+    pub(crate) elections: u32,
+    /// Term for which the leader asked this server to stand.
+    pub(crate) invited: u64,
+    pub(crate) reluctant: bool,
+    /// First commit index of the whole cluster that this server learnt since its start.
+    pub(crate) catch_up_to: Option<u64>,
+    /// Error of the write to the log that is being retried.
+    pub(crate) disk_error: Option<String>,
+    pub(crate) stopped: bool,
+    pub(crate) failure: Option<Arc<str>>,
+    /// The [`View`] may have changed.
+    pub(crate) view_changed: bool,
+}
+
+impl State {
+    pub(crate) fn new(own: Header, timing: Timing, seed: u64, vote: Vote, tail: Tail, now: Instant) -> Self {
+        Self {
+            own,
+            timing,
+            random: fastrand::Rng::with_seed(seed),
+            now,
+            vote,
+            decided: false,
+            tail,
+            committed: Position::default(),
+            applied: Position::default(),
+            snapshot: None,
+            applied_servers: Servers::default(),
+            unapplied_servers: VecDeque::new(),
+            tenure: None,
+            leader: None,
+            contact: None,
+            campaign_at: now,
+            elections: 0,
+            invited: 0,
+            reluctant: false,
+            catch_up_to: None,
+            disk_error: None,
+            stopped: false,
+            failure: None,
+            view_changed: true,
+        }
+    }
+
+    /// Newest configuration in the log. It counts before it is committed.
+    pub(crate) fn servers(&self) -> &Servers {
+        self.unapplied_servers.back().unwrap_or(&self.applied_servers)
+    }
+
+    pub(crate) fn configuration(&self) -> &Arc<Configuration> {
+        &self.servers().configuration
+    }
+
+    pub(crate) fn snapshot_position(&self) -> Position {
+        self.snapshot.as_ref().map(|meta| meta.last).unwrap_or_default()
+    }
+
+    /// True if this server is the only voter.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.configuration().voters().map(|server| &server.id).eq([&self.own.id])
+    }
+
+    /// True if this server has a vote, or its loss is not committed: it may be the only one whose log can win then.
+    pub(crate) fn is_eligible(&self) -> bool {
+        self.configuration().is_voter(&self.own.id) || self.applied_servers.configuration.is_voter(&self.own.id)
+    }
+
+    /// The tenure, if this server leads `term`.
+    pub(crate) fn tenure_of(&mut self, term: u64) -> Option<&mut Tenure> {
+        self.tenure.as_mut().filter(|_| self.vote.term == term)
+    }
+
+    /// A random time below `most`.
+    pub(crate) fn jitter(&mut self, most: Duration) -> Duration {
+        most.mul_f64(self.random.f64())
+    }
+
+    /// Sets the next campaign to `after` and a random part of `spread` from now.
+    pub(crate) fn campaign_in(&mut self, after: Duration, spread: Duration) {
+        self.campaign_at = self.now + after + self.jitter(spread);
+    }
+
+    /// Sets the first campaign after a start. A pre-vote harms no living leader, so it need not wait for a timeout.
+    pub(crate) fn campaign_soon(&mut self, pre_vote: bool) {
+        let wait = if pre_vote { self.timing.step * 2 } else { self.timing.timeout };
+        let wait = if self.is_alone() { Duration::ZERO } else { wait };
+        self.campaign_in(wait, wait);
+        self.view_changed = true;
+    }
+
+    /// Takes the engine's new vote. True if it differs from the one on disk.
+    pub(crate) fn set_vote(&mut self, vote: Vote, decided: bool) -> bool {
+        let is_new = vote != self.vote;
+        let has_won = decided && vote.candidate == self.own.id && !self.stopped;
+        (self.vote, self.decided, self.leader) = (vote, decided, None);
+        if let Some(confirmed) = self.tenure.take().and_then(|ended| ended.confirmed) {
+            self.contact = Some(confirmed.at);
+        }
+        if has_won {
+            (self.tenure, self.elections) = (Some(Tenure::new(self.now)), 0);
+            self.catch_up_to.get_or_insert(self.tail.last().index + 1);
+        } else if self.vote.candidate != self.own.id {
+            self.campaign_in(self.timing.lease, self.timing.lease);
+        }
+        self.servers_changed();
+        is_new
+    }
+
+    /// Records a request of the leader. False if the sender is not known to lead the current term.
+    pub(crate) fn heard(&mut self, term: u64, from: &Header) -> bool {
+        if !(self.decided && self.vote.term == term && self.vote.candidate == from.id) {
+            return false;
+        }
+        if self.leader.as_ref() != Some(from) {
+            (self.leader, self.view_changed) = (Some(from.clone()), true);
+        }
+        (self.contact, self.elections) = (Some(self.now), 0);
+        self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
+        true
+    }
+
+    pub(crate) fn forget_leader(&mut self) {
+        self.view_changed |= self.leader.take().is_some();
+    }
+
+    /// Records that a follower has answered the request with `stamp` in `term`, and the index that its log matches up to.
+    pub(crate) fn answered(&mut self, term: u64, id: &str, stamp: Stamp, matched: Option<u64>) {
+        let configuration = Arc::clone(self.configuration());
+        let Some(tenure) = self.tenure.as_mut().filter(|_| self.vote.term == term) else { return };
+        let Some(follower) = tenure.followers.get_mut(id) else { return };
+        follower.answered = follower.answered.max(Some(stamp));
+        follower.matched = matched.unwrap_or(follower.matched);
+        tenure.count(&self.own.id, &configuration, self.now);
+    }
+
+    /// Time at which a quorum last confirmed this leader; `None`: none has, or this server does not lead.
+    pub(crate) fn confirmed_at(&self) -> Option<Instant> {
+        let confirmed = self.tenure.as_ref()?.confirmed?;
+        Some(if self.is_alone() { self.now } else { confirmed.at })
+    }
+
+    /// True if this server leads and has applied an entry of its own term, and with it all that earlier leaders committed.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.tenure.as_ref().is_some_and(|tenure| !tenure.paused) && self.applied.term == self.vote.term
+    }
+
+    /// True if a candidate may have this server's vote, provided that nobody else has it in that term.
+    pub(crate) fn would_vote(&self, request: &VoteRequest) -> bool {
+        let (candidate, last) = (&request.header.id, self.tail.last());
+        // A non-voter with a longer log may have been promoted in the entries that this server lacks.
+        let is_member = match self.configuration().server(candidate) {
+            Some(server) => server.voter || request.last() > last,
+            None => self.configuration().servers.is_empty(),
+        };
+        let leader_seen = match (&self.tenure, &self.leader) {
+            (Some(tenure), _) => self.confirmed_at().or(Some(tenure.since)),
+            (None, Some(leader)) if leader.id != *candidate => self.contact,
+            (None, _) => None,
+        };
+        let has_leader = leader_seen.is_some_and(|at| self.now < at + self.timing.promise);
+        is_member
+            && (request.leadership_transfer || !has_leader)
+            && request.term >= self.vote.term
+            && request.last() >= last
+            && self.disk_error.is_none()
+    }
+
+    /// True if a leader that has an entry at `position` cannot have what this server holds as committed.
+    pub(crate) fn contradicts(&self, position: Position) -> bool {
+        if position.index > self.committed.index {
+            return position.term < self.committed.term;
+        }
+        position.term > self.committed.term
+            || self.tail.has(self.committed) && self.tail.position(position.index).is_some_and(|own| own != position)
+    }
+
+    /// Last entry that a request shows to be committed. Go tells an index alone, which may lie beyond the entries that match.
+    pub(crate) fn commit_of(&self, request: &AppendEntriesRequest) -> Option<Position> {
+        let index = request.leader_commit_index.min(request.covered().index);
+        match index.checked_sub(request.prev_log_entry + 1) {
+            Some(offset) => request.entries.get(offset as usize).map(Entry::position),
+            None => self.tail.position(index).filter(|_| index > 0 && self.tail.has(request.previous())),
+        }
+    }
+
+    /// Appends an entry to the log.
+    pub(crate) fn push(&mut self, entry: Entry) {
+        self.note_configuration(&entry);
+        self.tail.push(entry);
+    }
+
+    /// Takes the configuration of an entry that is not applied yet, if it has one.
+    pub(crate) fn note_configuration(&mut self, entry: &Entry) {
+        if let Some(configuration) = entry.configuration() {
+            self.unapplied_servers.push_back(Servers { at: entry.position(), configuration: configuration.into() });
+            self.servers_changed();
+        }
+    }
+
+    pub(crate) fn truncate_after(&mut self, last: Position) {
+        self.tail.truncate_after(last);
+        self.unapplied_servers.retain(|servers| servers.at.index <= last.index);
+        self.servers_changed();
+    }
+
+    pub(crate) fn set_applied(&mut self, applied: Position) {
+        (self.applied, self.committed) = (applied, self.committed.max(applied));
+        let done = self.unapplied_servers.partition_point(|servers| servers.at.index <= applied.index);
+        if let Some(servers) = self.unapplied_servers.drain(..done).next_back() {
+            self.applied_servers = servers;
+        }
+    }
+
+    /// Records that the state machine holds a snapshot's content now.
+    pub(crate) fn set_installed(&mut self, meta: SnapshotMeta) {
+        self.set_applied(meta.last);
+        self.applied_servers = Servers { at: meta.configuration_at, configuration: meta.configuration.clone().into() };
+        self.snapshot = Some(meta);
+        self.servers_changed();
+    }
+
+    fn servers_changed(&mut self) {
+        self.view_changed = true;
+        let configuration = Arc::clone(self.configuration());
+        if let Some(tenure) = &mut self.tenure {
+            tenure.configure(&self.own.id, &configuration, self.now);
+        }
+    }
+
+    pub(crate) fn view(&self) -> View {
+        let (role, leader) = match &self.tenure {
+            _ if self.stopped => (Role::Shutdown, None),
+            Some(_) => (Role::Leader, Some(&self.own)),
+            None if self.elections > 0 && self.vote.candidate == self.own.id => (Role::Candidate, None),
+            None => (Role::Follower, self.leader.as_ref()),
+        };
+        View {
+            role,
+            term: self.vote.term,
+            leader: leader.map(|leader| Server { id: leader.id.clone(), address: leader.addr.clone(), voter: true }),
+            configuration: Arc::clone(self.configuration()),
+            configuration_index: self.servers().at.index,
+            failure: self.failure.clone(),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! A leader's time in office: its followers' answers, its lease, and the reads that wait for a quorum.
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::Instant,
+};
+
+use crate::{Configuration, latch::Latch};
+
+/// Bytes of proposals that may wait to be applied. Further ones are refused.
+pub const PROPOSED_BYTES_MAX: usize = 256 << 20;
+/// Number of proposals that may wait to be applied. Further ones are refused.
+pub const PROPOSALS_MAX: usize = 1 << 16;
+
+/// Moment at which a request went out. The number orders requests and reads that the clock cannot tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    pub(crate) number: u64,
+    pub(crate) at: Instant,
+}
+
+/// Another server, as its leader knows it.
+#[derive(Debug, Default)]
+pub(crate) struct Follower {
+    /// Newest request that it answered in this term.
+    pub(crate) answered: Option<Stamp>,
+    /// Index up to which its log equals the leader's.
+    pub(crate) matched: u64,
+    /// Asks its heartbeat task for a heartbeat now.
+    pub(crate) beat: Arc<Notify>,
+    /// Ends that task; `None`: it is not started yet.
+    pub(crate) dismissed: Option<Latch>,
+}
+
+/// State of a leader in one term. Dropping it wakes all that wait for the leader.
+#[derive(Debug)]
+pub(crate) struct Tenure {
+    /// Start of the time in which a quorum must answer.
+    pub(crate) since: Instant,
+    pub(crate) followers: BTreeMap<String, Follower>,
+    /// Leadership is being handed over, or the state restored: nothing is served.
+    pub(crate) paused: bool,
+    /// Bytes that proposals may still take.
+    pub(crate) budget: Arc<Semaphore>,
+    /// Tells proposers that the outcome of their entries is unknown.
+    pub(crate) lost: Latch,
+    /// Newest request that a quorum has answered.
+    pub(crate) confirmed: Option<Stamp>,
+    /// Number of the last request.
+    sent: u64,
+    /// Reads by the number of the last request before them; one element for all between two requests.
+    reads: VecDeque<(u64, Latch)>,
+}
+
+impl Tenure {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            followers: BTreeMap::new(),
+            paused: false,
+            budget: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
+            lost: Latch::default(),
+            confirmed: None,
+            sent: 0,
+            reads: VecDeque::new(),
+        }
+    }
+
+    /// Stamps a request that goes out now.
+    pub(crate) fn stamp(&mut self, now: Instant) -> Stamp {
+        self.sent += 1;
+        Stamp { number: self.sent, at: now }
+    }
+
+    /// Follows a new configuration.
+    pub(crate) fn configure(&mut self, own: &str, configuration: &Configuration, now: Instant) {
+        self.since = now;
+        self.followers.retain(|id, _| configuration.server(id).is_some());
+        for server in configuration.servers.iter().filter(|server| server.id != own) {
+            self.followers.entry(server.id.clone()).or_default();
+        }
+        self.count(own, configuration, now);
+    }
+
+    /// Counts the answers, and releases the reads that a quorum has confirmed.
+    pub(crate) fn count(&mut self, own: &str, configuration: &Configuration, now: Instant) {
+        let itself = Stamp { number: self.sent + 1, at: now };
+        let answer = |id: &str| if id == own { Some(itself) } else { self.followers.get(id)?.answered };
+        let answers = || configuration.voters().filter_map(|server| answer(&server.id));
+        let quorum = configuration.quorum();
+        self.confirmed = answers().filter(|stamp| answers().filter(|other| other >= stamp).count() >= quorum).max();
+        let confirmed = self.confirmed.map_or(0, |stamp| stamp.number);
+        let released = self.reads.partition_point(|(before, _)| *before < confirmed);
+        self.reads.drain(..released).for_each(|(_, read)| read.set());
+    }
+
+    /// Registers a read. Its latch is set when a quorum has answered a later request, or when the tenure ends.
+    pub(crate) fn read(&mut self, configuration: &Configuration) -> Latch {
+        if let Some((_, shared)) = self.reads.back().filter(|(before, _)| *before == self.sent) {
+            return shared.clone();
+        }
+        let voters = configuration.voters().filter_map(|server| self.followers.get(&server.id));
+        voters.for_each(|follower| follower.beat.notify_one());
+        let read = Latch::default();
+        self.reads.push_back((self.sent, read.clone()));
+        read
+    }
+}
+
+impl Drop for Tenure {
+    fn drop(&mut self) {
+        self.lost.set();
+        self.reads.iter().for_each(|(_, read)| read.set());
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.dismissed.iter().for_each(Latch::set);
+    }
+}

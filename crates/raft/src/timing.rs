@@ -1,0 +1,33 @@
+//! Times of elections and leases, all derived from the heartbeat timeout.
+use std::time::Duration;
+
+/// Times that follow from [`Options::heartbeat_timeout`](crate::Options::heartbeat_timeout).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    /// Silence of the leader after which a follower campaigns, and of a quorum after which the leader steps down.
+    pub(crate) timeout: Duration,
+    /// Time between two heartbeats.
+    pub(crate) heartbeat: Duration,
+    /// Time after a heartbeat was sent for which a quorum's answers let the leader serve.
+    pub(crate) lease: Duration,
+    /// Time after a heartbeat came for which a follower votes for no other. It exceeds the lease by more than clocks drift.
+    pub(crate) promise: Duration,
+    /// Unit of short waits, and the time between two requests to an idle follower. It does not grow with long timeouts, since
+    /// autopilot expects a contact every 200 ms whatever they are.
+    pub(crate) step: Duration,
+    /// Time without a leader after which a reluctant server campaigns. Go's servers have had two tries by then.
+    pub(crate) reluctance: Duration,
+}
+
+impl Timing {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            heartbeat: timeout / 10,
+            lease: timeout / 2,
+            promise: timeout * 3 / 4,
+            step: (timeout / 10).min(Duration::from_millis(100)),
+            reluctance: timeout * 6,
+        }
+    }
+}
