@@ -153,7 +153,8 @@ async fn a_partial_argument_is_answered_or_refused() {
         for past in [0, 1_000_000] {
             let request = mutate::acceptable(&full, past, filter);
             if let Called::Refused(fault) = server.send(name, &request).await {
-                panic!("{name} refuses what it should take: {fault}");
+                // A cluster of one has no server that could be removed.
+                assert!(name.starts_with("Operator.RaftRemovePeer"), "{name} refuses what it should take: {fault}");
             }
             for argument in mutate::variants(&request) {
                 // Any answer will do. Parked calls are kept, so that the lot evaluates them once more.
