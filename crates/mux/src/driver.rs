@@ -11,6 +11,7 @@ mod in_words; // TLS errors with cause and remedy as text
 mod lingering_close; // lingering close: the client can read why it is refused
 mod log; // limits repeated log lines to one a minute
 mod registry; // registry of live and recently closed connections
+mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
 mod stream; // connection type for handlers, plain or TLS
 mod tls; // TLS handshakes and the reasons of failed ones
@@ -27,6 +28,7 @@ pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX};
 pub use log::Quiet;
 use proconsul_tls::Tls;
 pub use registry::{Registry, RouteCounts};
+pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};
 pub use rewind::Rewind;
 pub use stream::Stream;
 

@@ -11,10 +11,14 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_types::metric;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{net::TcpListener, sync::watch, time::sleep};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    time::sleep,
+};
 
 use super::{
-    Registry, Serve, Settings,
+    RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings,
     dispatch::{ConnectionGuard, Dispatcher},
 };
 use crate::{ClientCounts, Reason};
@@ -71,7 +75,9 @@ pub async fn serve<H: Serve>(
     stop: impl Future<Output = ()>,
 ) {
     let dispatcher = Arc::new(Dispatcher { settings, handler, registry, stopping: watch::Sender::new(false) });
-    let counts = Arc::new(Mutex::new(ClientCounts::default()));
+    let (counts, reserved) = (Arc::default(), Arc::default());
+    let reserve = dispatcher.registry.reserve.as_ref();
+    let lane = reserve.filter(|_| dispatcher.settings.only.is_none());
     // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
     let accepted_total = match dispatcher.settings.only {
         None => metrics::counter!(metric::RPC_ACCEPT_CONN.name),
@@ -107,7 +113,14 @@ pub async fn serve<H: Serve>(
             }
         };
         pause = PAUSE_MIN;
-        let Some(slot) = ClientSlot::take(&counts, peer.ip(), dispatcher.settings.max_conns_per_client) else {
+        let is_server = lane.is_some_and(|reserve| reserve.is_server(peer.ip()));
+        let has_room = !reserve.is_some_and(|reserve| reserve.is_touched_by(&tcp));
+        let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), dispatcher.settings.max_conns_per_client));
+        let slot = slot.flatten();
+        let calls = lane.filter(|_| slot.is_some()).map(|reserve| &reserve.calls);
+        let of_reserve =
+            || is_server.then(|| ClientSlot::take(&reserved, peer.ip(), RESERVED_CONNECTIONS_PER_SERVER))?;
+        let Some(slot) = slot.or_else(of_reserve) else {
             dispatcher.registry.refused(peer, Reason::TooManyConnections);
             continue;
         };
@@ -115,7 +128,19 @@ pub async fn serve<H: Serve>(
         let guard =
             ConnectionGuard { registration: dispatcher.registry.register(peer), _slot: slot, _alive: receiver.clone() };
         let entry = Arc::clone(&guard.registration.entry);
-        let task = tokio::spawn(Arc::clone(&dispatcher).serve_connection(tcp, guard));
+        let dispatcher = Arc::clone(&dispatcher);
+        let task = match calls {
+            _ if is_server => tokio::spawn(dispatcher.serve_server(tcp, guard, calls.cloned())),
+            Some(calls) => {
+                let _entered = calls.enter();
+                let Ok(tcp) = tcp.into_std().and_then(TcpStream::from_std) else {
+                    guard.end(Reason::Reset);
+                    continue;
+                };
+                calls.spawn(dispatcher.serve_connection(tcp, guard))
+            }
+            None => tokio::spawn(dispatcher.serve_connection(tcp, guard)),
+        };
         entry.set_task(task.abort_handle());
     }
     dispatcher.stopping.send_replace(true);

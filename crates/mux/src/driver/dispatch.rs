@@ -3,7 +3,7 @@ use std::{future::Future, sync::Arc};
 
 use bytes::{Buf, Bytes};
 use proconsul_tls::{Incoming, Tls};
-use tokio::{net::TcpStream, sync::watch, time::Instant as Deadline};
+use tokio::{net::TcpStream, runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
 use tokio_rustls::rustls::ServerConfig;
 
 use super::{
@@ -38,7 +38,7 @@ pub(super) struct ConnectionGuard {
 impl ConnectionGuard {
     /// Releases the resources and records `reason`. A guard dropped without this belongs to a killed connection or a handler that
     /// panicked.
-    fn end(mut self, reason: Reason) {
+    pub(super) fn end(mut self, reason: Reason) {
         self.registration.reason = Some(reason);
     }
 }
@@ -105,6 +105,26 @@ impl<H: Serve> Dispatcher<H> {
                 Err(reason) => reason,
             };
             guard.end(reason);
+        }
+    }
+
+    /// Serves a connection from a server's address. Raft's stays on this runtime; any other moves to `calls`, or is refused if
+    /// that is `None` because the connection came in on the reserve.
+    pub(super) async fn serve_server(self: Arc<Self>, tcp: TcpStream, guard: ConnectionGuard, calls: Option<Handle>) {
+        let found = Arc::clone(&self).find_route(tcp, Arc::clone(&guard.registration.entry)).await;
+        match (found, calls) {
+            (Err(reason), _) => guard.end(reason),
+            (Ok(accepted), _) if accepted.route == Route::Raft => {
+                guard.end(Box::pin(self.handler.serve(accepted)).await)
+            }
+            (Ok(_), None) => guard.end(Reason::TooManyConnections),
+            (Ok(mut accepted), Some(calls)) => {
+                let _works_where_it_is = accepted.io.move_to(&calls);
+                // The set ends the task when an operator kills this one.
+                let mut moved = JoinSet::new();
+                moved.spawn_on(async move { guard.end(self.handler.serve(accepted).await) }, &calls);
+                moved.join_next().await;
+            }
         }
     }
 

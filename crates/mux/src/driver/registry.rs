@@ -13,12 +13,14 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_types::metric;
 
-use super::{Closed, Entry, Quiet, entry::DETECTING, history::History};
+use super::{Closed, Entry, Quiet, Reserve, entry::DETECTING, history::History};
 use crate::{ROW_COUNT, Reason, Row, rows};
 
 /// Registry of the port: live connections, the last closed ones with their reasons, and totals by route and reason.
 #[derive(Debug)]
 pub struct Registry {
+    /// Raft's share of all ports that register here.
+    pub(super) reserve: Option<Reserve>,
     live: Mutex<HashMap<u64, Arc<Entry>>>,
     next: AtomicU64,
     /// Number of connections accepted for each row, in the order of [`rows`].
@@ -48,6 +50,7 @@ pub struct RouteCounts {
 impl Default for Registry {
     fn default() -> Self {
         Self {
+            reserve: None,
             live: Mutex::default(),
             next: AtomicU64::new(1),
             accepted: [const { AtomicU64::new(0) }; ROW_COUNT],
@@ -62,6 +65,11 @@ impl Registry {
     /// Creates an empty registry.
     pub fn new() -> Arc<Self> {
         Arc::default()
+    }
+
+    /// Creates an empty registry whose ports keep a reserve for Raft.
+    pub fn with_reserve(reserve: Reserve) -> Arc<Self> {
+        Arc::new(Self { reserve: Some(reserve), ..Self::default() })
     }
 
     /// Returns every live connection, ordered by number, the oldest first.

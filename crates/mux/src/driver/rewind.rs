@@ -26,6 +26,10 @@ impl<IO> Rewind<IO> {
         &self.io
     }
 
+    pub(super) fn get_mut(&mut self) -> &mut IO {
+        &mut self.io
+    }
+
     /// Returns the bytes that were not read again, and the inner stream.
     pub fn into_parts(self) -> (Bytes, IO) {
         (self.ahead, self.io)

@@ -7,9 +7,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    runtime::Handle,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
@@ -47,6 +49,20 @@ impl Stream {
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
     pub(super) fn tls(ahead: Bytes, io: TlsIo, entry: Arc<Entry>) -> Self {
         Self { io: Io::Tls(Box::new(AutoFlush::new(Rewind::new(ahead, io)))), ended: false, entry }
+    }
+
+    /// Has `runtime` watch the socket from now on, so that a task there waits for no other runtime.
+    ///
+    /// # Errors
+    /// An error of the operating system. The connection stays where it is.
+    pub fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
+        let tcp = match &mut self.io {
+            Io::Plain(io) => io.get_mut(),
+            Io::Tls(io) => io.get_mut().get_mut().get_mut().0.get_mut(),
+        };
+        let _entered = runtime.enter();
+        *tcp = TcpStream::from_std(SockRef::from(&*tcp).try_clone()?.into())?;
+        Ok(())
     }
 
     /// Returns true for a TLS connection.
