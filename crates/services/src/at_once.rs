@@ -12,7 +12,7 @@ use crate::{Caller, Context};
 pub(crate) fn at_once<M, F>(context: &Arc<Context>, answer: F) -> impl Handler + use<M, F>
 where
     M: Method<Request: DeserializeOwned + RpcInfo, Reply: Serialize + Send + 'static>,
-    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync,
+    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
     in_any_datacenter::<M, _>(context, move |caller, request| {
         caller.context.check_destination(&request)?;
@@ -24,28 +24,41 @@ where
 pub(crate) fn in_any_datacenter<M, F>(context: &Arc<Context>, answer: F) -> impl Handler + use<M, F>
 where
     M: Method<Request: DeserializeOwned + RpcInfo, Reply: Serialize + Send + 'static>,
-    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync,
+    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
-    AtOnce { context: Arc::clone(context), answer, method: PhantomData::<fn(M)> }
+    AtOnce { context: Arc::clone(context), answer: Arc::new(answer), method: PhantomData::<fn(M)> }
 }
 
 struct AtOnce<M, F> {
     context: Arc<Context>,
-    answer: F,
+    answer: Arc<F>,
     method: PhantomData<fn(M)>,
 }
 
 impl<M, F> Handler for AtOnce<M, F>
 where
     M: Method<Request: DeserializeOwned + RpcInfo, Reply: Serialize + Send + 'static>,
-    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync,
+    F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let answered = decode::<M::Request>(call.body).and_then(|request| {
-            let rights = self.context.authorizers.of(request.token())?;
-            (self.answer)(Caller { context: &self.context, rights: &rights }, request)
-        });
-        HandlerFuture::ready(answered.map(|reply| Answer::Now(Reply::value(reply))))
+        let run = |context: &Context, answer: &F, request: M::Request| {
+            let rights = context.authorizers.of(request.token())?;
+            answer(Caller { context, rights: &rights }, request).map(|reply| Answer::Now(Reply::value(reply)))
+        };
+        let request = match decode::<M::Request>(call.body) {
+            Ok(request) => request,
+            Err(fault) => return HandlerFuture::ready(Err(fault)),
+        };
+        match self.context.confirmation(&request).filter(|_| self.context.check_datacenter(&request).is_ok()) {
+            None => HandlerFuture::ready(run(&self.context, &self.answer, request)),
+            Some(confirmation) => {
+                let (context, answer, body) = (Arc::clone(&self.context), Arc::clone(&self.answer), call.body.to_vec());
+                HandlerFuture::pending(async move {
+                    confirmation.await?;
+                    run(&context, &answer, decode(&body)?)
+                })
+            }
+        }
     }
 
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {

@@ -17,3 +17,4 @@ pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes}
 
 #[cfg(test)]
 mod tests;
+pub(crate) use method::complete;

@@ -4,7 +4,7 @@ use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, Store};
-use proconsul_structs::{RpcInfo, coordinate::DatacenterMap};
+use proconsul_structs::{RpcInfo, coordinate::DatacenterMap, query::QueryOptions};
 use proconsul_types::WireText;
 
 use crate::{
@@ -46,11 +46,20 @@ pub trait Leadership: Send + Sync {
     /// True while this server is the leader.
     fn leads(&self) -> bool;
 
-    /// Time since this server last heard of the leader; zero for the leader itself. `None`: it never has.
+    /// Time since this server last heard of the leader; zero for the leader itself. `None`: it never has, or its store may still be
+    /// older than it was before a restart. Nothing is answered from the store then.
     fn last_contact(&self) -> Option<Duration> {
         (self.leads() || !self.facts().leader.is_empty()).then_some(Duration::ZERO)
     }
+
+    /// Has a quorum confirm that this server leads, before a consistent read. `None`: it has no peers to ask.
+    fn confirm(&self) -> Option<Confirmation> {
+        None
+    }
 }
+
+/// Wait for a quorum's confirmation of the leader.
+pub type Confirmation = Pin<Box<dyn Future<Output = Result<(), Fault>> + Send>>;
 
 /// Datacenters whose servers this one reaches.
 pub trait Datacenters: Send + Sync {
@@ -177,12 +186,24 @@ impl Context {
     /// The call is for another server.
     pub fn check_destination(&self, request: &impl RpcInfo) -> Result<(), Fault> {
         self.check_datacenter(request)?;
-        let is_stale_allowed = || request.query_options().is_some_and(|options| options.allow_stale);
-        if self.leadership.leads() || is_stale_allowed() && self.leadership.last_contact().is_some() {
+        if self.leadership.leads() || request.query_options().is_some_and(|options| self.may_answer_stale(options)) {
             Ok(())
         } else {
             Err(WireText::NO_LEADER.into())
         }
+    }
+
+    /// True if a follower may answer. It leaves a caller that has seen a later index to the leader, so that time never goes back.
+    fn may_answer_stale(&self, options: &QueryOptions) -> bool {
+        options.allow_stale
+            && !options.require_consistent
+            && self.leadership.last_contact().is_some()
+            && (options.min_query_index <= 1 || options.min_query_index <= self.store.snapshot().index)
+    }
+
+    /// Confirmation that a request must wait for; `None`: it asks for no consistent read, or there is nobody to ask.
+    pub(crate) fn confirmation(&self, request: &impl RpcInfo) -> Option<Confirmation> {
+        request.query_options().filter(|options| options.require_consistent).and_then(|_| self.leadership.confirm())
     }
 }
 

@@ -38,7 +38,9 @@ mod write; // methods that append to the log
 
 use std::sync::Arc;
 
-pub use context::{Appended, Caller, Context, Datacenters, Elsewhere, Leadership, LeadershipFacts, Log, View};
+pub use context::{
+    Appended, Caller, Confirmation, Context, Datacenters, Elsewhere, Leadership, LeadershipFacts, Log, View,
+};
 pub use coordinate::{
     COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates, PENDING_NAME_BYTES_MAX,
 };

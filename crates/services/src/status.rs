@@ -20,7 +20,10 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
         answering(|_: &CallInfo, _: EmptyReadRequest, _: &[u8]| Ok(Answer::Now(Reply::value(Empty {})))),
     );
     registry.insert(Leader::INDEX, of_datacenter(context, |facts| Reply::value(facts.leader)));
-    registry.insert(Peers::INDEX, of_datacenter(context, |facts| Reply::value(facts.peers)));
+    registry.insert(
+        Peers::INDEX,
+        of_datacenter(context, |facts| Reply::value(Some(facts.peers).filter(|peers| !peers.is_empty()))),
+    );
     let here = Arc::clone(context);
     registry.insert(
         RaftStats::INDEX,
@@ -36,14 +39,14 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
     );
 }
 
-/// Handler that answers with a leadership fact of one datacenter.
+/// Handler that answers with a leadership fact of one datacenter, as this server knows it: with or without a leader.
 fn of_datacenter<F>(context: &Arc<Context>, tell: F) -> impl Handler + use<F>
 where
     F: Fn(LeadershipFacts) -> Reply + Send + Sync + 'static,
 {
     let here = Arc::clone(context);
     answering(move |_: &CallInfo, request: DcSpecificRequest, _: &[u8]| -> Result<Answer, Fault> {
-        here.check_destination(&request)?;
+        here.check_datacenter(&request)?;
         Ok(Answer::Now(tell(here.leadership.facts())))
     })
 }

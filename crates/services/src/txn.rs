@@ -15,14 +15,14 @@ use proconsul_structs::{
 };
 use proconsul_types::metric;
 
-use crate::{Access, Caller, Context, Rights, at_once::at_once, timed::Timed};
+use crate::{Access, Caller, Context, Rights, at_once::at_once, blocking::complete, timed::Timed};
 
 pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
     registry.insert(Apply::INDEX, Timed::new(&metric::TXN_APPLY, apply::ApplyHandler(Arc::clone(context))));
     registry.insert(Read::INDEX, Timed::new(&metric::TXN_READ, at_once::<Read, _>(context, read)));
 }
 
-/// Reads without the log. The server is the leader and alone, so its store is consistent.
+/// Reads without the log.
 fn read(caller: Caller<'_>, mut request: TxnReadRequest) -> Result<TxnReadResponse, Fault> {
     let ops = request.ops.as_deref_mut().unwrap_or_default();
     if let Some(errors) = vet::vet(caller, ops) {
@@ -32,12 +32,8 @@ fn read(caller: Caller<'_>, mut request: TxnReadRequest) -> Result<TxnReadRespon
     let mut response = caller.context.store.snapshot().txn_read(ops);
     let filtered = filter(caller.rights, &mut response.results);
     let anonymous = request.query_options.token.is_anonymous();
-    let query_meta = QueryMeta {
-        index: 1,
-        known_leader: true,
-        results_filtered_by_acls: filtered && !anonymous,
-        ..QueryMeta::default()
-    };
+    let mut query_meta = QueryMeta { results_filtered_by_acls: filtered, ..QueryMeta::default() };
+    complete(&mut query_meta, &*caller.context.leadership, anonymous);
     Ok(TxnReadResponse { response, query_meta })
 }
 

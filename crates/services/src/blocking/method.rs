@@ -81,7 +81,7 @@ struct BoundQuery<Q> {
 
 impl<Q: Query> Handler for QueryHandler<Q> {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        HandlerFuture::ready(self.answer(call))
+        self.begin(call).unwrap_or_else(|fault| HandlerFuture::ready(Err(fault)))
     }
 
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
@@ -90,14 +90,24 @@ impl<Q: Query> Handler for QueryHandler<Q> {
 }
 
 impl<Q: Query> QueryHandler<Q> {
-    fn answer(&self, Call { info, body }: Call<'_>) -> Result<Answer, Fault> {
-        let bound = &*self.0;
-        let lot = &bound.context.lot;
-        lot.count_query();
+    fn begin(&self, Call { info, body }: Call<'_>) -> Result<HandlerFuture, Fault> {
+        let context = &self.0.context;
+        context.lot.count_query();
         let request: <Q::Method as Method>::Request = decode(body)?;
-        bound.context.check_destination(&request)?;
-        let answer = self.answer_to(&request, &info, body)?;
-        bound.query.count(&request);
+        context.check_destination(&request)?;
+        let Some(confirmation) = context.confirmation(&request) else {
+            return Ok(HandlerFuture::ready(self.answer(&request, &info, body)));
+        };
+        let (handler, body) = (Self(Arc::clone(&self.0)), body.to_vec());
+        Ok(HandlerFuture::pending(async move {
+            confirmation.await?;
+            handler.answer(&decode(&body)?, &info, &body)
+        }))
+    }
+
+    fn answer(&self, request: &<Q::Method as Method>::Request, info: &CallInfo, body: &[u8]) -> Result<Answer, Fault> {
+        let answer = self.answer_to(request, info, body)?;
+        self.0.query.count(request);
         Ok(answer)
     }
 
@@ -157,15 +167,18 @@ impl<Q: Query> BoundQuery<Q> {
         let cache = self.context.lot.cache();
         let snapshot = self.context.store.snapshot();
         let view = View { context: &self.context, at: &snapshot, rights };
-        // A change of rights fires no watch, so only callers with all rights use the cache.
-        let index = rights.allows_all().then(|| self.query.index(view, request)).flatten();
+        // A change of rights fires no watch, so only callers with all rights use the cache. A follower's answers tell their
+        // age, which changes all the time.
+        let is_cached = rights.allows_all() && self.context.leadership.leads();
+        let index = is_cached.then(|| self.query.index(view, request)).flatten();
         if let Some(answer) = index.and_then(|index| cache.find(method, body, index)) {
             return Ok(Reply::Encoded(answer));
         }
         let mut watches = if index.is_some() { WatchSet::new() } else { WatchSet::off() };
         let found = self.look(request, rights, &snapshot, &mut watches)?;
+        let is_leaders = found.reply.meta().last_contact == Duration::ZERO.into() && found.reply.meta().known_leader;
         let reply = self.query.encodable(request, found.reply);
-        let Some(index) = index else { return Ok(Reply::Value(reply)) };
+        let Some(index) = index.filter(|_| is_leaders) else { return Ok(Reply::Value(reply)) };
         let mut encoded = Vec::new();
         reply.encode(&mut encoded).map_err(|error| Fault::unencodable(&error))?;
         let encoded = Bytes::from(encoded);
@@ -189,7 +202,7 @@ impl<Q: Query> BoundQuery<Q> {
 }
 
 /// Completes the metadata with what every answer has.
-fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, anonymous: bool) {
+pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, anonymous: bool) {
     if leadership.leads() {
         meta.known_leader = true;
     } else {
