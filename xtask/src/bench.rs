@@ -19,6 +19,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
 use crate::interop::go::{Go, Peers};
+use crate::interop::raft;
 use crate::interop::servers::{self, Ports, Profile, Server, workspace_root};
 use loads::{LOADS, Load, Port};
 use samples::{Samples, Side};
@@ -31,10 +32,11 @@ cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] 
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
   --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and
-                   read by our codec and by Go's. `router`: calls to other servers, and faults of these, which the full run leaves out
+                   read by our codec and by Go's. `router`: calls to other servers, and faults of these, which the full run leaves out.
+                   `raft`: our Raft beside hashicorp/raft, left out too; `raft/PART,PART` of writes, reads, recovery, snapshot, failover
   --units N        so many connections, parked queries or keys, where a load is about so many
   --no-micro       leave the crates' micro-benches out
-  --server PATH    run this server binary, do not build one
+  --server PATH    run this server binary, do not build one; for `raft`, the example kv_server
   --consul PATH    also measure this Consul, which is started like the others, for loads on a port without TLS
   --against H:P    measure a third server, which is already there, in the same turns; once for each kind of port
   --against-pid N  its process. Memory wants a fresh process each time, and is not measured there
@@ -66,6 +68,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.as_deref() == Some(structs::NAME) {
         println!("{}", structs::run(options.quick)?);
         return Ok(());
+    }
+    if let Some(selection) = options.only.as_deref().and_then(raft::selection) {
+        return raft::bench(&go, options.server.as_deref(), &selection, options.rounds, options.quick);
     }
     let peers = go.build(&workspace_root().join("tests/interop/go"))?;
     if options.only.as_deref() == Some(router::NAME) {

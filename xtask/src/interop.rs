@@ -3,6 +3,7 @@
 //! Needs Go, and the module proxy or a filled module cache. Without Go it reports that it skips; CI passes `--require-go`.
 
 pub(crate) mod go;
+pub(crate) mod raft; // clusters of Go and Rust servers
 pub(crate) mod servers;
 mod structs; // our encodings, decoded by Go
 mod tls;
@@ -26,7 +27,8 @@ cargo xtask interop [--require-go] [--release] [--server PATH] [--only REGEX] [-
   --release        build and run the server in the release profile
   --server PATH    run this server binary, do not build one
   --only REGEX     of the client suite, only the checks whose names match, those about TLS if it begins with `^tls/`; nothing
-                   else is run. `structs`: only what our structures encode, decoded by Go, and bad input
+                   else is run. `structs`: only what our structures encode, decoded by Go, and bad input. `raft`: only
+                   clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore
   --floor          check the suite itself against the Go server of this repository
   --against H:P    run the client suite against a server that is already there; nothing else is run
   --against-pid N  its process, for the checks that look at memory and descriptors
@@ -57,6 +59,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         println!("skipped: Go is not installed; no peer made of HashiCorp's modules was run");
         return Ok(());
     };
+    if let Some(selection) = options.only.as_deref().and_then(raft::selection) {
+        return raft::mixed(&go, options.profile, &selection);
+    }
     let peers = go.build(&workspace_root().join("tests/interop/go"))?;
     if let Some(addr) = &options.against {
         let grpc = options.against_grpc.iter().flat_map(|grpc| ["-grpc-addr", grpc.as_str()]);
@@ -98,6 +103,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         heading(&format!("our server restarted under load: {how}"));
         restart(&peers.client, &binary, how)?;
     }
+    heading("our Raft servers in clusters with hashicorp/raft");
+    raft::mixed(&go, options.profile, &[])?;
     heading("our client and gossip members with peers of HashiCorp's modules");
     our_side(&peers)
 }

@@ -40,22 +40,9 @@ impl Go {
     /// Builds every program of the module into its `bin`, which git ignores.
     pub(crate) fn build(&self, module: &Path) -> Result<Peers> {
         let bin = module.join("bin");
-        std::fs::create_dir_all(&bin).with_context(|| format!("making {}", bin.display()))?;
-        let programs: (&Path, &[&str]) =
-            (module, &["./cmd/client", "./cmd/server", "./cmd/load", "./cmd/pool", "./cmd/serfpeer", "./cmd/structs"]);
-        for (module, packages) in [programs, (&module.join("current"), &["."])] {
-            let vet =
-                Command::new("go").args(["vet", "./..."]).current_dir(module).status().context("running `go vet`")?;
-            ensure!(vet.success(), "`go vet` finds faults in {}", module.display());
-            let status = Command::new("go")
-                .args(["build", "-o"])
-                .arg(&bin)
-                .args(packages)
-                .current_dir(module)
-                .status()
-                .context("running `go build`")?;
-            ensure!(status.success(), "the Go programs of {} do not build", module.display());
-        }
+        let programs = ["./cmd/client", "./cmd/server", "./cmd/load", "./cmd/pool", "./cmd/serfpeer", "./cmd/structs"];
+        self.build_packages(module, &programs, &bin)?;
+        self.build_packages(&module.join("current"), &["."], &bin)?;
         let program = |name| bin.join(name);
         Ok(Peers {
             client: program("client"),
@@ -66,5 +53,21 @@ impl Go {
             serfpeer: program("serfpeer"),
             current: program("current"),
         })
+    }
+
+    /// Vets a module, and builds programs of it into `bin`.
+    pub(crate) fn build_packages(&self, module: &Path, packages: &[&str], bin: &Path) -> Result<()> {
+        std::fs::create_dir_all(bin).with_context(|| format!("making {}", bin.display()))?;
+        let vet = Command::new("go").args(["vet", "./..."]).current_dir(module).status().context("running `go vet`")?;
+        ensure!(vet.success(), "`go vet` finds faults in {}", module.display());
+        let status = Command::new("go")
+            .args(["build", "-o"])
+            .arg(bin)
+            .args(packages)
+            .current_dir(module)
+            .status()
+            .context("running `go build`")?;
+        ensure!(status.success(), "the Go programs of {} do not build", module.display());
+        Ok(())
     }
 }

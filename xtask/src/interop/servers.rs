@@ -71,7 +71,8 @@ pub(crate) fn build_example(package: &str, example: &str) -> Result<PathBuf> {
     build(&["-p", package, "--example", example], example, Profile::Release)
 }
 
-fn build(what: &[&str], target: &str, profile: Profile) -> Result<PathBuf> {
+/// Runs `cargo build` with the arguments in `what`, and returns the path of the binary named `target`.
+pub(super) fn build(what: &[&str], target: &str, profile: Profile) -> Result<PathBuf> {
     let mut command = Command::new(cargo());
     command
         .arg("build")
