@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use proconsul_services::Context;
 use proconsul_state::{Snapshot, WatchSet};
+use proconsul_structs::GoDuration;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Response, Status, metadata::MetadataValue};
 
@@ -65,8 +66,12 @@ fn with_facts<T>(context: &Context, found: Found<T>) -> Response<T> {
     // With zero, the client's next query would not wait.
     metadata.insert("index", MetadataValue::from(found.index.max(1)));
     metadata.insert("knownleader", MetadataValue::from_static(if known_leader { "true" } else { "false" }));
+    // In whole milliseconds, as metadata cannot hold the unit `µs`.
+    let contact = GoDuration::from(context.leadership.last_contact().unwrap_or_default()).0;
+    if let Ok(contact) = GoDuration(contact - contact % 1_000_000).to_string().parse() {
+        metadata.insert("lastcontact", contact);
+    }
     for (key, value) in [
-        ("lastcontact", "0s"),
         ("consistencylevel", ""),
         ("notmodified", "false"),
         ("backend", "blocking-query"),

@@ -2,6 +2,7 @@
 mod acl; // login and logout
 mod append; // writes to the log
 mod blocking; // blocking queries
+mod cluster; // the other servers of this datacenter
 mod config_entry; // exported services
 mod connect_ca; // roots and certificates of the mesh's authority
 mod dataplane; // features and Envoy's bootstrap parameters
@@ -18,11 +19,13 @@ mod read_waiters; // reads that wait for a change in the store
 mod reflection; // names and descriptors of the services
 mod registered; // services on their surfaces
 mod resource; // resource service of the v2 API
+mod routing; // choice of the server that answers a call
 mod server_discovery; // servers that are ready
 mod subscribe; // subscriptions to events
 #[cfg(test)]
 mod test_server; // server for tests
 
+pub use cluster::{Cluster, LeaderChannel};
 pub use health::{Health, LEADER, READY};
 pub use other_datacenters::OtherDatacenters;
 #[allow(deprecated, reason = "the name stays for programs that have it")]

@@ -4,21 +4,22 @@ use std::sync::Arc;
 use proconsul_proto::pboperator::{
     TransferLeaderRequest, TransferLeaderResponse, operator_service_server::OperatorService,
 };
-use proconsul_services::{Access, Context};
+use proconsul_services::{Access, Consensus, Context};
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::{Deps, options};
 
-/// Service of a cluster of one server, which has no other to transfer leadership to.
+/// Service of the leader.
 #[derive(Clone)]
 pub(crate) struct Operator {
     context: Arc<Context>,
     node_id: Arc<str>,
+    consensus: Arc<dyn Consensus>,
 }
 
 impl Operator {
-    pub(crate) fn new(deps: &Deps) -> Self {
-        Self { context: Arc::clone(&deps.context), node_id: Arc::clone(&deps.node_id) }
+    pub(crate) fn new(deps: &Deps, consensus: Arc<dyn Consensus>) -> Self {
+        Self { context: Arc::clone(&deps.context), node_id: Arc::clone(&deps.node_id), consensus }
     }
 }
 
@@ -30,12 +31,13 @@ impl OperatorService for Operator {
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         options::demand(&self.context, request.metadata(), Access::OperatorWrite)?;
         let id = request.into_inner().id;
-        Err(Status::unknown(if id.is_empty() {
-            "cannot find peer".to_owned()
-        } else if *id == *self.node_id {
-            "cannot transfer leadership to itself".to_owned()
-        } else {
-            format!("Could not find address for server id {id}")
-        }))
+        let to = Some(&*id).filter(|id| !id.is_empty());
+        if to == Some(&*self.node_id) {
+            return Err(Status::unknown("cannot transfer leadership to itself"));
+        } else if to.is_some_and(|id| self.consensus.servers().iter().all(|server| server.id != id)) {
+            return Err(Status::unknown(format!("Could not find address for server id {id}")));
+        }
+        self.consensus.transfer(to).await.map_err(|fault| options::unknown(&fault))?;
+        Ok(Response::new(TransferLeaderResponse { success: true }))
     }
 }

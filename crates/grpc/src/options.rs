@@ -21,7 +21,7 @@ const BOOLS: [&str; 5] =
     ["allow-not-modified-response", "allow-stale", "must-revalidate", "require-consistent", "use-cache"];
 const DURATIONS: [&str; 4] = ["max-age", MAX_QUERY_TIME_KEY, "max-stale-duration", "stale-if-error"];
 const MAX_QUERY_TIME_KEY: &str = "max-query-time";
-const MIN_QUERY_INDEX_KEY: &str = "min-query-index";
+pub(crate) const MIN_QUERY_INDEX_KEY: &str = "min-query-index";
 
 /// Decodes the query options. Like Consul, it also checks those that it does not use. Of a repeated key the first value counts.
 ///

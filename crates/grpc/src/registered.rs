@@ -15,7 +15,7 @@ use proconsul_proto_public::{
     pbresource::resource_service_server::ResourceServiceServer,
     pbserverdiscovery::server_discovery_service_server::ServerDiscoveryServiceServer,
 };
-use proconsul_services::Context;
+use proconsul_services::{Consensus, Context, SoleServer};
 use proconsul_types::{
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
@@ -23,7 +23,7 @@ use proconsul_types::{
 use tonic_reflection::server::Error;
 
 use crate::{
-    EXTERNAL_MESSAGE_BYTES_MAX, Health, OtherDatacenters, Surface,
+    Cluster, EXTERNAL_MESSAGE_BYTES_MAX, Health, OtherDatacenters, Surface,
     acl::Acl,
     config_entry::ConfigEntries,
     connect_ca::ConnectCa,
@@ -35,6 +35,7 @@ use crate::{
     read_waiters::ReadWaiters,
     reflection,
     resource::{Forwarding, Reaper, Resources, Watches},
+    routing::Routing,
     server_discovery::ServerDiscovery,
     subscribe::Subscribe,
 };
@@ -99,40 +100,69 @@ impl Surfaces {
     /// # Errors
     /// As [`new`](Self::new).
     pub fn with_other_datacenters(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>) -> Result<Self, Error> {
+        Self::build(deps, others, None)
+    }
+
+    /// As [`with_other_datacenters`](Self::with_other_datacenters), for a server of a cluster: it passes calls on to the leader,
+    /// and answers no read before it has its data.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn in_cluster(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>, cluster: Cluster) -> Result<Self, Error> {
+        Self::build(deps, others, Some(cluster))
+    }
+
+    fn build(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>, cluster: Option<Cluster>) -> Result<Self, Error> {
+        let consensus: Arc<dyn Consensus> = match &cluster {
+            Some(cluster) => Arc::clone(&cluster.consensus),
+            None => Arc::new(SoleServer::new(&deps.context, &deps.node_id, deps.version)),
+        };
+        let routing = Routing { context: Arc::clone(&deps.context), cluster: cluster.clone() };
         let new = |listener| Surface::new(listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
         let (health, health_service) = Health::new();
         let acl = AclServiceServer::new(Acl);
         let connect_ca = ConnectCaServiceServer::new(ConnectCa);
         let peer_streams = PeerStreamServiceServer::new(PeerStreams::new(&deps.context));
-        let discovery = ServerDiscoveryServiceServer::new(ServerDiscovery::new(deps));
+        let discovery = ServerDiscoveryServiceServer::new(ServerDiscovery::new(&deps.context, Arc::clone(&consensus)));
         let dataplane = DataplaneServiceServer::new(Dataplane::new(&deps.context));
-        let operator = OperatorServiceServer::new(Operator::new(deps));
+        let operator = OperatorServiceServer::new(Operator::new(deps, consensus));
         let resource_watches = Arc::new(Watches::default());
-        let resources = ResourceServiceServer::new(Resources::new(&deps.context, Arc::clone(&resource_watches)));
+        let resources = Resources::new(&deps.context, Arc::clone(&resource_watches)).in_cluster(cluster.clone());
+        let resources = ResourceServiceServer::new(resources);
+        let dns = DnsServiceServer::new(Dns::new(deps));
         let read_waiters = Arc::new(ReadWaiters::default());
         deps.context.store.follow(&read_waiters);
         let internal = new(Internal)
             .with(acl.clone())
-            .with_waiting(connect_ca.clone(), CONNECT_CA_WAITS)
-            .with_waiting(ConfigEntryServiceServer::new(ConfigEntries), &["GetResolvedExportedServices"])
-            .with_waiting(peer_streams.clone(), &["StreamResources"])
+            .with_waiting(routing.around(connect_ca.clone()), CONNECT_CA_WAITS)
             .with_waiting(
-                PeeringServiceServer::new(Peerings::new(&deps.context, &read_waiters)),
+                routing.around(ConfigEntryServiceServer::new(ConfigEntries)),
+                &["GetResolvedExportedServices"],
+            )
+            .with_waiting(routing.around(peer_streams.clone()), &["StreamResources"])
+            .with_waiting(
+                routing.around(PeeringServiceServer::new(Peerings::new(&deps.context, &read_waiters))),
                 &["GenerateToken", "Establish"],
             )
-            .with(operator.clone())
-            .with(resources.clone())
-            .with(Subscribe::new(&deps.context, others))
+            .with(routing.around(operator.clone()))
+            .with(routing.around(resources.clone()))
+            .with(Subscribe::new(&deps.context, others).in_cluster(cluster))
             .with(health_service.clone());
         let external = new(External)
             .with(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with_waiting(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX), CONNECT_CA_WAITS)
-            .with_waiting(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX), &["StreamResources"])
-            .with(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with_waiting(
+                routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)),
+                CONNECT_CA_WAITS,
+            )
+            .with_waiting(
+                routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)),
+                &["StreamResources"],
+            )
+            .with(routing.around(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(discovery.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with(DnsServiceServer::new(Dns::new(deps)).max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with(routing.around(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
+            .with(routing.around(dns.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
+            .with(routing.around(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(health_service);
         let raft_forwarding = new(RaftForwarding).with(ForwardingServiceServer::new(Forwarding::new(&deps.context)));
         Ok(Self {

@@ -12,6 +12,7 @@ mod deletion; // resources marked for deletion
 mod demo; // types for demonstration
 mod errors; // statuses with Consul's texts
 mod forwarding; // reads and writes that followers forward to the leader
+mod leader; // a follower's calls of the leader
 mod list; // List
 mod list_by_owner; // ListByOwner
 mod multicluster; // exported services
@@ -39,6 +40,7 @@ use proconsul_proto_public::pbresource::{
 use proconsul_services::Context;
 use tonic::{Request, Response, Status, async_trait};
 
+use crate::Cluster;
 use backend::Backend;
 pub(crate) use forwarding::Forwarding;
 pub use reaper::{Reaper, SECOND_PASS_DELAY};
@@ -57,6 +59,12 @@ impl Resources {
     pub(crate) fn new(context: &Arc<Context>, watches: Arc<Watches>) -> Self {
         context.store.follow(&watches);
         Self::with_watches(context, watches)
+    }
+
+    /// Makes writes and consistent reads go to the leader of this cluster.
+    pub(crate) fn in_cluster(mut self, cluster: Option<Cluster>) -> Self {
+        self.backend.cluster = cluster;
+        self
     }
 
     /// Service with `watches` that follow the store already.

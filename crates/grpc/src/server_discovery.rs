@@ -1,5 +1,6 @@
 //! `hashicorp.consul.serverdiscovery.ServerDiscoveryService`: the servers that are ready, now and after every change.
 use std::{
+    hash::{BuildHasher, RandomState},
     net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
@@ -11,41 +12,41 @@ use futures_core::Stream;
 use proconsul_proto_public::pbserverdiscovery::{
     Server, WatchServersRequest, WatchServersResponse, server_discovery_service_server::ServerDiscoveryService,
 };
-use proconsul_services::Context;
+use proconsul_services::{Consensus, ConsensusFuture, Context, autopilot::ready_servers};
 use proconsul_state::{Peer, WatchSet};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Request, Response, Status, async_trait};
 
-use crate::{Deps, options};
+use crate::options;
 
-/// Interval between two checks for ready servers: that of Consul's autopilot.
+/// Interval between two checks of the ready servers' addresses in the catalog. Changes that autopilot sees are sent at once.
 pub const READY_SERVERS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(crate) struct ServerDiscovery {
     context: Arc<Context>,
-    node_id: Arc<str>,
-    version: &'static str,
+    consensus: Arc<dyn Consensus>,
 }
 
 impl ServerDiscovery {
-    pub(crate) fn new(deps: &Deps) -> Self {
-        Self { context: Arc::clone(&deps.context), node_id: Arc::clone(&deps.node_id), version: deps.version }
+    pub(crate) fn new(context: &Arc<Context>, consensus: Arc<dyn Consensus>) -> Self {
+        Self { context: Arc::clone(context), consensus }
     }
 
-    /// Lists the ready servers: this one, while there is a leader.
+    /// Lists the servers that autopilot finds ready, by id.
     fn ready(&self, wan: bool) -> Vec<Server> {
-        let facts = self.context.leadership.facts();
-        let Some(address) = host(&facts.leader.to_str_lossy()) else { return Vec::new() };
-        let wan_address = || {
-            let snapshot = self.context.store.snapshot();
+        let (state, snapshot) = (self.consensus.state(), self.context.store.snapshot());
+        let wan_address = |id: &[u8]| {
             // The next tick reads it again, so nothing is watched.
-            let (_, node) = snapshot.node_by_id(Peer::LOCAL, self.node_id.as_bytes(), &mut WatchSet::default());
-            let node = node?;
+            let node = snapshot.node_by_id(Peer::LOCAL, id, &mut WatchSet::off()).1?;
             host_or_address(&node.tagged_addresses.as_ref()?.get(b"wan".as_slice())?.to_str_lossy())
         };
-        let address = if wan { wan_address().unwrap_or(address) } else { address };
-        vec![Server { id: self.node_id.to_string(), address, version: self.version.to_owned() }]
+        let servers = ready_servers(&state).filter_map(|server| {
+            let tagged = if wan { wan_address(&server.id) } else { None };
+            let address = tagged.or_else(|| host(&server.address.to_str_lossy()))?;
+            Some(Server { id: server.id.to_string(), address, version: server.version.to_string() })
+        });
+        servers.collect()
     }
 }
 
@@ -67,7 +68,8 @@ impl ServerDiscoveryService for ServerDiscovery {
         options::any_token(&self.context, request.metadata())?;
         let mut ticks = interval(READY_SERVERS_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Response::new(Watch { from: self.clone(), wan: request.get_ref().wan, sent: None, ticks }))
+        let changed = self.consensus.ready_changed();
+        Ok(Response::new(Watch { from: self.clone(), wan: request.get_ref().wan, sent: None, ticks, changed }))
     }
 }
 
@@ -78,16 +80,21 @@ pub(crate) struct Watch {
     /// List that the client has.
     sent: Option<Vec<Server>>,
     ticks: Interval,
+    changed: ConsensusFuture<()>,
 }
 
 impl Stream for Watch {
     type Item = Result<WatchServersResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Poller<'_>) -> Poll<Option<Self::Item>> {
-        while self.ticks.poll_tick(cx).is_ready() {
-            let servers = self.from.ready(self.wan);
+        while self.ticks.poll_tick(cx).is_ready() || self.changed.as_mut().poll(cx).is_ready() {
+            self.changed = self.from.consensus.ready_changed();
+            let mut servers = self.from.ready(self.wan);
             if !servers.is_empty() && self.sent.as_ref() != Some(&servers) {
                 self.sent = Some(servers.clone());
+                // Shuffled, so that clients which take the first server spread.
+                let order = RandomState::new();
+                servers.sort_by_key(|server| order.hash_one(&server.id));
                 return Poll::Ready(Some(Ok(WatchServersResponse { servers })));
             }
         }

@@ -30,7 +30,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::{OtherDatacenters, options, other_datacenters::one_message};
+use crate::{Cluster, OtherDatacenters, options, other_datacenters::one_message};
 
 /// Service that streams the events of a [`Feed`](proconsul_services::events::Feed).
 #[derive(Clone)]
@@ -38,6 +38,8 @@ pub(crate) struct Subscribe {
     context: Arc<Context>,
     /// `None`: no other datacenter can be reached.
     others: Option<Arc<dyn OtherDatacenters>>,
+    /// `None`: the server is alone, and always has its data.
+    cluster: Option<Cluster>,
 }
 
 impl NamedService for Subscribe {
@@ -55,7 +57,7 @@ impl Handler for Subscribe {
                         let datacenter = request.datacenter.clone();
                         return others.call(&datacenter, Request::from_parts(head, one_message(request))).await;
                     }
-                    None => service.subscribe(request),
+                    None => service.caught_up(request.index).await.and_then(|()| service.subscribe(request)),
                 },
                 Err(status) => Err(status),
             };
@@ -66,7 +68,17 @@ impl Handler for Subscribe {
 
 impl Subscribe {
     pub(crate) fn new(context: &Arc<Context>, others: Option<Arc<dyn OtherDatacenters>>) -> Self {
-        Self { context: Arc::clone(context), others }
+        Self { context: Arc::clone(context), others, cluster: None }
+    }
+
+    /// Makes subscriptions wait until this server has caught up with its cluster.
+    pub(crate) fn in_cluster(self, cluster: Option<Cluster>) -> Self {
+        Self { cluster, ..self }
+    }
+
+    async fn caught_up(&self, index: u64) -> Result<(), Status> {
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        cluster.caught_up(&self.context, index).await
     }
 
     fn is_for_another(&self, request: &SubscribeRequest) -> bool {

@@ -1,12 +1,17 @@
 //! Server for tests: a store, and a log that applies its entries at once.
-use std::sync::Arc;
+use std::{future::ready, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use proconsul_netrpc::Fault;
 use proconsul_services::{
-    Appended, Context, Leadership, LeadershipFacts, Log,
+    Appended, Context, Leadership, LeadershipFacts, Log, SoleServer,
     blocking::{Lot, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
+use proconsul_types::{GrpcListener, WireText};
+use tonic::{Status, codegen::BoxFuture};
+
+use crate::{Cluster, Handler, LeaderChannel};
 
 /// Log of one server, without replication.
 struct LocalLog {
@@ -32,19 +37,25 @@ impl Log for LocalLog {
 #[derive(Clone, Copy)]
 enum Leader {
     Here,
+    /// This server, as far as it knows.
+    Deposed,
     At(&'static str),
 }
 
 impl Leadership for Leader {
     fn facts(&self) -> LeadershipFacts {
         match self {
-            Self::Here => LeadershipFacts::default(),
+            Self::Here | Self::Deposed => LeadershipFacts::default(),
             Self::At(address) => LeadershipFacts { leader: (*address).into(), ..LeadershipFacts::default() },
         }
     }
 
     fn leads(&self) -> bool {
-        matches!(self, Self::Here)
+        matches!(self, Self::Here | Self::Deposed)
+    }
+
+    fn confirm(&self) -> Option<BoxFuture<(), Fault>> {
+        matches!(self, Self::Deposed).then(|| Box::pin(ready(Err(WireText::NO_LEADER.into()))) as BoxFuture<(), Fault>)
     }
 }
 
@@ -63,4 +74,33 @@ pub(crate) fn context() -> Arc<Context> {
 /// Follower of the leader at this address.
 pub(crate) fn following(leader: &'static str) -> Arc<Context> {
     server(Leader::At(leader))
+}
+
+/// Leader that no quorum confirms.
+pub(crate) fn deposed() -> Arc<Context> {
+    server(Leader::Deposed)
+}
+
+/// Channel to one surface of a leader; `None`: there is no leader.
+struct Channel<H>(GrpcListener, Option<H>);
+
+impl<H: Handler + Clone + 'static> LeaderChannel for Channel<H> {
+    fn connect(&self, surface: GrpcListener) -> BoxFuture<Box<dyn Handler>, Status> {
+        assert_eq!(surface, self.0);
+        let leader = self.1.clone().map(|leader| Box::new(leader) as Box<dyn Handler>);
+        Box::pin(ready(leader.ok_or_else(|| Status::unknown(WireText::NO_LEADER.to_string()))))
+    }
+}
+
+/// Cluster whose leader answers on this surface.
+pub(crate) fn cluster(
+    context: &Arc<Context>,
+    surface: GrpcListener,
+    leader: Option<impl Handler + Clone + 'static>,
+) -> Cluster {
+    Cluster::new(
+        Arc::new(SoleServer::new(context, "id", "")),
+        Arc::new(Channel(surface, leader)),
+        Duration::from_secs(1),
+    )
 }

@@ -7,11 +7,12 @@ use proconsul_proto_public::pbresource::{Id, Resource, Type};
 use proconsul_services::Context;
 use proconsul_state::{Entry, Outcome, ResourceMissing, ResourceQuery, Snapshot, WatchSet};
 use proconsul_structs::peering::StorageLog;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{GoQuoted, GrpcListener, WireText};
 use prost::Message;
 use tonic::metadata::MetadataMap;
 
-use crate::{append::append, options};
+use super::leader::{Leader, from_status};
+use crate::{Cluster, append::append, options};
 
 /// Metadata key of a read's consistency mode.
 const CONSISTENCY_KEY: &str = "x-consul-consistency-mode";
@@ -79,15 +80,17 @@ impl From<WireText> for StorageError {
     }
 }
 
-/// Store and log of a cluster of one server. Its store has every write that ended before a call, and so serves both consistency modes.
+/// Store and log of this server. A follower passes writes and consistent reads on to the leader.
 #[derive(Clone)]
 pub(super) struct Backend {
     pub(super) context: Arc<Context>,
+    /// `None`: nothing is passed on.
+    pub(super) cluster: Option<Cluster>,
 }
 
 impl Backend {
     pub(super) fn new(context: &Arc<Context>) -> Self {
-        Self { context: Arc::clone(context) }
+        Self { context: Arc::clone(context), cluster: None }
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
@@ -95,7 +98,12 @@ impl Backend {
     }
 
     /// Reads one resource.
-    pub(super) async fn read(&self, _: Consistency, id: &Id) -> Result<Arc<Resource>, StorageError> {
+    pub(super) async fn read(&self, consistency: Consistency, id: &Id) -> Result<Arc<Resource>, StorageError> {
+        if let Some(leader) = self.reader(consistency).await? {
+            let found: pbstorage::ReadResponse =
+                leader.call("Read", pbstorage::ReadRequest { id: Some(id.clone()) }).await?;
+            return found.resource.map(Arc::new).ok_or(StorageError::NotFound);
+        }
         self.snapshot().resource(id).map_err(|missing| match missing {
             ResourceMissing::NotFound => StorageError::NotFound,
             ResourceMissing::OtherVersion(stored) => {
@@ -105,8 +113,21 @@ impl Backend {
     }
 
     /// Lists the resources that match a query.
-    pub(super) async fn list(&self, _: Consistency, query: &ResourceQuery) -> Vec<Arc<Resource>> {
-        self.snapshot().list_resources(query, &mut WatchSet::off()).cloned().collect()
+    pub(super) async fn list(
+        &self,
+        consistency: Consistency,
+        query: pbstorage::ListRequest,
+    ) -> Result<Vec<Arc<Resource>>, StorageError> {
+        if let Some(leader) = self.reader(consistency).await? {
+            let found: pbstorage::ListResponse = leader.call("List", query).await?;
+            return Ok(found.resources.into_iter().map(Arc::new).collect());
+        }
+        let query = ResourceQuery::new(
+            &query.r#type.unwrap_or_default(),
+            &query.tenancy.unwrap_or_default(),
+            &query.name_prefix,
+        );
+        Ok(self.snapshot().list_resources(&query, &mut WatchSet::off()).cloned().collect())
     }
 
     /// Lists the resources that an owner has.
@@ -116,7 +137,12 @@ impl Backend {
 
     /// Writes a resource if the stored one has the same version. Returns it with its new version.
     pub(super) async fn write_cas(&self, resource: Resource) -> Result<Arc<Resource>, StorageError> {
-        match self.append(Request::Write(pbstorage::WriteRequest { resource: Some(resource) })).await? {
+        let request = pbstorage::WriteRequest { resource: Some(resource) };
+        if let Some(leader) = self.leader().await? {
+            let written: pbstorage::WriteResponse = leader.call("Write", request).await?;
+            return written.resource.map(Arc::new).ok_or_else(unexpected);
+        }
+        match self.append(Request::Write(request)).await? {
             Outcome::Resource(resource) => Ok(resource),
             _ => Err(unexpected()),
         }
@@ -124,10 +150,35 @@ impl Backend {
 
     /// Deletes a resource if it has this version.
     pub(super) async fn delete_cas(&self, id: Id, version: String) -> Result<(), StorageError> {
-        match self.append(Request::Delete(pbstorage::DeleteRequest { id: Some(id), version })).await? {
+        let request = pbstorage::DeleteRequest { id: Some(id), version };
+        if let Some(leader) = self.leader().await? {
+            return leader.call("Delete", request).await;
+        }
+        match self.append(Request::Delete(request)).await? {
             Outcome::Nothing => Ok(()),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Connects to the leader. `None`: this server answers.
+    async fn leader(&self) -> Result<Option<Leader>, StorageError> {
+        let Some(cluster) = &self.cluster else { return Ok(None) };
+        Ok(cluster.leader(&self.context, GrpcListener::RaftForwarding).await.map_err(from_status)?.map(Leader))
+    }
+
+    /// Finds the server that answers a read. `None`: this one's store may be read now.
+    async fn reader(&self, consistency: Consistency) -> Result<Option<Leader>, StorageError> {
+        if consistency == Consistency::Eventual {
+            return Ok(None);
+        }
+        let leader = self.leader().await?;
+        if leader.is_none()
+            && let Some(confirmation) = self.context.leadership.confirm()
+        {
+            let inconsistent = |fault| StorageError::Other(format!("cannot satisfy consistency requirements: {fault}"));
+            confirmation.await.map_err(inconsistent)?;
+        }
+        Ok(leader)
     }
 
     async fn append(&self, request: Request) -> Result<Outcome, StorageError> {

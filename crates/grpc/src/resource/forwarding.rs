@@ -10,7 +10,6 @@ use proconsul_proto::pbstorage::{
     WriteRequest, WriteResponse, forwarding_service_server::ForwardingService,
 };
 use proconsul_services::Context;
-use proconsul_state::ResourceQuery;
 use tonic::{Code, Request, Response, Status, async_trait};
 
 use super::{
@@ -49,7 +48,8 @@ fn to_status(error: StorageError) -> Status {
     status(code, error)
 }
 
-const DETAILS: &str = "hashicorp.consul.internal.storage.raft.GroupVersionMismatchErrorDetails";
+/// Full name of the message that tells of another version.
+pub(super) const DETAILS: &str = "hashicorp.consul.internal.storage.raft.GroupVersionMismatchErrorDetails";
 
 #[async_trait]
 impl ForwardingService for Forwarding {
@@ -72,10 +72,7 @@ impl ForwardingService for Forwarding {
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
-        let ListRequest { r#type, tenancy, name_prefix } = request.into_inner();
-        let (kind, tenancy) = (r#type.unwrap_or_default(), tenancy.unwrap_or_default());
-        let query = ResourceQuery::new(&kind, &tenancy, &name_prefix);
-        let resources = self.backend.list(Consistency::Strong, &query).await;
+        let resources = self.backend.list(Consistency::Strong, request.into_inner()).await.map_err(to_status)?;
         Ok(Response::new(ListResponse { resources: resources.into_iter().map(Arc::unwrap_or_clone).collect() }))
     }
 }

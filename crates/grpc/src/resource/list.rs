@@ -1,14 +1,15 @@
 //! List: lists resources of one type.
 use std::sync::Arc;
 
+use proconsul_proto::pbstorage;
 use proconsul_proto_public::pbresource::{ListRequest, ListResponse, Resource};
-use proconsul_state::{ResourceQuery, WILDCARD};
+use proconsul_state::WILDCARD;
 use tonic::{Request, Status};
 
 use super::{
     Resources,
     backend::Consistency,
-    errors::required,
+    errors::{internal, required},
     registry::{Registration, Scope, full_name, resolve},
     rights::{rights_of, token_of},
     validate,
@@ -34,9 +35,10 @@ impl Resources {
         kind.may_list(&rights)?;
         validate::fill_in(kind.scope, &mut tenancy);
 
-        let query = ResourceQuery::new(&r#type, &tenancy, &name_prefix);
+        let query = pbstorage::ListRequest { r#type: Some(r#type), tenancy: Some(tenancy), name_prefix };
+        let found = self.backend.list(Consistency::requested(&metadata), query).await;
         let mut resources = Vec::new();
-        for resource in self.backend.list(Consistency::requested(&metadata), &query).await {
+        for resource in found.map_err(|error| internal("failed list", error))? {
             if is_of_version(&resource, kind) && kind.is_visible(&rights, &resource)? {
                 resources.push(Arc::unwrap_or_clone(resource));
             }

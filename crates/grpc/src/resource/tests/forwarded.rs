@@ -1,8 +1,27 @@
 //! Reads and writes that followers forward to the leader.
-use proconsul_proto::{pbstatus, pbstorage, pbstorage::forwarding_service_server::ForwardingService};
+use proconsul_proto::{
+    pbstatus, pbstorage,
+    pbstorage::forwarding_service_server::{ForwardingService, ForwardingServiceServer},
+};
+use proconsul_types::GrpcListener;
 use prost::Message;
 
 use super::*;
+use crate::{
+    resource::{
+        Forwarding,
+        backend::{Backend, Consistency, StorageError},
+    },
+    test_server,
+};
+
+/// Storage of a follower whose own store stays empty.
+fn follower(leader: Forwarding) -> Backend {
+    let context = test_server::following("leader");
+    let cluster =
+        test_server::cluster(&context, GrpcListener::RaftForwarding, Some(ForwardingServiceServer::new(leader)));
+    Backend { context, cluster: Some(cluster) }
+}
 
 fn write(resource: Resource) -> Request<pbstorage::WriteRequest> {
     Request::new(pbstorage::WriteRequest { resource: Some(resource) })
@@ -58,4 +77,27 @@ async fn requests_that_say_nothing_harm_nobody() {
     assert_eq!(code(forwarding.list(blank())).await.0, Code::Ok);
     assert_eq!(code(forwarding.delete(blank())).await.0, Code::Ok);
     assert_eq!(code(forwarding.write(blank())).await.0, Code::Ok);
+}
+
+#[tokio::test]
+async fn a_follower_gets_the_leaders_answers_and_errors() {
+    let follower = follower(World::new().forwarding());
+    let with_uid = |uid: &str| Resource { id: Some(Id { uid: uid.into(), ..id(artist(), "a") }), ..an_artist("a") };
+    let written = follower.write_cas(with_uid("u")).await.unwrap();
+    assert!(matches!(follower.write_cas(with_uid("u")).await, Err(StorageError::CasFailure)));
+    assert!(matches!(follower.write_cas(with_uid("w")).await, Err(StorageError::WrongUid)));
+    assert_eq!(follower.read(Consistency::Strong, &id_of(&written)).await.unwrap(), written);
+    assert!(matches!(follower.read(Consistency::Eventual, &id_of(&written)).await, Err(StorageError::NotFound)));
+    let older = follower.read(Consistency::Strong, &id(kind("demo", "v1", "Artist"), "a")).await;
+    assert!(matches!(older, Err(StorageError::OtherVersion { stored, .. }) if stored == written));
+    let all = pbstorage::ListRequest { r#type: Some(artist()), tenancy: Some(tenancy("*", "*")), ..Default::default() };
+    assert_eq!(follower.list(Consistency::Strong, all).await.unwrap().len(), 1);
+    follower.delete_cas(id_of(&written), written.version.clone()).await.unwrap();
+    assert!(matches!(follower.read(Consistency::Strong, &id_of(&written)).await, Err(StorageError::NotFound)));
+}
+
+#[tokio::test]
+async fn a_deposed_leader_answers_no_consistent_read() {
+    let read = follower(Forwarding::new(&test_server::deposed())).read(Consistency::Strong, &id(artist(), "a")).await;
+    assert_eq!(read.unwrap_err().to_string(), "cannot satisfy consistency requirements: No cluster leader");
 }
