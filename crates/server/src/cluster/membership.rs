@@ -1,0 +1,164 @@
+//! Membership of the cluster: its founding, and servers that come and go. The decisions are those of [`Autopilot`].
+mod bootstrap; // `bootstrap_expect`
+mod consensus; // answers for operators
+mod lead; // the leader's changes of the configuration
+mod mixed; // restraint among Consul servers
+mod observe; // facts for autopilot
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use proconsul_gossip::Pool;
+use proconsul_raft::{Change, Raft, Role, View};
+use proconsul_router::Router;
+use proconsul_services::{
+    Log,
+    autopilot::{Autopilot, Observation},
+};
+use proconsul_state::Store;
+use proconsul_structs::operator::AutopilotState;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::ClusterConfig;
+
+/// Longest time between two looks at the servers.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shortest time between two looks, however often members change.
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time for which a server that has left waits for its removal from the configuration: Consul's.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Parts of a server that membership works with.
+pub(crate) struct Parts {
+    pub(crate) raft: Raft,
+    pub(crate) lan: Pool,
+    pub(crate) wan: Option<Pool>,
+    pub(crate) router: Router,
+    pub(crate) store: Arc<Store>,
+    pub(crate) log: Arc<dyn Log>,
+    pub(crate) config: ClusterConfig,
+    pub(crate) node: String,
+    pub(crate) datacenter: String,
+}
+
+/// Driver of autopilot on one server.
+pub(crate) struct Membership {
+    parts: Parts,
+    autopilot: Mutex<Autopilot>,
+    /// Latest observation, with the view of Raft that it was made in.
+    observed: watch::Sender<Option<Arc<(View, Observation)>>>,
+    /// Latest state. Receivers are woken only if the ready servers change.
+    state: watch::Sender<Arc<AutopilotState>>,
+    member_changes: watch::Sender<()>,
+    is_leaving: AtomicBool,
+}
+
+impl Membership {
+    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+        Arc::new(Self {
+            parts,
+            autopilot: Mutex::default(),
+            observed: watch::Sender::new(None),
+            state: watch::Sender::new(Arc::default()),
+            member_changes: watch::Sender::new(()),
+            is_leaving: AtomicBool::new(false),
+        })
+    }
+
+    /// Founds the cluster if the server is set to, and observes the servers until the future is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let observing = async {
+            let (mut looks, mut warnings) = (self.looks(), Warnings::default());
+            loop {
+                self.parts.raft.set_reluctant(self.is_leaving.load(Relaxed) || !self.successors().is_empty());
+                self.observe().await;
+                warnings.set(self.restraint());
+                looks.next().await;
+            }
+        };
+        tokio::join!(self.bootstrap(), observing);
+    }
+
+    /// Takes note that a server of the datacenter's pool has changed.
+    pub(crate) fn members_changed(&self) {
+        self.member_changes.send_replace(());
+    }
+
+    /// Gives up leadership before the pools are left, so that another leader removes this server.
+    pub(crate) async fn leave_raft(&self) {
+        let raft = &self.parts.raft;
+        self.is_leaving.store(true, Relaxed);
+        raft.set_reluctant(true);
+        let view = raft.view();
+        if view.role != Role::Leader || !self.is_removable(&view) {
+            return;
+        }
+        if let Err(transfer) = raft.transfer(None).await
+            && let Err(removal) = raft.change(Change::Remove(raft.id().to_owned())).await
+        {
+            tracing::warn!(%transfer, %removal, "this server leaves without a successor");
+        }
+    }
+
+    /// Waits until the leader has removed this server, after the pools were left.
+    pub(crate) async fn removed(&self) {
+        let mut views = self.parts.raft.watch();
+        if timeout(REMOVAL_TIMEOUT, views.wait_for(|view| !self.is_removable(view))).await.is_err() {
+            tracing::warn!(
+                "this server has left, but did not see its removal; check `proconsul operator raft list-peers`"
+            );
+        }
+    }
+
+    /// True if this server is in the configuration, and another one votes.
+    fn is_removable(&self, View { configuration, .. }: &View) -> bool {
+        let id = self.parts.raft.id();
+        configuration.server(id).is_some() && configuration.voters().any(|voter| voter.id != id)
+    }
+
+    fn looks(&self) -> Looks {
+        Looks { members: self.member_changes.subscribe(), views: self.parts.raft.watch() }
+    }
+}
+
+/// Occasions for a look at the servers.
+struct Looks {
+    members: watch::Receiver<()>,
+    views: watch::Receiver<View>,
+}
+
+impl Looks {
+    async fn next(&mut self) {
+        sleep(LOOK_PAUSE).await;
+        tokio::select! {
+            Ok(()) = self.members.changed() => {}
+            Ok(()) = self.views.changed() => {}
+            () = sleep(LOOK_INTERVAL - LOOK_PAUSE) => {}
+        }
+    }
+}
+
+/// Warnings that hold at present, at most one for each server.
+#[derive(Default)]
+struct Warnings(Vec<String>);
+
+impl Warnings {
+    /// Replaces the warnings, and logs the new ones.
+    fn set(&mut self, present: impl IntoIterator<Item = String>) {
+        let earlier = std::mem::replace(&mut self.0, present.into_iter().collect());
+        for warning in self.0.iter().filter(|warning| !earlier.contains(warning)) {
+            tracing::warn!("{warning}");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Restraint among Consul servers: no vote unless asked for, and no leadership without the duties that the cluster uses.
+//!
+//! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
+//! `Status.RaftStats` is never healthy.
+use proconsul_raft::{Server, View};
+use proconsul_services::{
+    Consensus,
+    autopilot::{Member, Presence},
+    duties::{self, Duty},
+};
+
+use super::Membership;
+use crate::cluster::MixedRole;
+
+impl Membership {
+    /// Lists the living Consul voters, the healthy ones first, if one of them must lead in this server's place.
+    pub(crate) fn successors(&self) -> Vec<String> {
+        let (view, mut consuls) = (self.parts.raft.view(), self.members());
+        consuls.retain(|it| it.is_consul && it.presence == Presence::Alive && view.configuration.is_voter(&it.id));
+        if consuls.is_empty() || self.parts.config.mixed_role == MixedRole::Leader || self.missing_duties().is_empty() {
+            return Vec::new();
+        }
+        let state = self.state();
+        let is_healthy =
+            |id: &str| state.servers.iter().flatten().any(|(of, server)| *of == id && server.health.healthy);
+        consuls.sort_by_key(|consul| !is_healthy(&consul.id));
+        consuls.into_iter().map(|consul| consul.id).collect()
+    }
+
+    /// Returns the error with which `Status.RaftStats` is refused, so that no leader gives this server a vote.
+    pub(crate) fn withholds_stats(&self) -> Option<String> {
+        let remedy = match (self.parts.config.read_replica, self.parts.config.mixed_role) {
+            (true, _) => "it is a read replica",
+            (false, MixedRole::NonVoter) => "for a vote, restart it with mixed_cluster_role = \"voter\"",
+            (false, MixedRole::Voter | MixedRole::Leader) => return None,
+        };
+        let (view, node) = (self.parts.raft.view(), &self.parts.node);
+        (!view.configuration.is_voter(self.parts.raft.id()) && may_have_consul_voters(&view, &self.members()))
+            .then(|| format!("proconsul server {node} withholds its Raft stats to stay a non-voter among Consul servers: {remedy}"))
+    }
+
+    /// Describes the role that this server declines, or the duties that it leads without.
+    pub(super) fn restraint(&self) -> Option<String> {
+        let raft = &self.parts.raft;
+        let view = raft.view();
+        if !view.configuration.is_voter(raft.id()) {
+            return self.withholds_stats().filter(|_| self.members().iter().any(|member| member.is_consul));
+        }
+        let stance = match (self.successors().is_empty(), raft.leads()) {
+            (false, _) => "leaves leadership to Consul servers (mixed_cluster_role = \"leader\" overrides this), as",
+            (true, true) => "leads although",
+            (true, false) => return None,
+        };
+        let missing: Vec<_> =
+            self.missing_duties().iter().map(|it| format!("{} ({})", it.name, it.consequence)).collect();
+        (!missing.is_empty())
+            .then(|| format!("this server {stance} it lacks duties that the cluster uses: {}", missing.join("; ")))
+    }
+
+    fn missing_duties(&self) -> Vec<&'static Duty> {
+        let primary = &self.parts.config.primary_datacenter;
+        duties::missing(&self.parts.store.snapshot(), !primary.is_empty() && *primary != self.parts.datacenter)
+    }
+}
+
+/// True unless gossip shows that no Consul server votes. One answer with stats is enough for a promotion, so doubt counts as yes.
+fn may_have_consul_voters(view: &View, members: &[Member]) -> bool {
+    let is_consul = |server: &Server| members.iter().find(|it| it.id == server.id).map(|it| it.is_consul);
+    let leader_may_be = view.leader.as_ref().map(|leader| is_consul(leader).unwrap_or(true));
+    // A pool that has the leader has every living server, so that an unknown voter is a dead one then.
+    let voter_may_be = |voter| is_consul(voter).unwrap_or(leader_may_be.is_none());
+    leader_may_be == Some(true) || view.configuration.voters().any(voter_may_be)
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_raft::Configuration;
+
+    use super::*;
+
+    #[test]
+    fn a_server_that_gossip_does_not_know_may_be_consul_unless_proconsul_leads() {
+        let members = ["c", "p"].map(|id| Member { id: id.into(), is_consul: id == "c", ..Member::default() });
+        let voter = |id: char| Server { id: id.into(), voter: true, ..Server::default() };
+        for (voters, leader, expected) in [
+            ("", None, false),
+            ("p", Some('p'), false),
+            ("pc", Some('p'), true),
+            ("p", Some('c'), true),
+            ("", Some('?'), true),
+            ("p?", None, true),
+            ("p?", Some('p'), false),
+        ] {
+            let mut view = View::default();
+            view.configuration = Configuration { servers: voters.chars().map(voter).collect() }.into();
+            view.leader = leader.map(voter);
+            assert_eq!(may_have_consul_voters(&view, &members), expected, "{voters} led by {leader:?}");
+        }
+    }
+}
