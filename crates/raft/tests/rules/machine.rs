@@ -1,0 +1,44 @@
+//! A state machine that lists its commands. Its snapshot has one on each line.
+use std::{any::Any, io, sync::Arc};
+
+use parking_lot::Mutex;
+use proconsul_raft::{Entry, Image, Output, StateMachine};
+
+/// Command that the machine cannot apply.
+pub(crate) const UNKNOWN: &str = "FutureRequestType";
+
+#[derive(Default)]
+pub(crate) struct Machine(pub(crate) Mutex<Vec<String>>);
+
+struct Lines(String);
+
+impl StateMachine for Machine {
+    fn apply(&self, entries: &[Entry]) -> Result<Vec<Output>, String> {
+        for entry in entries.iter().filter(|entry| entry.kind == Entry::COMMAND) {
+            if entry.data == UNKNOWN {
+                return Err(format!("{UNKNOWN} at index {}", entry.index));
+            }
+            self.0.lock().push(String::from_utf8(entry.data.to_vec()).unwrap());
+        }
+        Ok(entries.iter().map(|_| Box::new(()) as Output).collect())
+    }
+
+    fn image(&self) -> Arc<dyn Image> {
+        Arc::new(Lines(self.0.lock().join("\n")))
+    }
+
+    fn read(&self, from: &mut dyn io::Read) -> io::Result<Arc<dyn Image>> {
+        Ok(Arc::new(Lines(io::read_to_string(from)?)))
+    }
+
+    fn replace(&self, _: u64, image: Arc<dyn Image>) {
+        let Lines(text) = (&*image as &dyn Any).downcast_ref().unwrap();
+        *self.0.lock() = text.lines().map(str::to_owned).collect();
+    }
+}
+
+impl Image for Lines {
+    fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
+        to.write_all(self.0.as_bytes())
+    }
+}

@@ -1,0 +1,10 @@
+//! One server among scripted peers that speak the wire, on a paused clock.
+mod bad_input; // bytes that no server would send
+mod durability; // deposed leaders, old snapshots, entries that cannot be applied
+mod go_rules; // expectations of hashicorp/raft's servers
+mod lab; // the server under test
+mod link; // a peer's end of a connection, and its messages
+mod machine; // a list of commands
+mod peer; // a follower that behaves as Go's
+mod peers_file; // recovery by peers.json
+mod reads; // leases, confirmations, catching up

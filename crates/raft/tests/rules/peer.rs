@@ -1,0 +1,180 @@
+//! A follower with the habits of hashicorp/raft's, which records its requests and can be scripted.
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use proconsul_raft::{
+    Connect, Entry, Position, Stream,
+    wire::{
+        AppendEntriesRequest, AppendEntriesResponse, Header, InstallSnapshotResponse, Request, VoteResponse,
+        encode_reply,
+    },
+};
+use tokio::{io::AsyncWriteExt, time::sleep};
+
+use crate::{lab::TICK, link::Link};
+
+#[derive(Clone, Default)]
+pub(crate) enum Script {
+    #[default]
+    Follow,
+    /// Holds every request until the script changes.
+    Pause,
+    /// Holds requests with entries.
+    StallDisk,
+    /// Answers every AppendEntries with a conflict, and installs no snapshot.
+    Conflict,
+    /// Answers every request with these bytes.
+    Reply(Vec<u8>),
+}
+
+#[derive(Default)]
+pub(crate) struct Peer {
+    pub(crate) script: Script,
+    pub(crate) grants_votes: bool,
+    /// Time that an answer travels.
+    pub(crate) latency: Duration,
+    pub(crate) term: u64,
+    pub(crate) log: BTreeMap<u64, Entry>,
+    pub(crate) snapshot: Position,
+    pub(crate) committed: u64,
+    pub(crate) applied: Vec<Entry>,
+    pub(crate) requests: Vec<Request>,
+    /// Bytes of the requests.
+    pub(crate) received: Vec<u8>,
+}
+
+impl Peer {
+    pub(crate) fn store(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            if self.log.get(&entry.index).is_none_or(|own| own.term != entry.term) {
+                self.log.split_off(&entry.index);
+                self.log.insert(entry.index, entry.clone());
+            }
+        }
+    }
+
+    pub(crate) fn compact(&mut self, upto: u64) {
+        (self.snapshot, self.committed) = (self.log[&upto].position(), upto);
+        self.log = self.log.split_off(&(upto + 1));
+    }
+
+    pub(crate) fn appends(&self) -> impl Iterator<Item = &AppendEntriesRequest> {
+        self.requests
+            .iter()
+            .filter_map(|request| if let Request::AppendEntries(it) = request { Some(it) } else { None })
+    }
+
+    /// Last indexes of the snapshots that it was sent.
+    pub(crate) fn snapshots(&self) -> Vec<u64> {
+        let index =
+            |request: &Request| if let Request::InstallSnapshot(it) = request { Some(it.last_log_index) } else { None };
+        self.requests.iter().filter_map(index).collect()
+    }
+
+    fn last(&self) -> Position {
+        self.log.values().next_back().map_or(self.snapshot, Entry::position)
+    }
+
+    fn holds(&self, request: &Request) -> bool {
+        match (&self.script, request) {
+            (Script::StallDisk, Request::AppendEntries(request)) => !request.entries.is_empty(),
+            (script, _) => matches!(script, Script::Pause),
+        }
+    }
+
+    /// Refuses a previous entry that is compacted, and commits its own tail whether or not the request covers it.
+    fn append(&mut self, request: &AppendEntriesRequest) -> bool {
+        let previous = request.previous();
+        let own = self.log.get(&previous.index).map_or(self.last(), Entry::position);
+        if previous.index > 0 && own != previous {
+            return false;
+        }
+        self.store(&request.entries);
+        let commit = request.leader_commit_index.min(self.last().index).max(self.committed);
+        self.applied.extend(self.log.range(self.committed + 1..commit + 1).map(|(_, entry)| entry.clone()));
+        self.committed = commit;
+        true
+    }
+
+    fn answer(&mut self, header: Header, request: &Request) -> Vec<u8> {
+        if let Script::Reply(bytes) = &self.script {
+            return bytes.clone();
+        }
+        let (mut reply, follows) = (Vec::new(), !matches!(self.script, Script::Conflict));
+        let encoded = match request {
+            Request::AppendEntries(request) => {
+                self.term = self.term.max(request.term);
+                let (term, last_log) = (self.term, self.last().index);
+                let success = follows && term == request.term && self.append(request);
+                encode_reply(
+                    &mut reply,
+                    "",
+                    &AppendEntriesResponse { header, term, last_log, success, no_retry_backoff: !success },
+                )
+            }
+            // A refusal repeats the proposed term too.
+            Request::Vote(request) | Request::PreVote(request) => encode_reply(
+                &mut reply,
+                "",
+                &VoteResponse { header, term: request.term.max(self.term), granted: self.grants_votes },
+            ),
+            Request::InstallSnapshot(request) => {
+                if follows {
+                    (self.snapshot, self.committed, self.log) =
+                        (request.last(), request.last_log_index, BTreeMap::new());
+                }
+                let response =
+                    InstallSnapshotResponse { header: Header::default(), term: request.term, success: follows };
+                encode_reply(&mut reply, "", &response)
+            }
+            Request::TimeoutNow(_) => encode_reply(&mut reply, "", &header),
+        };
+        encoded.map(|()| reply).unwrap()
+    }
+}
+
+/// The peers `a` to `d`.
+pub(crate) struct Peers(BTreeMap<&'static str, Arc<Mutex<Peer>>>);
+
+impl Peers {
+    pub(crate) fn new() -> Self {
+        Self(["a", "b", "c", "d"].map(|id| (id, Arc::default())).into())
+    }
+
+    pub(crate) fn get(&self, id: &str) -> MutexGuard<'_, Peer> {
+        self.0[id].lock()
+    }
+
+    pub(crate) fn each(&self, change: impl Fn(&mut Peer)) {
+        self.0.values().for_each(|peer| change(&mut peer.lock()));
+    }
+}
+
+impl Connect for Peers {
+    fn connect<'a>(&'a self, _: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        let (link, stream) = Link::new();
+        tokio::spawn(serve(Arc::clone(&self.0[address]), Header::new(address, address), link));
+        Box::pin(async { Ok(Box::new(stream) as Box<dyn Stream>) })
+    }
+}
+
+async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link) -> Option<()> {
+    loop {
+        let request = link.read(|decoder| decoder.request().unwrap()).await?;
+        let mut missing = if let Request::InstallSnapshot(request) = &request { request.size as usize } else { 0 };
+        while missing > 0 {
+            missing -= link.read(|decoder| Some(decoder.raw(missing).len()).filter(|read| *read > 0)).await?;
+        }
+        peer.lock().received.append(&mut link.received);
+        peer.lock().requests.push(request.clone());
+        while peer.lock().holds(&request) {
+            sleep(TICK).await;
+        }
+        let reply = peer.lock().answer(header.clone(), &request);
+        // Never zero, so that an endless exchange moves the clock and meets a deadline.
+        let latency = peer.lock().latency.max(Duration::from_millis(1));
+        sleep(latency).await;
+        link.stream.write_all(&reply).await.ok()?;
+    }
+}

@@ -1,0 +1,124 @@
+//! A server answers no read that it cannot vouch for.
+use std::pin::pin;
+
+use futures_util::future::try_join_all;
+use proconsul_raft::{
+    Change, Error, Role, Server,
+    wire::{Request, VoteRequest, VoteResponse},
+};
+use tokio::time::{Instant, advance, sleep, timeout};
+
+use crate::{
+    lab::{Lab, TICK, TIMEOUT, soon, until},
+    link::{append, candidacy, commands, heartbeat, log, voter},
+    peer::Script,
+};
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_follower_has_caught_up_only_with_all_that_is_committed() {
+    let mut lab = Lab::follower(log(4), 3).await;
+    assert!(lab.raft.has_caught_up());
+    lab.restart().await.unwrap();
+    assert_eq!((lab.raft.has_caught_up(), lab.raft.last_contact()), (false, None));
+    let too_little = [
+        ("a heartbeat", heartbeat(3)),
+        ("a new leader's commit index, which may lag", append(3, (2, 4), Vec::new(), 3)),
+        ("a part of the committed entries", append(3, (2, 4), commands(3, 5..=6), 9)),
+        ("a commit index that may be cut to the entries", append(3, (3, 6), commands(3, 7..=8), 8)),
+    ];
+    for (name, request) in too_little {
+        lab.accept(request).await;
+        assert!(!lab.raft.has_caught_up(), "{name}");
+    }
+    lab.accept(append(3, (3, 8), commands(3, 9..=10), 9)).await;
+    assert!(lab.raft.has_caught_up());
+    assert_eq!(lab.state().last().unwrap(), "3/9");
+    sleep(TIMEOUT * 3).await;
+    assert!(lab.raft.last_contact().unwrap() >= TIMEOUT * 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_leader_serves_only_with_all_that_it_acknowledged() {
+    let mut lab = Lab::leader().await;
+    lab.write("acknowledged").await;
+    lab.restart().await.unwrap();
+    assert_eq!((lab.raft.leads(), lab.raft.has_caught_up()), (false, false));
+    lab.script(&Script::StallDisk);
+    lab.win().await;
+    let mut read = pin!(lab.raft.confirm());
+    timeout(TIMEOUT, &mut read).await.expect_err("heartbeats alone do not tell what is committed");
+    assert_eq!((lab.raft.leads(), lab.raft.has_caught_up()), (false, false));
+
+    lab.script(&Script::Follow);
+    soon(read).await.unwrap();
+    assert_eq!((lab.raft.leads(), lab.raft.has_caught_up()), (true, true));
+    assert_eq!(lab.state(), ["2/2", "2/3", "acknowledged"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_only_non_voters_answer_loses_its_lease_and_steps_down() {
+    let lab = Lab::leader().await;
+    for id in ["c", "d"] {
+        soon(lab.raft.change(Change::Add(Server { voter: false, ..voter(id) }))).await.unwrap();
+    }
+    sleep(TICK).await;
+    for id in ["a", "b"] {
+        lab.peers.get(id).script = Script::Pause;
+    }
+    let mut read = pin!(lab.raft.confirm());
+    timeout(TIMEOUT / 2, &mut read).await.expect_err("no quorum confirms it");
+    assert!(!lab.raft.leads());
+    assert!(lab.raft.last_contact().unwrap() >= TIMEOUT / 2);
+    assert_eq!(soon(read).await, Err(Error::NotLeader));
+    assert_eq!(lab.raft.view().role, Role::Follower);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_stood_still_has_no_lease_from_late_answers() {
+    let lab = Lab::leader().await;
+    lab.peers.each(|peer| peer.latency = TIMEOUT / 5);
+    sleep(TIMEOUT).await;
+    assert!(lab.raft.leads());
+    lab.script(&Script::Pause);
+    advance(TIMEOUT / 2).await;
+    assert!(!lab.raft.leads());
+    sleep(TICK).await;
+    assert!(!lab.raft.leads(), "the lease counts from the request");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_votes_for_no_other_during_the_lease_unless_the_leader_asks() {
+    let lab = Lab::follower(log(3), 3).await;
+    sleep(TIMEOUT / 2).await;
+    for leadership_transfer in [false, true] {
+        let request = Request::Vote(VoteRequest { leadership_transfer, ..candidacy("b", 3, 3) });
+        assert_eq!(lab.dial().0.call::<VoteResponse>(request).await.granted, leadership_transfer);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_waiting_reads_share_one_round_that_begins_after_them() {
+    let (lab, round) = (Lab::leader().await, TICK * 8);
+    lab.peers.each(|peer| peer.latency = round);
+    sleep(TIMEOUT).await;
+    let heartbeats = || lab.peers.get("a").appends().filter(|request| request.is_heartbeat()).count();
+    let earlier = heartbeats();
+    until(|| heartbeats() > earlier).await;
+    sleep(TICK).await;
+
+    let (begun, before) = (Instant::now(), heartbeats());
+    soon(try_join_all((0..1000).map(|_| lab.raft.confirm()))).await.unwrap();
+    assert!(begun.elapsed() >= round, "the round that was under way has confirmed them");
+    assert!(begun.elapsed() <= round * 2, "they have waited for {:?}", begun.elapsed());
+    assert_eq!(heartbeats() - before, 1);
+    assert_eq!(lab.raft.progress().last.index, 4, "reads append nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consistent_read_fails_within_the_lease_if_there_is_a_later_term() {
+    let lab = Lab::leader().await;
+    lab.peers.each(|peer| peer.term = 4);
+    assert!(lab.raft.leads());
+    assert_eq!(soon(lab.raft.confirm()).await, Err(Error::NotLeader));
+    assert!(!lab.raft.leads());
+}
