@@ -1,12 +1,9 @@
 //! Writes to the log.
 use proconsul_netrpc::Fault;
-use proconsul_services::{Appended, Context};
+use proconsul_services::Context;
 use proconsul_state::{Entry, Outcome};
 
 /// Appends an entry and waits until it is applied. Dropping the future does not undo it.
 pub(crate) async fn append(context: &Context, entry: Entry) -> Result<Outcome, Fault> {
-    match context.log.append(entry) {
-        Appended::Done(outcome) => outcome,
-        Appended::Pending(outcome) => outcome.await,
-    }
+    context.log.append(entry).outcome().await
 }

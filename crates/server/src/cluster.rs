@@ -1,6 +1,199 @@
 //! A server that keeps its data and replicates it.
+mod chunks; // large entries in pieces
 mod config; // configuration
-mod leader_channel; // gRPC connections to the leader
-mod membership; // founding, and servers that come and go
+mod lane; // threads apart from calls
+mod leader_channel; // gRPC calls for the leader
+mod leadership; // start and end of the leader's duties
+mod log; // Raft as the log of the services
+mod machine; // the store as Raft's state machine
+mod membership; // founding, autopilot, leaving
+mod node_id; // the node's id on disk
+mod own_node; // this server's node in the catalog
+mod replicated; // Raft on its threads and on the port
+mod stats; // Status.RaftStats
+mod store_check; // comparison of the servers' stores
+mod transport; // Raft's connections to other servers
 
-pub use config::{Bootstrap, ClusterConfig, MixedRole};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use proconsul_gossip::{Event, Member, consul::ServerMeta};
+use proconsul_msgpack::{from_bytes, to_vec};
+use proconsul_netrpc::Fault;
+use proconsul_raft::{Raft, Role};
+use proconsul_router::{Destination, Outgoing};
+use proconsul_services::members::Here;
+use proconsul_state::Store;
+use proconsul_structs::catalog::RegisterRequest;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    sync::{mpsc, watch},
+    time::sleep,
+};
+
+pub use self::{
+    config::{Bootstrap, ClusterConfig, MixedRole},
+    replicated::RESERVED_DESCRIPTORS,
+};
+use self::{
+    leader_channel::LeaderChannels,
+    membership::{Membership, Parts},
+};
+pub(crate) use self::{node_id::node_id, replicated::Replicated};
+use crate::{duties::Duties, gossip::Pools};
+
+/// Gossip tag of proconsul's servers; its value is their version.
+pub(crate) const VERSION_TAG: &str = "proconsul";
+
+/// Time limit of this server's own calls to others.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A server among the others of its datacenter: Raft, joined with gossip.
+pub(crate) struct Cluster {
+    pub(crate) replicated: Replicated,
+    pub(crate) membership: Arc<Membership>,
+    config: ClusterConfig,
+    here: Here,
+    store: Arc<Store>,
+    pools: Arc<Pools>,
+    /// Way of the pool's events to the leader's duties.
+    to_duties: Mutex<Option<mpsc::Sender<Event>>>,
+    /// Reason why this server must not be part of its cluster.
+    refusal: watch::Sender<Option<String>>,
+}
+
+impl Cluster {
+    pub(crate) fn new(
+        replicated: Replicated,
+        config: ClusterConfig,
+        here: Here,
+        store: Arc<Store>,
+        pools: Arc<Pools>,
+    ) -> Arc<Self> {
+        let membership = Membership::new(Parts {
+            raft: replicated.raft().clone(),
+            lan: pools.lan.clone(),
+            wan: pools.wan.clone(),
+            router: pools.router.clone(),
+            store: Arc::clone(&store),
+            log: Arc::clone(&replicated.log) as _,
+            config: config.clone(),
+            node: here.node.clone(),
+            datacenter: here.datacenter.clone(),
+        });
+        let (to_duties, refusal) = Default::default();
+        Arc::new(Self { replicated, membership, config, here, store, pools, to_duties, refusal })
+    }
+
+    pub(crate) fn raft(&self) -> &Raft {
+        self.replicated.raft()
+    }
+
+    /// The cluster as gRPC services need it. `hold`: time for which a call waits for a leader.
+    pub(crate) fn for_grpc(&self, hold: Duration) -> proconsul_grpc::Cluster {
+        let channels =
+            LeaderChannels::new(self.raft().clone(), self.pools.router.clone(), self.here.datacenter.clone());
+        proconsul_grpc::Cluster::new(Arc::clone(&self.membership) as _, Arc::new(channels), hold)
+    }
+
+    /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.
+    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: Duties, own: RegisterRequest) {
+        tokio::join!(
+            self.follow_pool(events),
+            Box::pin(Arc::clone(&self.membership).run()),
+            Box::pin(self.lead(&duties)),
+            Box::pin(self.keep_own_node(&own)),
+            self.replicated.machine.checkpoints.expire(),
+        );
+    }
+
+    async fn follow_pool(&self, mut events: mpsc::Receiver<Event>) {
+        let mut views = self.raft().watch();
+        self.servers_changed().await;
+        loop {
+            tokio::select! {
+                Ok(()) = views.changed() => self.servers_changed().await,
+                Some(event) = events.recv() => {
+                    let Event::Member(_, member) = &event else { continue };
+                    if ServerMeta::of(member).is_some() {
+                        self.servers_changed().await;
+                        self.membership.members_changed();
+                    }
+                    if let Some(duties) = &*self.to_duties.lock() {
+                        // The leader compares all members once a minute, and finds then what it had no room for.
+                        let _full = duties.try_send(event);
+                    }
+                }
+                else => return,
+            }
+        }
+    }
+
+    /// Servers in the datacenter's pool.
+    fn servers(&self) -> Vec<Member> {
+        self.pools.lan.members_with_tag("role", "consul")
+    }
+
+    async fn servers_changed(&self) {
+        let (servers, view) = (self.servers(), self.raft().view());
+        self.replicated.addresses.set(servers.iter().filter_map(ServerMeta::of));
+        // Only the cluster that this server gets its data from counts, so that no stray member stops a running one.
+        let is_source = |server: &Member| match &view.leader {
+            Some(leader) => leader.id == server.tag("id"),
+            None => view.configuration.servers.is_empty(),
+        };
+        if let Some(server) = servers.iter().find(|server| server.tag("acls") == "1" && is_source(server)) {
+            self.refusal.send_replace(Some(format!(
+                "server {} of this datacenter has ACLs enabled, and proconsul does not enforce them yet: it would give the \
+                 cluster's data to everybody. Keep this datacenter on Consul",
+                server.name
+            )));
+            self.raft().shutdown().await;
+        }
+    }
+
+    /// Waits until this server cannot go on, and returns the reason.
+    pub(crate) async fn failed(&self) -> String {
+        let (mut views, mut refusals) = (self.raft().watch(), self.refusal.subscribe());
+        let failure =
+            async { Some(views.wait_for(|view| view.failure.is_some()).await.ok()?.failure.as_ref()?.to_string()) };
+        let refusal = async { refusals.wait_for(Option::is_some).await.ok()?.clone() };
+        tokio::select! {
+            Some(reason) = failure => reason,
+            Some(reason) = refusal => reason,
+            else => std::future::pending().await,
+        }
+    }
+
+    /// Leaves Raft and the pools, and goes on answering until clients have heard of it.
+    pub(crate) async fn leave(&self) {
+        self.membership.leave_raft().await;
+        self.pools.leave().await;
+        tokio::join!(self.membership.removed(), sleep(self.config.leave_drain_time));
+    }
+
+    /// Hands leadership to another voter before a stop.
+    pub(crate) async fn hand_over(&self) {
+        let view = self.raft().view();
+        if view.role == Role::Leader
+            && view.configuration.voters().count() > 1
+            && let Err(error) = self.raft().transfer(None).await
+        {
+            tracing::warn!(%error, "this leader stops without a successor; the others elect one");
+        }
+    }
+
+    /// Calls a method on the server at `address`.
+    async fn call<R: DeserializeOwned>(
+        &self,
+        address: SocketAddr,
+        method: &'static str,
+        request: &impl Serialize,
+    ) -> Result<R, Fault> {
+        let body = to_vec(request).map_err(|error| Fault::unencodable(&error))?;
+        let call = Outgoing { method, body: &body, timeout: Some(CALL_TIMEOUT), ..Outgoing::default() };
+        let to = Destination::Server { datacenter: &self.here.datacenter, address };
+        let answer = self.pools.router.call(to, call).await.map_err(|error| error.wire_text())?;
+        from_bytes(&answer).map_err(|error| Fault::answer(error.to_string()))
+    }
+}

@@ -26,11 +26,17 @@ use proconsul_msgpack::{GoStr, Wire};
 use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Reply};
 use proconsul_router::{Destination, waits_for_news};
 use proconsul_services::{Elsewhere, Leadership};
-use proconsul_types::{CallInfo, Operation, WireText};
-use tokio::time::{Instant, sleep};
+use proconsul_types::{Advice, CallInfo, Operation, WireText};
+use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
 pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters};
+
+/// Time between two looks of a held call for a new leader.
+const LEADER_POLL: Duration = Duration::from_millis(20);
+
+/// Ends of the errors of Consul's servers that have appended nothing, because they no longer lead.
+const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
 
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
@@ -104,27 +110,43 @@ impl Forwarder {
         let (mut retries, began) = (Retries::new(&self.options, 1), Instant::now());
         let datacenter = self.datacenter.to_str_lossy();
         loop {
-            let fault = match self.leader() {
+            let leader = self.leader();
+            let answer = match &leader {
+                _ if self.leadership.leads() => dispatch.call(Call { info: call.info, body: &call.body }).await,
                 Ok(address) => {
-                    let to = Destination::Server { datacenter: &datacenter, address };
-                    match self.servers.pass_on(to, &call).await {
-                        Ok(body) => return Ok(reply(body)),
-                        Err(fault) => fault,
-                    }
+                    let to = Destination::Server { datacenter: &datacenter, address: *address };
+                    self.servers.pass_on(to, &call).await.map(reply)
                 }
-                Err(unknown) => unknown,
+                Err(unknown) => Err(unknown.clone()),
             };
-            let operation = if call.is_read() { Operation::Read } else { Operation::Write };
-            let advice = Cause::Answered(WireText::other(fault.text.to_string())).advice(operation);
+            let fault = match answer {
+                Ok(answer) => return Ok(answer),
+                Err(fault) => fault,
+            };
+            let advice = advice(&fault, call.is_read());
             let Next::Again { after, .. } = retries.failed(advice, began.elapsed(), (self.options.random)()) else {
                 return Err(fault);
             };
             tracing::debug!(method = call.info.method.name, %fault, ?after, "a call waits for the leader");
-            sleep(after).await;
-            if self.leadership.leads() {
-                return dispatch.call(Call { info: call.info, body: &call.body }).await;
-            }
+            let changed = async {
+                while self.leader() == leader {
+                    sleep(LEADER_POLL).await;
+                }
+            };
+            let _unchanged = timeout(after, changed).await;
         }
+    }
+
+    /// Waits for this server's answer, and asks the next leader if this one lost leadership before it did anything.
+    fn here_or_to_leader(self: &Arc<Self>, answer: HandlerFuture, dispatch: Dispatch, call: Call<'_>) -> HandlerFuture {
+        let (forwarder, info, body) = (Arc::clone(self), call.info, call.body.to_vec());
+        HandlerFuture::pending(async move {
+            match answer.await {
+                Err(fault) if Elsewhere::of(&fault) == Some(Elsewhere::Leader) => {}
+                answered => return answered,
+            }
+            forwarder.to_leader(dispatch, Call { info, body: &body }).await
+        })
     }
 
     fn leader(&self) -> Result<SocketAddr, Fault> {
@@ -143,6 +165,17 @@ impl Forwarder {
     }
 }
 
+/// Advice after a call to the leader has failed. A write is made again only if it surely changed nothing.
+fn advice(fault: &Fault, is_read: bool) -> Advice {
+    let text = fault.text.to_string();
+    if text.starts_with(WireText::error_getting_client("").as_str())
+        || NOT_LEADING.iter().any(|end| text.ends_with(end))
+    {
+        return Advice::TryLater;
+    }
+    Cause::Answered(WireText::other(text)).advice(if is_read { Operation::Read } else { Operation::Write })
+}
+
 fn reply(body: Bytes) -> Answer {
     Answer::Now(Reply::Encoded(body))
 }
@@ -152,12 +185,16 @@ impl Forward {
         Self { dispatch, forwarder }
     }
 
-    /// Passes on a call of a method that has no handler here, if it is for another datacenter.
+    /// Passes on a call of a method that has no handler here: to its datacenter, or to a leader that may be Consul.
     fn without_handler(&self, forwarder: &Arc<Forwarder>, call: Call<'_>) -> Option<HandlerFuture> {
         call.info.method.forwarded_as?;
         let datacenter = datacenter_of(call.body);
         let is_here = datacenter.is_empty() || datacenter == forwarder.datacenter;
-        (!is_here).then(|| forwarder.to_datacenter(datacenter, call))
+        if is_here {
+            (!forwarder.leadership.leads()).then(|| forwarder.to_leader(self.dispatch.clone(), call))
+        } else {
+            Some(forwarder.to_datacenter(datacenter, call))
+        }
     }
 }
 
@@ -172,8 +209,12 @@ impl<'b> Service<Call<'b>> for Forward {
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         let answer = self.dispatch.call(call);
-        let (HandlerFuture::Ready(Some(Err(fault))), Some(forwarder)) = (&answer, &self.forwarder) else {
-            return answer;
+        let (fault, forwarder) = match (&answer, &self.forwarder) {
+            (HandlerFuture::Ready(Some(Err(fault))), Some(forwarder)) => (fault, forwarder),
+            (HandlerFuture::Pending(_), Some(forwarder)) => {
+                return forwarder.here_or_to_leader(answer, self.dispatch.clone(), call);
+            }
+            _ => return answer,
         };
         match Elsewhere::of(fault) {
             Some(Elsewhere::Datacenter) => forwarder.to_datacenter(datacenter_of(call.body), call),

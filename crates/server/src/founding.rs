@@ -30,17 +30,11 @@ pub(crate) struct OwnNode<'c> {
 /// They are separate so that the node's modify index is above its create index, as in Consul. The third is the node's network
 /// coordinate: the origin, as there is no other node to measure a distance to.
 pub(crate) fn registrations(own_node: &OwnNode<'_>) -> [Entry; 3] {
-    let OwnNode { node, id, meta, datacenter, bound, advertise, grpc } = *own_node;
+    let OwnNode { node, bound, grpc, .. } = *own_node;
     let text = |text: &str| GoStr::from(text);
     let map = |pairs: &[(&str, &str)]| -> BTreeMap<GoStr, GoStr> {
         pairs.iter().map(|(key, value)| (text(key), text(value))).collect()
     };
-    let texts = |pairs: &BTreeMap<String, String>| -> BTreeMap<GoStr, GoStr> {
-        pairs.iter().map(|(key, value)| (text(key), text(value))).collect()
-    };
-    let ip = advertise.lan(bound.ip()).to_string();
-    let mut node_meta = texts(meta);
-    node_meta.extend(map(&[("consul-network-segment", ""), ("consul-version", CONSUL_VERSION)]));
     let service_meta = [
         ("non_voter", "false"),
         ("raft_version", "3"),
@@ -54,13 +48,7 @@ pub(crate) fn registrations(own_node: &OwnNode<'_>) -> [Entry; 3] {
     // A port that is off is left out.
     let grpc_ports = ["grpc_port", "grpc_tls_port"].into_iter().zip(grpc);
     service_meta.extend(grpc_ports.filter_map(|(name, port)| Some((text(name), GoStr::from(port?.to_string())))));
-    let bare = RegisterRequest {
-        datacenter: text(datacenter),
-        id: text(id),
-        node: text(node),
-        address: text(&ip),
-        ..RegisterRequest::default()
-    };
+    let by_agent = by_agent(own_node);
     let by_leader = RegisterRequest {
         node_meta: Some(map(&[("consul-version", CONSUL_VERSION)])),
         service: Some(NodeService {
@@ -79,14 +67,30 @@ pub(crate) fn registrations(own_node: &OwnNode<'_>) -> [Entry; 3] {
             output: text(SERF_CHECK_ALIVE_OUTPUT),
             ..HealthCheck::default()
         }]),
-        ..bare.clone()
-    };
-    let by_agent = RegisterRequest {
-        tagged_addresses: Some(texts(&advertise.tagged_addresses(bound.ip()))),
-        node_meta: Some(node_meta),
-        ..bare
+        tagged_addresses: None,
+        ..by_agent.clone()
     };
     let [by_leader, by_agent] = [by_leader, by_agent].map(|request| Entry::Register(Box::new(request)));
     let here = Coordinate { node: text(node), coord: Some(Point::origin()), ..Coordinate::default() };
     [by_leader, by_agent, Entry::Coordinates(Box::new(Some(vec![here])))]
+}
+
+/// Registration of the node with the facts that only its agent knows.
+pub(crate) fn by_agent(own_node: &OwnNode<'_>) -> RegisterRequest {
+    let OwnNode { node, id, meta, datacenter, bound, advertise, .. } = *own_node;
+    let texts = |pairs: &BTreeMap<String, String>| -> BTreeMap<GoStr, GoStr> {
+        pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
+    };
+    let mut node_meta = texts(meta);
+    node_meta.insert("consul-network-segment".into(), GoStr::EMPTY);
+    node_meta.insert("consul-version".into(), CONSUL_VERSION.into());
+    RegisterRequest {
+        datacenter: datacenter.into(),
+        id: id.into(),
+        node: node.into(),
+        address: advertise.lan(bound.ip()).to_string().into(),
+        tagged_addresses: Some(texts(&advertise.tagged_addresses(bound.ip()))),
+        node_meta: Some(node_meta),
+        ..RegisterRequest::default()
+    }
 }

@@ -22,7 +22,7 @@ pub use federation::{GATEWAY_MEMBERS_MAX, GATEWAY_PACKETS_MAX};
 pub use gateway::{GATEWAY_IDLE_MAX, GATEWAY_PACKET_BYTES_MAX};
 pub(crate) use {
     admin::AskedPools,
-    leader::{Leader, Stock},
+    leader::{COORDINATE_INTERVAL, Leader, Stock},
     point::point,
     pools::{Own, Pools},
     services::PoolServices,

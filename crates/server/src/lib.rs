@@ -5,6 +5,7 @@ mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
+mod duties; // work that only the leader does
 mod forwarding; // calls that another server answers
 mod founding; // first catalog entries of a new cluster
 mod gossip; // gossip pools and their configuration
@@ -15,6 +16,7 @@ mod methods; // net/rpc methods behind their middleware layers
 mod rpc_port; // connections of the server port after route detection
 mod secure; // TLS settings, certificate files, generated certificate
 mod server; // start and stop
+mod server_log; // the log of a server, in memory or replicated
 mod snapshots; // type byte 5: save and restore of snapshots
 mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start
@@ -23,7 +25,7 @@ mod tombstones; // reaping of tombstones
 
 pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};
 pub use advertise::Advertise;
-pub use cluster::{Bootstrap, ClusterConfig, MixedRole};
+pub use cluster::{Bootstrap, ClusterConfig, MixedRole, RESERVED_DESCRIPTORS};
 pub use config::{AdminAt, Config, GRPC_PORT_DEFAULT, GRPC_TLS_PORT_DEFAULT, ListenAt, NodeId, PortAt};
 pub use gossip::{
     EncryptionKey, GATEWAY_IDLE_MAX, GATEWAY_MEMBERS_MAX, GATEWAY_PACKET_BYTES_MAX, GATEWAY_PACKETS_MAX, GossipConfig,

@@ -2,20 +2,19 @@
 use std::sync::Arc;
 
 use proconsul_layers::{RequestLimits, RpcType, SLOW_CALLS_CLEANUP_INTERVAL, SlowCalls, Stack, stack};
-use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
     Registry,
     server::{Limits, Server},
 };
-use proconsul_services::{Context, CoordinateUpdates, Datacenters, Leadership, Log, blocking::Lot, gossip::Gossip};
-use proconsul_state::Store;
+use proconsul_services::{Consensus, Context, SoleServer, gossip::Gossip};
 use proconsul_structs::METHODS;
 use proconsul_types::Listener;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
+    CONSUL_VERSION,
+    cluster::Cluster,
     forwarding::{Forward, Forwarder},
-    sole_log::SoleLog,
 };
 
 /// Handlers of net/rpc behind every middleware layer.
@@ -27,42 +26,32 @@ pub(crate) struct Registries {
     pub(crate) rpc: Registry,
     /// Methods of type byte 7, for clients that have no certificate yet.
     pub(crate) insecure: Registry,
-    /// Network coordinates of nodes, buffered until the next write.
-    pub(crate) coordinates: Arc<CoordinateUpdates>,
-    /// Context that all handlers share.
-    pub(crate) context: Arc<Context>,
 }
 
 impl Registries {
-    /// Registers the methods of the server with the node name `node`. `gossip`: for methods that reach other members.
+    /// Registers the methods of the server with the node id `id`. `gossip`: for methods that reach other members.
     pub(crate) fn new(
-        node: &str,
-        datacenter: &str,
-        store: &Arc<Store>,
-        lot: &Arc<Lot>,
-        log: Arc<SoleLog>,
+        context: &Arc<Context>,
+        id: &str,
         gossip: Option<&Arc<dyn Gossip>>,
-        datacenters: Option<Arc<dyn Datacenters>>,
+        cluster: Option<&Arc<Cluster>>,
     ) -> Self {
-        let session_clock = Arc::clone(log.session_clock());
-        let context = Context::new(
-            GoStr::from(datacenter),
-            Arc::clone(store),
-            Arc::clone(lot),
-            Arc::clone(&log) as Arc<dyn Log>,
-            log as Arc<dyn Leadership>,
-        );
-        let mut context = context.with_node(GoStr::from(node)).with_session_clock(session_clock);
-        context.datacenters = datacenters;
-        let context = Arc::new(context);
         let mut rpc = Registry::new(&METHODS, Listener::Rpc);
         match gossip {
-            Some(gossip) => proconsul_services::register_with_gossip(&mut rpc, &context, gossip),
-            None => proconsul_services::register(&mut rpc, &context),
+            Some(gossip) => proconsul_services::register_with_gossip(&mut rpc, context, gossip),
+            None => proconsul_services::register(&mut rpc, context),
         }
+        let consensus: Arc<dyn Consensus> = match cluster {
+            Some(cluster) => {
+                cluster.register_stats(&mut rpc);
+                Arc::clone(&cluster.membership) as _
+            }
+            None => Arc::new(SoleServer::new(context, id, CONSUL_VERSION)),
+        };
+        proconsul_services::register_consensus(&mut rpc, context, &consensus);
         let mut insecure = Registry::new(&METHODS, Listener::Insecure);
-        proconsul_services::register_insecure(&mut insecure, &context);
-        Self { rpc, insecure, coordinates: Arc::clone(&context.coordinates), context }
+        proconsul_services::register_insecure(&mut insecure, context);
+        Self { rpc, insecure }
     }
 }
 

@@ -28,7 +28,8 @@ use proconsul_yamux::SessionError;
 use tracing::Instrument;
 
 use crate::{
-    gossip::gateway, grpc_routes::GrpcRoutes, methods::Handlers, snapshots::Snapshots, stream_resets::StreamResets,
+    cluster::Cluster, gossip::gateway, grpc_routes::GrpcRoutes, methods::Handlers, snapshots::Snapshots,
+    stream_resets::StreamResets,
 };
 
 /// Serves the routes of the server port and keeps a list of its connections.
@@ -44,6 +45,8 @@ pub(crate) struct RpcPort {
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     /// Gossip pool between datacenters; `None`: the server has none.
     wan_pool: Option<Pool>,
+    /// Serves type byte 1; `None`: the server keeps its data in memory.
+    cluster: Option<Arc<Cluster>>,
     stopping: AtomicBool,
     resets: Arc<StreamResets>,
 }
@@ -64,6 +67,7 @@ impl RpcPort {
             grpc,
             connections: Mutex::default(),
             wan_pool: None,
+            cluster: None,
             stopping: AtomicBool::new(false),
             resets,
         }
@@ -72,7 +76,7 @@ impl RpcPort {
     /// Returns true if this server serves the route.
     pub(crate) const fn is_served(route: Route) -> bool {
         GrpcRoutes::carries(route)
-            || matches!(route, Route::RpcSingle | Route::RpcMulti | Route::RpcInsecure | Route::Snapshot)
+            || matches!(route, Route::RpcSingle | Route::RpcMulti | Route::RpcInsecure | Route::Snapshot | Route::Raft)
             || Self::needs_wan_pool(route)
     }
 
@@ -84,6 +88,11 @@ impl RpcPort {
     /// Adds the gossip pool between datacenters, for what comes through mesh gateways.
     pub(crate) fn with_wan_pool(self, wan_pool: Option<Pool>) -> Self {
         Self { wan_pool, ..self }
+    }
+
+    /// Adds the cluster, for Raft's connections.
+    pub(crate) fn with_cluster(self, cluster: Option<Arc<Cluster>>) -> Self {
+        Self { cluster, ..self }
     }
 
     /// Asks every connection to end, including later ones.
@@ -128,6 +137,10 @@ impl RpcPort {
                 let Accepted { io, entry, .. } = accepted;
                 self.snapshots.serve(io, |why| entry.note(why)).await
             }
+            Route::Raft => match &self.cluster {
+                Some(cluster) => cluster.replicated.serve(accepted).await,
+                None => Reason::NotServed,
+            },
             route if GrpcRoutes::carries(route) => self.grpc.serve(accepted).await,
             route if Self::needs_wan_pool(route) => {
                 let (Accepted { io, peer, .. }, Some(pool)) = (accepted, &self.wan_pool) else {
@@ -169,7 +182,9 @@ impl Drop for ConnectionGuard<'_> {
 
 impl Serve for RpcPort {
     fn serves(&self, route: Route) -> bool {
-        Self::is_served(route) && (self.wan_pool.is_some() || !Self::needs_wan_pool(route))
+        Self::is_served(route)
+            && (self.wan_pool.is_some() || !Self::needs_wan_pool(route))
+            && (self.cluster.is_some() || route != Route::Raft)
     }
 
     /// Serves a connection until it ends. An `async fn` would keep its argument beside the values made of it, and this future is the

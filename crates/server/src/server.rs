@@ -1,56 +1,43 @@
 //! Start and stop of a server.
 mod reload; // configuration changes at run time
+mod start; // assembly of a server
 
-use std::{
-    net::SocketAddr,
-    pin::pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use proconsul_admin::{Address, Recorded, Token};
-use proconsul_client::Options as CallOptions;
 use proconsul_gossip::Pool;
-use proconsul_grpc::{Deps, Health, OtherDatacenters, Surfaces};
-use proconsul_layers::{RequestLimits, RequestRates, SlowCalls};
+use proconsul_grpc::{Deps, Health, Surfaces};
+use proconsul_layers::{RequestLimits, RequestRates};
 use proconsul_msgpack::GoStr;
-use proconsul_mux::{
-    ROUTES, Row, Then, TlsPolicy,
-    driver::{self, Listener, Settings, serve},
-};
+use proconsul_mux::{ROUTES, Row, Then, TlsPolicy, driver};
 use proconsul_netrpc::server::Stop;
+use proconsul_raft::Raft;
 use proconsul_services::{
-    Datacenters, Leadership, Log, SESSION_TTL_MIN, SessionClock,
+    Context,
     blocking::{Lot, QueryTimes},
     events::Feed,
-    gossip::Gossip,
-    members::Here,
 };
 use proconsul_state::Store;
-use proconsul_tls::{Tls, watch as files};
+use proconsul_tls::Tls;
 use proconsul_types::MethodRow;
 use tokio::{
     sync::{Notify, watch},
     task::{JoinHandle, JoinSet},
-    time::{Instant as Deadline, timeout, timeout_at},
+    time::{Instant as Deadline, sleep, timeout, timeout_at},
 };
-use uuid::Uuid;
 
 use crate::{
-    CONSUL_VERSION, Config, StartError,
-    admin::{AdminSource, Admins, Bound, Facts},
-    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters},
-    founding::{self, OwnNode},
-    gossip::{AskedPools, GossipConfig, Leader, Own, PoolServices, Pools, Stock},
-    grpc_ports::GrpcPorts,
-    grpc_routes::GrpcRoutes,
-    methods::{self, Registries},
+    CONSUL_VERSION, ClusterConfig, Config, StartError,
+    admin::Admins,
+    cluster::Cluster,
+    gossip::{GossipConfig, Pools},
+    methods::Registries,
     rpc_port::RpcPort,
-    secure,
-    snapshots::Snapshots,
     sole_log::SoleLog,
-    tombstones,
 };
+
+/// Time between two looks whether the last call of a server that stops has ended.
+const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 /// Time that connections have to end after they were told to close at once.
 const FORCED_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -85,11 +72,14 @@ pub struct Server {
     grpc_addresses: [Option<SocketAddr>; 2],
     /// Gossip pools; `None`: the server has none.
     pools: Option<Arc<Pools>>,
+    /// `None`: the server keeps its data in memory.
+    cluster: Option<Arc<Cluster>>,
     /// Says that the server has left its pools because an operator asked for it.
     left: Arc<Notify>,
     health: Health,
-    /// Tasks that evaluate parked queries, reap tombstones, delete children of deleted resources, write network coordinates, expire
-    /// sessions, remove old slow calls and watch the certificate files.
+    /// Task that keeps `health` up to date; `None`: it never changes.
+    reporting: Option<JoinHandle<()>>,
+    /// Tasks that do the leader's duties, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
 }
 
@@ -111,7 +101,7 @@ impl Server {
         recorded: Option<Arc<dyn Recorded>>,
         gossip: GossipConfig,
     ) -> Result<Self, StartError> {
-        Self::start_all(config, recorded, Some(gossip)).await
+        Box::pin(Self::start_all(config, recorded, Some(gossip), None)).await
     }
 
     /// As [`start`](Self::start), in a process that keeps its metrics in `recorded`. The admin listeners serve these metrics and the
@@ -120,201 +110,31 @@ impl Server {
     /// # Errors
     /// See [`StartError`].
     pub async fn start_with(config: Config, recorded: Option<Arc<dyn Recorded>>) -> Result<Self, StartError> {
-        Self::start_all(config, recorded, None).await
+        Box::pin(Self::start_all(config, recorded, None, None)).await
     }
 
-    async fn start_all(
+    /// As [`start_gossiping`](Self::start_gossiping), for a server that keeps its data in a directory and replicates it. It has
+    /// read its data when this returns, and may still lack a leader. The directory and the way of founding are those of `cluster`.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_clustered(
         config: Config,
         recorded: Option<Arc<dyn Recorded>>,
-        gossip: Option<GossipConfig>,
+        gossip: GossipConfig,
+        cluster: ClusterConfig,
     ) -> Result<Self, StartError> {
-        let since = Instant::now();
-        let tls = secure::load(&config)?;
-        let bound = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
-        let address = config.server_address();
-        let listener = Listener::bind(address).map_err(|source| StartError::Bind { address, source })?;
-        let rpc_address = listener.address();
-        let grpc_ports = GrpcPorts::bind(&config)?;
-        let grpc_addresses = grpc_ports.addresses();
-
-        let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), config.query_times);
-        let advertised = SocketAddr::new(config.advertise.lan(rpc_address.ip()), rpc_address.port());
-        let own_address = GoStr::from(advertised.to_string());
-        let session_clock = SessionClock::new(Arc::clone(&store), config.session_ttl_min);
-        let log = Arc::new(SoleLog::new(Arc::clone(&store), &lot, Arc::clone(&session_clock), own_address));
-        let call_options = call_options(&config);
-        let names = Arc::new(config.names());
-        let id = config.node_id.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let node = &config.node_name;
-        let own = Own {
-            node,
-            id: &id,
-            datacenter: &config.datacenter,
-            server_port: rpc_address.port(),
-            grpc_ports: grpc_addresses.map(|address| Some(address?.port())),
-            use_tls: config.tls.internal_rpc.ca_file.is_some() || config.tls.internal_rpc.ca_path.is_some(),
-        };
-        let pools = match &gossip {
-            Some(gossip) => Pools::start(gossip, &own, &store, &tls, config.rpc_hold_timeout).await?,
-            None => None,
-        };
-        let stock = if config.restore.is_some() { Stock::Restored } else { Stock::Own };
-        match config.restore {
-            Some(snapshot) => log.restore(snapshot),
-            None => {
-                let own_node = OwnNode {
-                    node,
-                    id: &id,
-                    meta: &config.node_meta,
-                    datacenter: &config.datacenter,
-                    bound: rpc_address,
-                    advertise: &config.advertise,
-                    grpc: grpc_addresses.map(|address| Some(address?.port())),
-                };
-                for entry in founding::registrations(&own_node) {
-                    log.append(entry);
-                }
-            }
-        }
-
-        let reaping = tombstones::reap(Arc::clone(&store), Arc::clone(&log) as Arc<dyn Log>);
-        let timing = session_clock.run(Arc::clone(&log) as Arc<dyn Log>);
-        let slow = Arc::new(SlowCalls::default());
-        let leadership = Arc::clone(&log);
-        let request_limits = Arc::new(RequestLimits::new(config.request_limits, move || leadership.leads()));
-        let writer = Arc::clone(&log) as Arc<dyn Log>;
-        let left = Arc::new(Notify::new());
-        let (pools, leading) = match pools {
-            None => (None, None),
-            Some((pools, events)) => {
-                let here = Here { datacenter: config.datacenter.clone(), node: node.clone() };
-                let (pool, store, log) = (pools.lan.clone(), Arc::clone(&store), Arc::clone(&writer));
-                let leader = Leader { pool, store, log, here, stock };
-                (Some(Arc::new(pools)), Some(tokio::spawn(leader.run(events))))
-            }
-        };
-        let services = pools.as_ref().map(|pools| {
-            Arc::new(PoolServices {
-                lan: pools.lan.clone(),
-                wan: pools.wan.clone(),
-                router: pools.router.clone(),
-                datacenter: config.datacenter.clone(),
-            }) as Arc<dyn Gossip>
-        });
-        let router = pools.as_ref().map(|pools| pools.router.clone());
-        let datacenters = pools.as_ref().map(|pools| {
-            let (lan, wan) = (pools.lan.clone(), pools.wan.clone());
-            Arc::new(KnownDatacenters { router: pools.router.clone(), lan, wan }) as Arc<dyn Datacenters>
-        });
-        let Registries { rpc, insecure, coordinates, context } =
-            Registries::new(node, &config.datacenter, &store, &lot, Arc::clone(&log), services.as_ref(), datacenters);
-        let others = router.clone().map(|router| Arc::new(GrpcDatacenters::new(router)) as Arc<dyn OtherDatacenters>);
-        let deps = Deps {
-            context: Arc::clone(&context),
-            node_id: id.as_str().into(),
-            version: CONSUL_VERSION,
-            dns: names,
-            slow: Arc::clone(&slow),
-            limits: Arc::clone(&request_limits),
-        };
-        let grpc = Surfaces::with_other_datacenters(&deps, others);
-        let grpc = grpc.map_err(|source| StartError::Reflection { source })?;
-        grpc.health.tell(true, true).await;
-        let (health, reaper) = (grpc.health.clone(), grpc.reaper.clone());
-        let feed = Arc::clone(&context.feed);
-        let forwarder = router.clone().map(|router| {
-            Arc::new(Forwarder {
-                servers: Arc::new(router),
-                leadership: Arc::clone(&log) as Arc<dyn Leadership>,
-                datacenter: GoStr::from(config.datacenter.as_str()),
-                options: call_options,
-            })
-        });
-        let snapshots = Snapshots::new(context, log, id, router.clone());
-        let served = rpc.served().chain(insecure.served()).collect();
-        let [rpc, insecure] = [rpc, insecure]
-            .map(|methods| methods::server(methods, &config.connection, &slow, &request_limits, forwarder.clone()));
-        let grpc = GrpcRoutes::new(grpc, &config.datacenter);
-        let wan_pool = pools.as_ref().and_then(|pools| pools.wan.clone());
-        let port = Arc::new(RpcPort::new(rpc, insecure, snapshots, grpc).with_wan_pool(wan_pool));
-        let registry = driver::Registry::new();
-
-        let settings = Settings {
-            handshake_timeout: config.rpc_handshake_timeout,
-            max_conns_per_client: config.rpc_max_conns_per_client,
-            http2_preface: config.http2_preface,
-            tls: Some(tls.clone()),
-            only: None,
-        };
-        let stop_accepting = watch::Sender::new(false);
-        let grpc_accepting = grpc_ports.serve(&tls, &registry, &port, &stop_accepting);
-        let mut stopped = stop_accepting.subscribe();
-        let accepting = tokio::spawn(serve(listener, settings, Arc::clone(&registry), Arc::clone(&port), async move {
-            // A sender that is gone is a server that is gone.
-            let _gone = stopped.wait_for(|stopping| *stopping).await;
-        }));
-        let admins = bound.serve(&AdminSource::new(Facts {
-            node: config.node_name.clone(),
-            datacenter: config.datacenter.clone(),
-            rpc_address: rpc_address.to_string(),
-            since,
-            port: Arc::clone(&port),
-            registry: Arc::clone(&registry),
-            slow: Arc::clone(&slow),
-            gossip: pools.as_ref().map(|pools| AskedPools {
-                pools: Arc::clone(pools),
-                node: config.node_name.clone(),
-                datacenter: config.datacenter.clone(),
-                left: Arc::clone(&left),
-            }),
-            router,
-            recorded,
-        }));
-        let mut background_tasks = vec![
-            tokio::spawn(Arc::clone(&lot).run()),
-            tokio::spawn(Arc::clone(&feed).run()),
-            tokio::spawn(reaping),
-            tokio::spawn(reaper.run()),
-            tokio::spawn(coordinates.run(writer)),
-            tokio::spawn(timing),
-            tokio::spawn(methods::remove_expired(slow)),
-            tokio::spawn(files::watch(tls.clone(), files::EVERY)),
-        ];
-        background_tasks.extend(leading);
-        tracing::info!(%rpc_address, node = config.node_name, datacenter = config.datacenter, ?admins, "server started");
-        Ok(Self {
-            rpc_address,
-            advertised,
-            node_name: config.node_name,
-            datacenter: config.datacenter,
-            lot,
-            feed,
-            store,
-            port,
-            registry,
-            served,
-            request_limits,
-            tls,
-            admins,
-            stop_accepting,
-            accepting,
-            grpc_accepting,
-            grpc_addresses,
-            pools,
-            left,
-            health,
-            background_tasks,
-        })
+        let gossip = GossipConfig { data_dir: Some(cluster.data_dir.clone()), ..gossip };
+        Box::pin(Self::start_all(config, recorded, Some(gossip), Some(cluster))).await
     }
 
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
         let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
-        let session_clock = SessionClock::new(Arc::clone(&store), SESSION_TTL_MIN);
-        let log = Arc::new(SoleLog::new(Arc::clone(&store), &lot, session_clock, GoStr::default()));
-        let Registries { rpc, insecure, context, .. } = Registries::new("", "", &store, &lot, log, None, None);
+        let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
+        let context = Arc::new(Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log));
+        let Registries { rpc, insecure } = Registries::new(&context, "", None, None);
         let grpc = Surfaces::new(&Deps {
             context,
             node_id: "".into(),
@@ -365,11 +185,33 @@ impl Server {
         self.pools.as_ref()?.wan.as_ref().map(Pool::address)
     }
 
-    /// Leaves the gossip pools, so that other members do not take the stop for a failure. Call it before [`stop`](Self::stop).
+    /// Leaves the cluster and the gossip pools, so that other members do not take the stop for a failure. Call it before
+    /// [`stop`](Self::stop).
     pub async fn leave(&self) {
-        if let Some(pools) = &self.pools {
-            pools.leave().await;
+        match (&self.cluster, &self.pools) {
+            (Some(cluster), _) => cluster.leave().await,
+            (None, Some(pools)) => pools.leave().await,
+            (None, None) => {}
         }
+    }
+
+    /// Consensus of this server; `None`: it keeps its data in memory.
+    pub fn raft(&self) -> Option<&Raft> {
+        self.cluster.as_deref().map(Cluster::raft)
+    }
+
+    /// Waits until the server cannot vouch for its data any more, and returns cause and remedy. It should be stopped then.
+    pub async fn failed(&self) -> String {
+        match &self.cluster {
+            Some(cluster) => cluster.failed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Compares the stores of the datacenter's proconsul servers at one index, as the leader does at intervals, and returns the
+    /// names of those that differ from most. `None`: this server does not lead, or no other answered.
+    pub async fn differing_stores(&self) -> Option<Vec<String>> {
+        self.cluster.as_ref()?.differing_stores().await
     }
 
     /// Waits until there is a reason to stop: an operator asked the server to leave, or it gave up joining (`retry_max`).
@@ -451,7 +293,9 @@ impl Server {
         &self.admins.token
     }
 
-    /// Stops the server. It accepts no more connections and calls, drops handshakes, answers parked queries with the current data,
+    /// Stops the server. A leader first hands leadership over.
+    ///
+    /// It accepts no more connections and calls, drops handshakes, answers parked queries with the current data,
     /// and lets running calls end. Connections that are left after `grace` are closed. The admin listeners finish the answers that
     /// they have begun, and end too.
     pub async fn stop(self, grace: Duration) {
@@ -465,16 +309,29 @@ impl Server {
             feed,
             admins,
             health,
+            reporting,
             pools,
+            cluster,
             ..
         } = self;
+        if let Some(cluster) = &cluster {
+            cluster.hand_over().await;
+        }
         let end = Deadline::now() + grace;
+        reporting.iter().for_each(JoinHandle::abort);
         health.stop().await;
         stop_accepting.send_replace(true);
         port.stop(Stop::Drain);
         lot.close();
         feed.close();
         admins.stop();
+        if let Some(cluster) = &cluster {
+            // Running calls need Raft, and its connections keep the port open.
+            while port.connections() > 0 && Deadline::now() < end {
+                sleep(DRAIN_POLL).await;
+            }
+            cluster.raft().shutdown().await;
+        }
         let abort = accepting.abort_handle();
         let mut ended = pin!(async {
             // A panic of the task is in the log already.
@@ -496,17 +353,6 @@ impl Server {
             pools.shut_down();
         }
         tracing::info!("server stopped");
-    }
-}
-
-/// Time limits of calls to other servers.
-fn call_options(config: &Config) -> CallOptions {
-    CallOptions {
-        call_timeout: config.rpc_client_timeout,
-        hold: config.rpc_hold_timeout,
-        default_query_time: config.query_times.default,
-        max_query_time: config.query_times.max,
-        ..CallOptions::default()
     }
 }
 

@@ -6,7 +6,7 @@
 
 mod answer; // checks of a request, and error answers
 mod pipe; // bounded channel between a blocking thread and a connection
-mod relay; // requests for other datacenters
+mod relay; // requests for other servers
 mod request; // decoding of a request from a byte stream
 #[cfg(test)]
 mod tests;
@@ -20,6 +20,7 @@ use std::{
 use proconsul_msgpack::{GoStr, to_vec};
 use proconsul_mux::{Reason, Route};
 use proconsul_netrpc::server::Stop;
+use proconsul_raft::Raft;
 use proconsul_router::{Destination, Router};
 use proconsul_services::{Context, LeadershipFacts};
 use proconsul_snapshot::{ArchiveError, Configuration, Meta, Server, read_archive, write_archive};
@@ -31,6 +32,7 @@ use proconsul_structs::{
     query::QueryMeta,
     snapshot::{SnapshotRequest, SnapshotResponse},
 };
+use proconsul_types::WireText;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::{Semaphore, watch},
@@ -43,7 +45,7 @@ use self::{
     pipe::CorePermit,
     request::RequestBuffer,
 };
-use crate::sole_log::SoleLog;
+use crate::server_log::ServerLog;
 
 pub use self::request::REQUEST_BYTES_MAX;
 
@@ -64,7 +66,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// Serves save and restore requests.
 pub(crate) struct Snapshots {
     context: Arc<Context>,
-    log: Arc<SoleLog>,
+    log: Arc<dyn ServerLog>,
     node_id: String,
     /// Other servers; `None`: none is known.
     router: Option<Router>,
@@ -108,7 +110,7 @@ impl fmt::Display for End {
 }
 
 impl Snapshots {
-    pub(crate) fn new(context: Arc<Context>, log: Arc<SoleLog>, node_id: String, router: Option<Router>) -> Self {
+    pub(crate) fn new(context: Arc<Context>, log: Arc<dyn ServerLog>, node_id: String, router: Option<Router>) -> Self {
         Self {
             context,
             log,
@@ -159,7 +161,22 @@ impl Snapshots {
             () = self.stopped(|stop| stop != Stop::No) => return Err(End::Stopped),
         };
         if let Some(router) = self.router.as_ref().filter(|_| answer::is_for_another(&request, &self.context)) {
-            return self.pass_on(router, &mut io, &request, &rest).await;
+            let datacenter = request.datacenter.to_str_lossy();
+            return self.pass_on(router, Destination::Datacenter(&datacenter), &mut io, &request, &rest).await;
+        }
+        let leadership = &self.context.leadership;
+        if !(leadership.leads() || request.allow_stale && leadership.last_contact().is_some()) {
+            let leader = leadership.facts().leader.to_str_lossy().parse().ok();
+            let Some((router, address)) = self.router.as_ref().zip(leader) else {
+                return self.refuse(&mut io, answer::text(WireText::NO_LEADER)).await;
+            };
+            let to = Destination::Server { datacenter: &self.context.datacenter.to_str_lossy(), address };
+            return self.pass_on(router, to, &mut io, &request, &rest).await;
+        }
+        if let Some(confirmation) = leadership.confirm().filter(|_| !request.allow_stale)
+            && let Err(fault) = confirmation.await
+        {
+            return self.refuse(&mut io, fault.text).await;
         }
         match answer::check(&request, &self.context) {
             Err(text) => self.refuse(&mut io, text).await,
@@ -174,16 +191,16 @@ impl Snapshots {
         }
     }
 
-    /// Has a server of another datacenter answer.
+    /// Has the leader, or a server of another datacenter, answer.
     async fn pass_on<IO: AsyncRead + AsyncWrite + Send + Unpin>(
         &self,
         router: &Router,
+        to: Destination<'_>,
         io: &mut IO,
         request: &SnapshotRequest,
         rest: &[u8],
     ) -> Result<(), End> {
-        let datacenter = request.datacenter.to_str_lossy();
-        let mut server = match router.open(Destination::Datacenter(&datacenter), Route::Snapshot).await {
+        let mut server = match router.open(to, Route::Snapshot).await {
             Ok(server) => server,
             Err(error) => return self.refuse(io, answer::text(error.wire_text())).await,
         };
@@ -205,12 +222,17 @@ impl Snapshots {
         let core = CorePermit::acquire(&self.cores).await;
         let snapshot = self.context.store.snapshot();
         let facts = self.context.leadership.facts();
-        let query_meta =
-            QueryMeta { index: snapshot.index, known_leader: !facts.leader.is_empty(), ..QueryMeta::default() };
+        let last_contact = self.context.leadership.last_contact().unwrap_or_default().into();
+        let query_meta = QueryMeta {
+            index: snapshot.index,
+            known_leader: !facts.leader.is_empty(),
+            last_contact,
+            ..QueryMeta::default()
+        };
         answer(io, &SnapshotResponse { error: GoStr::EMPTY, query_meta }).await?;
         let (to_connection, mut pieces) = pipe::to_connection(core);
-        let node_id = self.node_id.clone();
-        let packing = spawn_blocking(move || pack(&snapshot, &facts, node_id, to_connection));
+        let meta = self.meta(snapshot.index, &facts);
+        let packing = spawn_blocking(move || pack(&snapshot, meta, to_connection));
         while let Some(piece) = pieces.recv().await {
             in_time(io.write_all(&piece)).await?;
         }
@@ -241,7 +263,30 @@ impl Snapshots {
         }
         drop(pieces);
         let unpacked = unpacking.await.map_err(|error| End::Broken(error.to_string()))?;
-        Ok(unpacked.map(|snapshot| self.log.restore(snapshot)))
+        Ok(match unpacked {
+            Ok(snapshot) => self.log.restore(snapshot).await.map_err(|fault| fault.text),
+            Err(text) => Err(text),
+        })
+    }
+
+    /// Describes a snapshot of the store at `index`, but for its id and size.
+    fn meta(&self, index: u64, facts: &LeadershipFacts) -> Meta {
+        let (servers, configuration_index) = match self.log.raft().map(Raft::view) {
+            Some(view) => {
+                let server =
+                    |proconsul_raft::Server { id, address, voter }| Server { suffrage: (!voter).into(), id, address };
+                (view.configuration.servers.iter().cloned().map(server).collect(), view.configuration_index)
+            }
+            None => (vec![Server { suffrage: 0, id: self.node_id.clone(), address: facts.leader.to_string() }], 1),
+        };
+        Meta {
+            index,
+            term: facts.last_term,
+            peers: to_vec(&facts.peers).unwrap_or_default(),
+            configuration: Configuration { servers: Some(servers) },
+            configuration_index,
+            ..Meta::default()
+        }
     }
 }
 
@@ -287,27 +332,14 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> Result<T, End>
 }
 
 /// Packs a snapshot into a file.
-fn pack(snapshot: &Snapshot, facts: &LeadershipFacts, node_id: String, to: impl io::Write) -> io::Result<()> {
+fn pack(snapshot: &Snapshot, meta: Meta, to: impl io::Write) -> io::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     // Encoded twice instead of kept in memory: the archive's header holds the size.
     let size = snapshot_bytes(snapshot).map_err(io::Error::other)?;
-    let meta = meta(snapshot.index, facts, node_id, now, size);
+    let id = format!("{}-{}-{}", meta.term, meta.index, now.as_millis());
+    let meta = Meta { id, size: i64::try_from(size).unwrap_or(i64::MAX), ..meta };
     let mut to = write_archive(to, &meta, now.as_secs(), |to| write_snapshot(snapshot, to).map_err(io::Error::other))?;
     to.flush()
-}
-
-fn meta(index: u64, facts: &LeadershipFacts, node_id: String, now: Duration, size: u64) -> Meta {
-    let server = Server { suffrage: 0, id: node_id, address: facts.leader.to_str_lossy().into_owned() };
-    Meta {
-        version: 1,
-        id: format!("{}-{index}-{}", facts.last_term, now.as_millis()),
-        index,
-        term: facts.last_term,
-        peers: to_vec(&facts.peers).unwrap_or_default(),
-        configuration: Configuration { servers: Some(vec![server]) },
-        configuration_index: 1,
-        size: i64::try_from(size).unwrap_or(i64::MAX),
-    }
 }
 
 /// Unpacks a file into tables. The error text is the answer to the client.

@@ -1,10 +1,14 @@
 //! Log of a single server: an entry is committed when it is applied. It is kept in memory only, as in `--dev`.
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_services::{Appended, Leadership, LeadershipFacts, Log, SessionClock, blocking::Lot};
+use proconsul_netrpc::Fault;
+use proconsul_services::{Appended, Leadership, LeadershipFacts, Log};
 use proconsul_state::{Entry, Snapshot, Store};
+
+use crate::server_log::ServerLog;
 
 /// Number of log entries before the first write of a new cluster: its configuration, and the leader's first entry.
 const FIRST_ENTRIES: u64 = 2;
@@ -15,30 +19,28 @@ const FIRST_TERM: u64 = 2;
 /// A log with one member.
 pub(crate) struct SoleLog {
     store: Arc<Store>,
-    session_clock: Arc<SessionClock>,
     address: GoStr,
     last_index: Mutex<u64>,
 }
 
 impl SoleLog {
-    /// Creates the log of the server at `address`. The session clock follows the store first: a lock delay holds before a query
-    /// shows that its key is free.
-    pub(crate) fn new(store: Arc<Store>, lot: &Arc<Lot>, session_clock: Arc<SessionClock>, address: GoStr) -> Self {
-        store.follow(&session_clock);
-        store.follow(lot);
-        Self { store, session_clock, address, last_index: Mutex::new(FIRST_ENTRIES) }
+    /// Creates the log of the server at `address`.
+    pub(crate) fn new(store: Arc<Store>, address: GoStr) -> Self {
+        Self { store, address, last_index: Mutex::new(FIRST_ENTRIES) }
     }
 
-    /// Clock of session expiry.
-    pub(crate) fn session_clock(&self) -> &Arc<SessionClock> {
-        &self.session_clock
-    }
-
-    /// Replaces the whole store by a restored one. The log continues above the indexes of both, so that no index is used twice.
-    pub(crate) fn restore(&self, restored: Snapshot) {
+    /// Does a [`restore`](ServerLog::restore), which needs no wait here.
+    pub(crate) fn replace(&self, restored: Snapshot) {
         let mut last = self.last_index.lock();
         *last = restored.index.max(*last) + 1;
         self.store.replace(Snapshot { index: *last, ..restored });
+    }
+}
+
+impl ServerLog for SoleLog {
+    fn restore(&self, restored: Snapshot) -> BoxFuture<'_, Result<(), Fault>> {
+        self.replace(restored);
+        Box::pin(async { Ok(()) })
     }
 }
 

@@ -73,6 +73,20 @@ pub enum StartError {
         /// Cause, with the file.
         source: io::Error,
     },
+    /// The data directory cannot be opened.
+    #[error("the server's data cannot be opened (data_dir)")]
+    Raft {
+        /// Cause, with the file and the remedy.
+        source: proconsul_raft::StartError,
+    },
+    /// A server with a data directory has no gossip in its datacenter.
+    #[error("a server with a data directory finds the others by gossip: set ports.serf_lan to a free port")]
+    NoGossip,
+    /// A server with a data directory was to start from a snapshot file.
+    #[error(
+        "a server with a data directory starts from that: restore the file with `proconsul snapshot restore` once it runs"
+    )]
+    RestoreInCluster,
     /// An admin listener cannot be bound.
     #[error("an admin listener cannot be bound")]
     Admin {

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_services::{Appended, Log};
+use proconsul_services::Log;
 use proconsul_state::{Entry, Store};
 use proconsul_structs::raft::{TombstoneOp, TombstoneRequest};
 use tokio::time::{MissedTickBehavior, interval};
@@ -52,9 +52,7 @@ pub(crate) async fn reap(store: Arc<Store>, log: Arc<dyn Log>) {
         let newest = store.snapshot().indexes.tombstones;
         if let Some(reap_index) = marks.tick(now, newest) {
             let request = TombstoneRequest { op: TombstoneOp::Reap, reap_index, ..TombstoneRequest::default() };
-            if let Appended::Pending(reaped) = log.append(Entry::Tombstone(Box::new(request)))
-                && let Err(fault) = reaped.await
-            {
+            if let Err(fault) = log.append(Entry::Tombstone(Box::new(request))).outcome().await {
                 tracing::warn!(%fault, "failed to reap tombstones; trying again with the next ones");
             }
         }

@@ -19,6 +19,19 @@ pub enum Appended {
     Pending(Pin<Box<dyn Future<Output = Result<Outcome, Fault>> + Send>>),
 }
 
+impl Appended {
+    /// Waits until the entry is applied.
+    ///
+    /// # Errors
+    /// The log did not take the entry, or cannot tell whether it is committed.
+    pub async fn outcome(self) -> Result<Outcome, Fault> {
+        match self {
+            Self::Done(outcome) => outcome,
+            Self::Pending(outcome) => outcome.await,
+        }
+    }
+}
+
 /// Append side of the replicated log.
 pub trait Log: Send + Sync {
     /// Appends an entry. The outcome is available once the entry is committed and applied, not before.

@@ -212,10 +212,7 @@ impl SessionClock {
         let appended: Vec<(GoStr, Appended)> =
             ids.into_iter().filter(lives).map(|id| (id.clone(), log.append(destroy(id)))).collect();
         for (id, appended) in appended {
-            let outcome = match appended {
-                Appended::Done(outcome) => outcome,
-                Appended::Pending(outcome) => outcome.await,
-            };
+            let outcome = appended.outcome().await;
             self.invalidate.record(started.elapsed().as_secs_f64() * 1000.0);
             self.ended(id, outcome);
         }

@@ -13,6 +13,7 @@ use proconsul_types::metric;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
+    runtime::Handle,
     sync::watch,
     time::sleep,
 };
@@ -55,6 +56,15 @@ impl Listener {
         options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
         let address = tcp.local_addr()?;
         Ok(Self { tcp, address })
+    }
+
+    /// Has `runtime` watch the socket from now on, for an accept loop there.
+    ///
+    /// # Errors
+    /// An error of the operating system.
+    pub fn move_to(self, runtime: &Handle) -> io::Result<Self> {
+        let _entered = runtime.enter();
+        Ok(Self { tcp: TcpListener::from_std(self.tcp.into_std()?)?, ..self })
     }
 
     /// Returns the bound address, with the port that the operating system chose if none was asked for.

@@ -74,13 +74,7 @@ impl ClusterConfig {
             trailing_logs: 10_240,
             store_check_interval: Duration::from_secs(300),
             leave_drain_time: Duration::from_secs(5),
-            autopilot: AutopilotConfig {
-                cleanup_dead_servers: true,
-                last_contact_threshold: Duration::from_millis(200).into(),
-                max_trailing_logs: 250,
-                server_stabilization_time: Duration::from_secs(10).into(),
-                ..AutopilotConfig::default()
-            },
+            autopilot: proconsul_services::autopilot::default_config(),
         }
     }
 }

@@ -69,8 +69,7 @@ struct Server {
 fn server(leads: bool, leader: &'static str) -> Server {
     let store = Arc::new(Store::new());
     let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
-    let clock = proconsul_services::SessionClock::new(Arc::clone(&store), Duration::from_secs(10));
-    let log = Arc::new(SoleLog::new(Arc::clone(&store), &lot, clock, GoStr::from(LEADER)));
+    let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::from(LEADER)));
     let role = Arc::new(Role { leads: AtomicBool::new(leads), leader: Mutex::new(leader.into()) });
     let context = proconsul_services::Context::new("dc1".into(), store, lot, log, Arc::clone(&role) as _);
     let mut registry = Registry::new(&METHODS, Listener::Rpc);

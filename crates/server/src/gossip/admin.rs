@@ -36,6 +36,8 @@ struct UserEvent {
 /// Pools of a server, for its admin listener.
 pub(crate) struct AskedPools {
     pub(crate) pools: Arc<Pools>,
+    /// Cluster that a leave also leaves.
+    pub(crate) cluster: Option<Arc<crate::cluster::Cluster>>,
     pub(crate) node: String,
     pub(crate) datacenter: String,
     /// Says that the server has left and is to stop.
@@ -67,9 +69,12 @@ impl AskedPools {
                 joined.map(|nodes| GossipAnswer::Joined { nodes: nodes as u64 }).map_err(|error| error.to_string())
             }
             GossipRequest::Leave => {
-                let (pools, left) = (Arc::clone(&self.pools), Arc::clone(&self.left));
+                let (pools, cluster, left) = (Arc::clone(&self.pools), self.cluster.clone(), Arc::clone(&self.left));
                 let leaving = tokio::spawn(async move {
-                    pools.leave().await;
+                    match cluster {
+                        Some(cluster) => cluster.leave().await,
+                        None => pools.leave().await,
+                    }
                     left.notify_one();
                 });
                 leaving.await.map(|()| GossipAnswer::Left).map_err(|error| error.to_string())

@@ -3,14 +3,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::NEW_LEADER_EVENT};
 use proconsul_services::{
-    Appended, Log,
+    Log,
     members::{self, Here, reconcile, reconcile_reaped},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_structs::coordinate::Coordinate;
+use proconsul_types::metric;
 use tokio::{
     sync::mpsc::Receiver,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 
 use super::point::point;
@@ -19,7 +20,7 @@ use super::point::point;
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Interval at which this server's network coordinate is written.
-const COORDINATE_INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const COORDINATE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Origin of the catalog at the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +29,12 @@ pub(crate) enum Stock {
     Own,
     /// It was restored for inspection, and keeps its agents. Only members change it.
     Restored,
+    /// It came through Raft, and may know agents that gossip has not found again yet. They get one interval for that.
+    Replicated,
 }
 
 /// Keeps the catalog up to date with the pool.
+#[derive(Clone)]
 pub(crate) struct Leader {
     pub(crate) pool: Pool,
     pub(crate) store: Arc<Store>,
@@ -50,6 +54,7 @@ impl Leader {
         for ticks in [&mut compare, &mut coordinate] {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         }
+        let mut reaps = self.stock == Stock::Own;
         loop {
             tokio::select! {
                 event = events.recv() => match event {
@@ -57,7 +62,10 @@ impl Leader {
                     Some(_) => {}
                     None => return,
                 },
-                _ = compare.tick() => self.compare_all().await,
+                _ = compare.tick() => {
+                    self.compare_all(reaps).await;
+                    reaps = self.stock != Stock::Restored;
+                }
                 _ = coordinate.tick() => self.write_coordinate().await,
             }
         }
@@ -68,17 +76,19 @@ impl Leader {
         self.reconcile(member, if reaped { members::Status::Reaped } else { status(member.status) }).await;
     }
 
-    async fn compare_all(&self) {
+    async fn compare_all(&self, reaps: bool) {
+        let began = Instant::now();
         let members = self.pool.members();
         for member in &members {
             self.reconcile(member, status(member.status)).await;
         }
-        if self.stock == Stock::Own {
+        if reaps {
             let known: BTreeSet<String> = members.iter().map(|member| member.name.to_string()).collect();
             for entry in reconcile_reaped(&known, &self.store.snapshot(), &self.here) {
                 self.append(entry).await;
             }
         }
+        metrics::histogram!(metric::LEADER_RECONCILE.name).record(began.elapsed().as_secs_f64() * 1000.0);
     }
 
     async fn reconcile(&self, member: &Member, status: members::Status) {
@@ -109,11 +119,7 @@ impl Leader {
     }
 
     async fn append(&self, entry: Entry) {
-        let appended = match self.log.append(entry) {
-            Appended::Done(done) => done.map(drop),
-            Appended::Pending(pending) => pending.await.map(drop),
-        };
-        if let Err(fault) = appended {
+        if let Err(fault) = self.log.append(entry).outcome().await {
             tracing::warn!(%fault, "a member's state was not written; it is compared again in a minute");
         }
     }

@@ -21,7 +21,7 @@ use super::{
     locator::Locator,
     metrics, routing,
 };
-use crate::{CONSUL_VERSION, PortAt, StartError};
+use crate::{Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG};
 
 /// Events of the datacenter's pool that wait for the leader. Further ones wait in the pool.
 const LEADER_EVENTS_MAX: usize = 256;
@@ -36,6 +36,8 @@ pub(crate) struct Own<'s> {
     pub(crate) grpc_ports: [Option<u16>; 2],
     /// The server port has a CA.
     pub(crate) use_tls: bool,
+    /// `None`: the server keeps its data in memory.
+    pub(crate) cluster: Option<&'s ClusterConfig>,
 }
 
 /// Pools that a server is a member of.
@@ -190,6 +192,12 @@ fn serf_config(
 ) -> Result<SerfConfig, StartError> {
     let is_lan = kind.label == LAN.label;
     let [grpc_port, grpc_tls_port] = own.grpc_ports;
+    let (bootstrap, bootstrap_expect) = match own.cluster.map(|cluster| cluster.bootstrap) {
+        None => (config.bootstrap_expect == 0, config.bootstrap_expect),
+        Some(Bootstrap::Alone) => (true, 0),
+        Some(Bootstrap::Expect(servers)) => (false, servers),
+        Some(Bootstrap::Join) => (false, 0),
+    };
     let tags = ServerTags {
         datacenter: own.datacenter.to_owned(),
         node_id: own.id.to_owned(),
@@ -198,11 +206,16 @@ fn serf_config(
         grpc_port,
         grpc_tls_port,
         wan_join_port,
-        bootstrap: config.bootstrap_expect == 0,
-        bootstrap_expect: config.bootstrap_expect,
+        bootstrap,
+        bootstrap_expect,
+        read_replica: own.cluster.is_some_and(|cluster| cluster.read_replica),
         use_tls: own.use_tls,
         ..ServerTags::default()
     };
+    let mut tags = tags.tags();
+    if own.cluster.is_some() {
+        tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+    }
     let (name, defaults) = if is_lan {
         (own.node.to_owned(), Memberlist::lan())
     } else {
@@ -245,7 +258,7 @@ fn serf_config(
         rules,
         key_store: file.map(|file| Arc::new(file) as _),
         reconnect_timeout: pool.reconnect_timeout,
-        ..SerfConfig::new(name, tags.tags(), memberlist)
+        ..SerfConfig::new(name, tags, memberlist)
     })
 }
 

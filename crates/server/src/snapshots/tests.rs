@@ -16,8 +16,7 @@ use crate::methods::Registries;
 fn snapshots() -> Arc<Snapshots> {
     let store = Arc::new(Store::new());
     let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
-    let clock = SessionClock::new(Arc::clone(&store), Duration::from_secs(10));
-    let log = Arc::new(SoleLog::new(Arc::clone(&store), &lot, clock, GoStr::default()));
+    let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
     let context = Registries::new("node", "dc1", &store, &lot, Arc::clone(&log), None, None).context;
     let mut noise = 1_u64; // incompressible
     for key in 0..8 {

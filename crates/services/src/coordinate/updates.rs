@@ -11,7 +11,7 @@ use proconsul_state::{Entry, Outcome};
 use proconsul_structs::coordinate::{Coordinate, Point};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::{Appended, Log};
+use crate::Log;
 
 /// Interval between writes of the buffer.
 pub const COORDINATE_UPDATE_PERIOD: Duration = Duration::from_secs(5);
@@ -81,10 +81,7 @@ impl CoordinateUpdates {
         // Sorted, since the order of a hash map changes from run to run.
         coordinates.sort_by(|one, other| (&one.node, &one.segment).cmp(&(&other.node, &other.segment)));
         for batch in coordinates.chunks(COORDINATE_BATCH_SIZE) {
-            let outcome = match log.append(Entry::Coordinates(Box::new(Some(batch.to_vec())))) {
-                Appended::Done(outcome) => outcome,
-                Appended::Pending(outcome) => outcome.await,
-            };
+            let outcome = log.append(Entry::Coordinates(Box::new(Some(batch.to_vec())))).outcome().await;
             if let Outcome::Error(cause) = outcome? {
                 return Err(cause.into());
             }

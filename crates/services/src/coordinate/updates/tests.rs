@@ -2,6 +2,7 @@ use proconsul_types::WireText;
 use tokio::time::advance;
 
 use super::*;
+use crate::Appended;
 
 /// Log that records its entries, and refuses them on demand.
 #[derive(Default)]

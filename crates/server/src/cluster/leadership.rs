@@ -1,0 +1,115 @@
+//! Start and end of the leader's duties.
+use std::{sync::Arc, time::Duration};
+
+use proconsul_grpc::Health;
+use proconsul_raft::Role;
+use proconsul_services::{Leadership, Log};
+use proconsul_state::{Entry, WatchSet};
+use proconsul_structs::system_metadata::{SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest};
+use proconsul_types::metric;
+use tokio::{
+    sync::mpsc::channel,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+use super::Cluster;
+use crate::duties::Duties;
+
+/// Events of the datacenter's pool that wait for the leader's duties. Further ones are dropped.
+const DUTY_EVENTS_MAX: usize = 4096;
+
+/// Time between two tries of a leader's write, and between two looks whether this server may lead.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time between two updates of the health service.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// System metadata without which Consul's servers assign no virtual addresses. This store always does.
+const VIRTUAL_IP_FLAGS: [&str; 2] = ["virtual-ips", "virtual-ips-term-gateway"];
+
+impl Cluster {
+    /// Does the duties in each term that this server leads, until the future is dropped.
+    pub(super) async fn lead(self: &Arc<Self>, duties: &Duties) {
+        let (mut views, is_leader) = (self.raft().watch(), metrics::gauge!(metric::SERVER_IS_LEADER.name));
+        loop {
+            is_leader.set(0);
+            let Ok(term) = views.wait_for(|view| view.role == Role::Leader).await.map(|view| view.term) else { return };
+            is_leader.set(1);
+            let mut running = None;
+            let deposed = async { drop(views.wait_for(|view| (view.role, view.term) != (Role::Leader, term)).await) };
+            tokio::select! {
+                () = deposed => {}
+                () = self.lead_term(duties, &mut running) => {}
+            }
+            if let Some(mut running) = running {
+                running.shutdown().await;
+                tracing::info!(term, "cluster leadership lost");
+            }
+        }
+    }
+
+    async fn lead_term(self: &Arc<Self>, duties: &Duties, running: &mut Option<JoinSet<()>>) {
+        let began = Instant::now();
+        loop {
+            self.yield_to_consul().await;
+            if running.is_none() && self.raft().barrier().await.is_ok() {
+                metrics::histogram!(metric::LEADER_BARRIER.name).record(began.elapsed().as_secs_f64() * 1000.0);
+                let (to_duties, events) = channel(DUTY_EVENTS_MAX);
+                *self.to_duties.lock() = Some(to_duties);
+                *running = Some(duties.start(Some(events), Some(self)));
+                tracing::info!("cluster leadership acquired");
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Keeps the gRPC health service up to date, until the future is dropped. Leases end by the clock, so it looks at intervals.
+    pub(crate) async fn report_health(self: Arc<Self>, health: Health) {
+        let mut told = None;
+        loop {
+            let leads = self.raft().leads();
+            let is_ready = self.raft().has_caught_up() && !self.replicated.log.facts().leader.is_empty();
+            if told.replace((leads, is_ready)) != told {
+                health.tell(leads, is_ready).await;
+            }
+            sleep(HEALTH_INTERVAL).await;
+        }
+    }
+
+    /// Hands leadership to a Consul server if this one lacks a duty that the cluster uses.
+    async fn yield_to_consul(&self) {
+        for successor in self.membership.successors() {
+            // A transfer stops all calls, so none is tried to a server that does not answer.
+            let followers = self.raft().progress().followers;
+            let contact = followers.iter().find(|follower| follower.id == successor).and_then(|it| it.last_contact);
+            if self.raft().leads() && contact.is_none_or(|contact| contact > RETRY_INTERVAL) {
+                continue;
+            }
+            match self.raft().transfer(Some(&successor)).await {
+                Ok(()) => return,
+                Err(error) => tracing::warn!(successor, %error, "a Consul server did not take leadership over"),
+            }
+        }
+    }
+
+    /// Has the cluster's Consul servers, present and future, assign virtual addresses as this one does.
+    pub(crate) async fn enable_virtual_ips(self: Arc<Self>) {
+        for key in VIRTUAL_IP_FLAGS {
+            while self
+                .store
+                .snapshot()
+                .record::<SystemMetadataEntry>(&[key.as_bytes()], &mut WatchSet::off())
+                .1
+                .is_none()
+            {
+                let entry = SystemMetadataEntry { key: key.into(), value: "true".into(), ..Default::default() };
+                let request =
+                    SystemMetadataRequest { op: SystemMetadataOp::Upsert, entry: Some(entry), ..Default::default() };
+                if self.replicated.log.append(Entry::SystemMetadata(Box::new(request))).outcome().await.is_err() {
+                    sleep(RETRY_INTERVAL).await;
+                }
+            }
+        }
+    }
+}

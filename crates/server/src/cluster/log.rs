@@ -1,0 +1,116 @@
+//! Raft as the log of the services.
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join_all};
+use metrics::Histogram;
+use proconsul_netrpc::Fault;
+use proconsul_raft::{Error, Output, Raft};
+use proconsul_router::ErrorChain;
+use proconsul_services::{Appended, Confirmation, Leadership, LeadershipFacts, Log};
+use proconsul_state::{Entry, Outcome, Snapshot};
+use proconsul_types::{WireText, metric};
+use tokio::time::Instant;
+
+use super::{
+    chunks::{CHUNK_BYTES, split},
+    machine::StoreImage,
+};
+use crate::server_log::ServerLog;
+
+/// Bytes above which a command of any type is chunked. Consul chunks only the writes of keys, and applies chunks of all types.
+const WHOLE_BYTES_MAX: usize = 8 << 20;
+
+/// The replicated log.
+pub(crate) struct RaftLog {
+    pub(super) raft: Raft,
+    confirmation_time: Histogram,
+}
+
+impl RaftLog {
+    pub(super) fn new(raft: Raft) -> Self {
+        Self { raft, confirmation_time: metrics::histogram!(metric::RPC_CONSISTENT_READ.name) }
+    }
+}
+
+impl Log for RaftLog {
+    fn append(&self, entry: Entry) -> Appended {
+        let command = match encode(&entry) {
+            Ok(command) => command,
+            Err(fault) => return Appended::Done(Err(fault)),
+        };
+        if command.len() <= if matches!(entry, Entry::Kvs(_)) { CHUNK_BYTES } else { WHOLE_BYTES_MAX } {
+            let proposed = self.raft.propose(command, Bytes::new());
+            return Appended::Pending(Box::pin(async move { outcome(Some(proposed.await.map_err(fault)?.1)) }));
+        }
+        // A command of which one chunk is refused never takes effect.
+        let chunks = split(&command, fastrand::u64(..)).map(|(data, extensions)| self.raft.propose(data, extensions));
+        let proposed = try_join_all(chunks);
+        Appended::Pending(Box::pin(async move { outcome(proposed.await.map_err(fault)?.pop().map(|last| last.1)) }))
+    }
+}
+
+/// Encodes a command, and proves that it decodes: one that does not would stop every server, at every start.
+fn encode(entry: &Entry) -> Result<Bytes, Fault> {
+    let command = entry.encode().map_err(|error| Fault::unencodable(&error))?;
+    Entry::decode(&command)
+        .map_err(|error| Fault::answer(format!("Failed to encode request: {}", ErrorChain(&error))))?;
+    Ok(command.into())
+}
+
+/// Outcome in the output of a command's last entry. Chunks of two terms have none.
+fn outcome(output: Option<Output>) -> Result<Outcome, Fault> {
+    Ok(*output.and_then(|output| output.downcast().ok()).ok_or(WireText::PLEASE_RECHUNK)?)
+}
+
+/// Converts an error. A call that changed nothing because another server leads is passed on to that.
+fn fault(error: Error) -> Fault {
+    match error {
+        Error::NotLeader | Error::Shutdown => WireText::NO_LEADER.into(),
+        other => WireText::raft_apply_failed(&WireText::other(other.to_string())).into(),
+    }
+}
+
+impl Leadership for RaftLog {
+    fn facts(&self) -> LeadershipFacts {
+        let (view, last) = (self.raft.view(), self.raft.progress().last);
+        // A leader that cannot serve does not name itself, so that no call is passed on to it.
+        let leader = view.leader.filter(|leader| leader.id != self.raft.id() || self.leads());
+        LeadershipFacts {
+            leader: leader.map(|leader| leader.address.into()).unwrap_or_default(),
+            peers: view.configuration.servers.iter().map(|server| server.address.as_str().into()).collect(),
+            last_term: last.term,
+            last_index: last.index,
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.raft.leads()
+    }
+
+    fn last_contact(&self) -> Option<Duration> {
+        self.raft.last_contact().filter(|_| self.leads() || self.raft.has_caught_up())
+    }
+
+    fn confirm(&self) -> Option<Confirmation> {
+        let (raft, time, began) = (self.raft.clone(), self.confirmation_time.clone(), Instant::now());
+        Some(Box::pin(async move {
+            raft.confirm().await.map_err(fault)?;
+            time.record(began.elapsed().as_secs_f64() * 1000.0);
+            Ok(())
+        }))
+    }
+}
+
+impl ServerLog for RaftLog {
+    fn restore(&self, restored: Snapshot) -> BoxFuture<'_, Result<(), Fault>> {
+        let restoring = self.raft.restore(restored.index, Arc::new(StoreImage(restored)));
+        Box::pin(async {
+            restoring.await.map_err(|error| Fault::answer(format!("Raft error when restoring snapshot: {error}")))
+        })
+    }
+
+    fn raft(&self) -> Option<&Raft> {
+        Some(&self.raft)
+    }
+}

@@ -1,0 +1,41 @@
+//! Work that only the leader does. It begins after a barrier, and ends with leadership.
+use std::sync::Arc;
+
+use futures_util::{FutureExt, future::BoxFuture};
+use proconsul_gossip::Event;
+use proconsul_grpc::Reaper;
+use proconsul_services::Context;
+use tokio::{sync::mpsc::Receiver, task::JoinSet};
+use tracing::Instrument;
+
+use crate::{cluster::Cluster, gossip::Leader, tombstones};
+
+/// Parts of a server that its duties work with.
+pub(crate) struct Duties {
+    pub(crate) context: Arc<Context>,
+    pub(crate) reaper: Reaper,
+    /// `None`: the server has no gossip.
+    pub(crate) members: Option<Leader>,
+}
+
+impl Duties {
+    /// Starts every duty; they end with the set. `events`: those of the datacenter's pool. `cluster`: `None` in `--dev`.
+    pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
+        let Context { store, log, session_clock, coordinates, .. } = &*self.context;
+        // In the order of Consul 1.21.4, `establishLeadership`. The duties that are missing here are in `duties::LACKING`.
+        let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
+            ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
+            ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),
+            ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
+            ("virtual addresses", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
+            ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
+            ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),
+            ("coordinates", Some(Arc::clone(coordinates).run(Arc::clone(log)).boxed())),
+            ("deleted resources", Some(self.reaper.clone().run().boxed())),
+        ];
+        let named = |(name, duty): (&str, Option<BoxFuture<'static, ()>>)| {
+            Some(duty?.instrument(tracing::debug_span!("duty", name)))
+        };
+        duties.into_iter().filter_map(named).collect()
+    }
+}

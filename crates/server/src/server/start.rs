@@ -1,0 +1,279 @@
+//! Assembly of a server at its start.
+use std::{net::SocketAddr, sync::Arc, time::Instant};
+
+use proconsul_admin::Recorded;
+use proconsul_client::Options as CallOptions;
+use proconsul_grpc::{Deps, OtherDatacenters, Surfaces};
+use proconsul_layers::{RequestLimits, SlowCalls};
+use proconsul_msgpack::GoStr;
+use proconsul_mux::driver::{self, Listener, Settings, serve};
+use proconsul_raft::storage::FileSystem;
+use proconsul_services::{Context, Log, SessionClock, blocking::Lot, gossip::Gossip, members::Here};
+use proconsul_state::Store;
+use proconsul_tls::watch as files;
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+};
+use uuid::Uuid;
+
+use super::Server;
+use crate::{
+    CONSUL_VERSION, ClusterConfig, Config, StartError,
+    admin::{AdminSource, Bound, Facts},
+    cluster::{Cluster, Replicated, node_id},
+    duties::Duties,
+    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters},
+    founding::{self, OwnNode},
+    gossip::{AskedPools, GossipConfig, Leader, Own, PoolServices, Pools, Stock},
+    grpc_ports::GrpcPorts,
+    grpc_routes::GrpcRoutes,
+    methods::{self, Registries},
+    rpc_port::RpcPort,
+    secure,
+    server_log::ServerLog,
+    snapshots::Snapshots,
+    sole_log::SoleLog,
+};
+
+impl Server {
+    pub(super) async fn start_all(
+        mut config: Config,
+        recorded: Option<Arc<dyn Recorded>>,
+        gossip: Option<GossipConfig>,
+        cluster: Option<ClusterConfig>,
+    ) -> Result<Self, StartError> {
+        let since = Instant::now();
+        let tls = secure::load(&config)?;
+        let bound = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
+        let address = config.server_address();
+        let not_bound = |source| StartError::Bind { address, source };
+        let listener = Listener::bind(address).map_err(not_bound)?;
+        let rpc_address = listener.address();
+        let grpc_ports = GrpcPorts::bind(&config)?;
+        let grpc_addresses = grpc_ports.addresses();
+        let advertised = SocketAddr::new(config.advertise.lan(rpc_address.ip()), rpc_address.port());
+        let id = match &cluster {
+            Some(cluster) => node_id(&FileSystem, &cluster.data_dir, config.node_id.as_deref())
+                .map_err(|source| StartError::Raft { source: source.into() })?,
+            None => config.node_id.clone().unwrap_or_else(|| Uuid::new_v4().to_string()),
+        };
+        let restore = config.restore.take();
+        let here = Here { datacenter: config.datacenter.clone(), node: config.node_name.clone() };
+        let own_node = OwnNode {
+            node: &here.node,
+            id: &id,
+            meta: &config.node_meta,
+            datacenter: &here.datacenter,
+            bound: rpc_address,
+            advertise: &config.advertise,
+            grpc: grpc_addresses.map(|address| Some(address?.port())),
+        };
+
+        let store = Arc::new(Store::new());
+        let lot = Lot::new(Arc::clone(&store), config.query_times);
+        let session_clock = SessionClock::new(Arc::clone(&store), config.session_ttl_min);
+        // The session clock comes first: a lock delay holds before a query shows that its key is free.
+        store.follow(&session_clock);
+        store.follow(&lot);
+        let sole = || Arc::new(SoleLog::new(Arc::clone(&store), advertised.to_string().into()));
+        let (log, replicated, stock): (Arc<dyn ServerLog>, _, _) = match (&cluster, restore) {
+            (Some(_), Some(_)) => return Err(StartError::RestoreInCluster),
+            (Some(cluster), None) => {
+                let own = proconsul_raft::Server { id: id.clone(), address: advertised.to_string(), voter: true };
+                let replicated = Replicated::start(cluster, own, &here.datacenter, &store, &tls).await?;
+                (Arc::clone(&replicated.log) as _, Some(replicated), Stock::Replicated)
+            }
+            (None, Some(snapshot)) => {
+                let log = sole();
+                log.replace(snapshot);
+                (log, None, Stock::Restored)
+            }
+            (None, None) => {
+                let log = sole();
+                founding::registrations(&own_node).into_iter().for_each(|entry| drop(log.append(entry)));
+                (log, None, Stock::Own)
+            }
+        };
+
+        let own = Own {
+            node: &here.node,
+            id: &id,
+            datacenter: &here.datacenter,
+            server_port: rpc_address.port(),
+            grpc_ports: own_node.grpc,
+            use_tls: config.tls.internal_rpc.ca_file.is_some() || config.tls.internal_rpc.ca_path.is_some(),
+            cluster: cluster.as_ref(),
+        };
+        let started = match &gossip {
+            Some(gossip) => Pools::start(gossip, &own, &store, &tls, config.rpc_hold_timeout).await?,
+            None => None,
+        };
+        let (pools, events) = started.map(|(pools, events)| (Arc::new(pools), events)).unzip();
+        let router = pools.as_ref().map(|pools| pools.router.clone());
+        let cluster = match (replicated.zip(cluster), &pools) {
+            (Some((replicated, cluster)), Some(pools)) => {
+                Some(Cluster::new(replicated, cluster, here.clone(), Arc::clone(&store), Arc::clone(pools)))
+            }
+            (Some(_), None) => return Err(StartError::NoGossip),
+            (None, _) => None,
+        };
+
+        let (writer, leadership) = (Arc::clone(&log), Arc::clone(&log));
+        let context =
+            Context::new(here.datacenter.as_str().into(), Arc::clone(&store), Arc::clone(&lot), writer, leadership);
+        let mut context = context.with_node(here.node.as_str().into()).with_session_clock(session_clock);
+        context.datacenters = pools.as_deref().map(|Pools { router, lan, wan, .. }| {
+            Arc::new(KnownDatacenters { router: router.clone(), lan: lan.clone(), wan: wan.clone() }) as _
+        });
+        let context = Arc::new(context);
+        let services = pools.as_deref().map(|Pools { router, lan, wan, .. }| {
+            let datacenter = here.datacenter.clone();
+            Arc::new(PoolServices { lan: lan.clone(), wan: wan.clone(), router: router.clone(), datacenter })
+                as Arc<dyn Gossip>
+        });
+        let Registries { rpc, insecure } = Registries::new(&context, &id, services.as_ref(), cluster.as_ref());
+        let slow = Arc::new(SlowCalls::default());
+        let leadership = Arc::clone(&log);
+        let request_limits = Arc::new(RequestLimits::new(config.request_limits, move || leadership.leads()));
+        let others = router.clone().map(|router| Arc::new(GrpcDatacenters::new(router)) as Arc<dyn OtherDatacenters>);
+        let deps = Deps {
+            context: Arc::clone(&context),
+            node_id: id.as_str().into(),
+            version: CONSUL_VERSION,
+            dns: Arc::new(config.names()),
+            slow: Arc::clone(&slow),
+            limits: Arc::clone(&request_limits),
+        };
+        let grpc = match &cluster {
+            Some(cluster) => Surfaces::in_cluster(&deps, others, cluster.for_grpc(config.rpc_hold_timeout)),
+            None => Surfaces::with_other_datacenters(&deps, others),
+        };
+        let grpc = grpc.map_err(|source| StartError::Reflection { source })?;
+        grpc.health.tell(cluster.is_none(), cluster.is_none()).await;
+        let (health, feed) = (grpc.health.clone(), Arc::clone(&context.feed));
+
+        let members = pools.as_ref().map(|pools| Leader {
+            pool: pools.lan.clone(),
+            store: Arc::clone(&store),
+            log: Arc::clone(&context.log),
+            here: here.clone(),
+            stock,
+        });
+        let duties = Duties { context: Arc::clone(&context), reaper: grpc.reaper.clone(), members };
+        let leading = match (&cluster, events) {
+            (Some(cluster), Some(events)) => {
+                tokio::spawn(Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node)))
+            }
+            (_, events) => {
+                let mut running = duties.start(events, None);
+                tokio::spawn(async move { while running.join_next().await.is_some() {} })
+            }
+        };
+
+        let forwarder = router.clone().map(|router| {
+            Arc::new(Forwarder {
+                servers: Arc::new(router),
+                leadership: Arc::clone(&context.leadership),
+                datacenter: GoStr::from(config.datacenter.as_str()),
+                options: call_options(&config),
+            })
+        });
+        let snapshots = Snapshots::new(context, log, id, router.clone());
+        let served = rpc.served().chain(insecure.served()).collect();
+        let [rpc, insecure] = [rpc, insecure]
+            .map(|methods| methods::server(methods, &config.connection, &slow, &request_limits, forwarder.clone()));
+        let grpc = GrpcRoutes::new(grpc, &config.datacenter);
+        let wan_pool = pools.as_ref().and_then(|pools| pools.wan.clone());
+        let port = Arc::new(
+            RpcPort::new(rpc, insecure, snapshots, grpc).with_wan_pool(wan_pool).with_cluster(cluster.clone()),
+        );
+
+        let (registry, accepts) = match cluster.as_deref() {
+            Some(Cluster { replicated, .. }) => {
+                (driver::Registry::with_reserve(replicated.reserve()), replicated.accepts().clone())
+            }
+            None => (driver::Registry::new(), Handle::current()),
+        };
+        let listener = listener.move_to(&accepts).map_err(not_bound)?;
+        let settings = Settings {
+            handshake_timeout: config.rpc_handshake_timeout,
+            max_conns_per_client: config.rpc_max_conns_per_client,
+            http2_preface: config.http2_preface,
+            tls: Some(tls.clone()),
+            only: None,
+        };
+        let stop_accepting = watch::Sender::new(false);
+        let grpc_accepting = grpc_ports.serve(&tls, &registry, &port, &stop_accepting);
+        let mut stopped = stop_accepting.subscribe();
+        let accepting =
+            accepts.spawn(serve(listener, settings, Arc::clone(&registry), Arc::clone(&port), async move {
+                // A sender that is gone is a server that is gone.
+                let _gone = stopped.wait_for(|stopping| *stopping).await;
+            }));
+        let left = Arc::new(Notify::new());
+        let admins = bound.serve(&AdminSource::new(Facts {
+            node: config.node_name.clone(),
+            datacenter: config.datacenter.clone(),
+            rpc_address: rpc_address.to_string(),
+            since,
+            port: Arc::clone(&port),
+            registry: Arc::clone(&registry),
+            slow: Arc::clone(&slow),
+            gossip: pools.as_ref().map(|pools| AskedPools {
+                pools: Arc::clone(pools),
+                cluster: cluster.clone(),
+                node: config.node_name.clone(),
+                datacenter: config.datacenter.clone(),
+                left: Arc::clone(&left),
+            }),
+            router,
+            recorded,
+        }));
+        let background_tasks = vec![
+            leading,
+            tokio::spawn(Arc::clone(&lot).run()),
+            tokio::spawn(Arc::clone(&feed).run()),
+            tokio::spawn(methods::remove_expired(slow)),
+            tokio::spawn(files::watch(tls.clone(), files::EVERY)),
+        ];
+        let reporting = cluster.clone().map(|cluster| tokio::spawn(cluster.report_health(health.clone())));
+        tracing::info!(%rpc_address, node = config.node_name, datacenter = config.datacenter, ?admins, "server started");
+        Ok(Self {
+            rpc_address,
+            advertised,
+            node_name: config.node_name,
+            datacenter: config.datacenter,
+            lot,
+            feed,
+            store,
+            port,
+            registry,
+            served,
+            request_limits,
+            tls,
+            admins,
+            stop_accepting,
+            accepting,
+            grpc_accepting,
+            grpc_addresses,
+            pools,
+            cluster,
+            left,
+            health,
+            reporting,
+            background_tasks,
+        })
+    }
+}
+
+/// Time limits of calls to other servers.
+fn call_options(config: &Config) -> CallOptions {
+    CallOptions {
+        call_timeout: config.rpc_client_timeout,
+        hold: config.rpc_hold_timeout,
+        default_query_time: config.query_times.default,
+        max_query_time: config.query_times.max,
+        ..CallOptions::default()
+    }
+}

@@ -1,0 +1,8 @@
+//! Clusters of servers with data directories, in one process.
+mod isolation; // Raft's share of the port and of run time
+#[allow(dead_code, reason = "the tests of the port use the rest")]
+#[path = "../port/support.rs"]
+mod port;
+mod reads; // default, consistent and stale reads
+mod replication; // writes, snapshots, duties, TLS
+mod support; // clusters and calls
