@@ -5,6 +5,7 @@
 mod applier; // committed entries and snapshots for the state machine
 mod log_store; // the log and the vote
 mod network; // requests to other servers
+mod runtime; // tokio, with wake-ups in a fixed order
 mod types; // openraft's types for this log
 
 use std::{io, sync::Arc};

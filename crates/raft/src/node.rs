@@ -70,6 +70,8 @@ pub(crate) struct Node {
     ballot: AsyncMutex<()>,
     /// Held by a change of servers, a transfer or a restore.
     administration: AsyncMutex<()>,
+    /// Held while a leader's entries are stored, or its snapshot is installed.
+    storing: AsyncMutex<()>,
     /// Held while a snapshot of the own state is written.
     saving: AsyncMutex<()>,
     /// Ends the snapshot that is being received. A newer one does, as the sender of the older may be gone.

@@ -7,7 +7,7 @@ use crate::{
     Configuration, Entry, Position, Role, Server, View,
     storage::{SnapshotMeta, Vote},
     tail::Tail,
-    tenure::{Stamp, Tenure},
+    tenure::{Follower, Stamp, Tenure},
     timing::Timing,
     wire::{AppendEntriesRequest, Header, VoteRequest},
 };
@@ -44,6 +44,9 @@ pub(crate) struct State {
     pub(crate) leader: Option<Header>,
     /// Last time at which a leader was heard, or this server was a confirmed one.
     pub(crate) contact: Option<Instant>,
+    started: Instant,
+    /// End of the lease that the vote's candidate may hold from answers before this server's start.
+    inherited_lease: Instant,
     /// Time of the next campaign.
     pub(crate) campaign_at: Instant,
     /// Elections that this server began since it last had a leader.
@@ -63,6 +66,7 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(own: Header, timing: Timing, seed: u64, vote: Vote, tail: Tail, now: Instant) -> Self {
+        let may_have_followed = !vote.candidate.is_empty() && vote.candidate != own.id;
         Self {
             own,
             timing,
@@ -79,6 +83,8 @@ impl State {
             tenure: None,
             leader: None,
             contact: None,
+            started: now,
+            inherited_lease: if may_have_followed { now + timing.lease } else { now },
             campaign_at: now,
             elections: 0,
             invited: 0,
@@ -119,6 +125,11 @@ impl State {
         self.tenure.as_mut().filter(|_| self.vote.term == term)
     }
 
+    /// The follower with `id`, if this server leads `term`.
+    pub(crate) fn follower(&mut self, term: u64, id: &str) -> Option<&mut Follower> {
+        self.tenure_of(term)?.followers.get_mut(id)
+    }
+
     /// A random time below `most`.
     pub(crate) fn jitter(&mut self, most: Duration) -> Duration {
         most.mul_f64(self.random.f64())
@@ -132,8 +143,11 @@ impl State {
     /// Sets the first campaign after a start. A pre-vote harms no living leader, so it need not wait for a timeout.
     pub(crate) fn campaign_soon(&mut self, pre_vote: bool) {
         let wait = if pre_vote { self.timing.step * 2 } else { self.timing.timeout };
-        let wait = if self.is_alone() { Duration::ZERO } else { wait };
-        self.campaign_in(wait, wait);
+        if self.is_alone() {
+            self.campaign_at = self.now;
+        } else {
+            self.campaign_in(wait.max(self.inherited_lease - self.now), wait);
+        }
         self.view_changed = true;
     }
 
@@ -142,6 +156,9 @@ impl State {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
         (self.vote, self.decided, self.leader) = (vote, decided, None);
+        if decided {
+            self.inherited_lease = self.now;
+        }
         if let Some(confirmed) = self.tenure.take().and_then(|ended| ended.confirmed) {
             self.contact = Some(confirmed.at);
         }
@@ -193,20 +210,27 @@ impl State {
         self.tenure.as_ref().is_some_and(|tenure| !tenure.paused) && self.applied.term == self.vote.term
     }
 
+    /// True if ordinary elections have had their time, and brought no leader.
+    pub(crate) fn is_long_without_leader(&self) -> bool {
+        self.tenure.is_none() && self.now >= self.contact.unwrap_or(self.started) + self.timing.reluctance
+    }
+
     /// True if a candidate may have this server's vote, provided that nobody else has it in that term.
     pub(crate) fn would_vote(&self, request: &VoteRequest) -> bool {
         let (candidate, last) = (&request.header.id, self.tail.last());
         // A non-voter with a longer log may have been promoted in the entries that this server lacks.
         let is_member = match self.configuration().server(candidate) {
             Some(server) => server.voter || request.last() > last,
-            None => self.configuration().servers.is_empty(),
+            // A stranger may have been added in them. It may as well be of another cluster, so it is the last resort.
+            None => self.configuration().servers.is_empty() || request.last() > last && self.is_long_without_leader(),
         };
         let leader_seen = match (&self.tenure, &self.leader) {
             (Some(tenure), _) => self.confirmed_at().or(Some(tenure.since)),
             (None, Some(leader)) if leader.id != *candidate => self.contact,
             (None, _) => None,
         };
-        let has_leader = leader_seen.is_some_and(|at| self.now < at + self.timing.promise);
+        let has_leader = leader_seen.is_some_and(|at| self.now < at + self.timing.promise)
+            || self.now < self.inherited_lease && *candidate != self.vote.candidate;
         is_member
             && (request.leadership_transfer || !has_leader)
             && request.term >= self.vote.term

@@ -18,8 +18,11 @@ use openraft::{
 };
 use tokio::time::timeout;
 
-use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, position};
-use crate::node::{Peer, Replica};
+use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, log_id, position};
+use crate::{
+    Position,
+    node::{Peer, Replica},
+};
 
 /// Time for which news of a commit waits for the next entries, to travel with them.
 const COMMIT_DELAY: Duration = Duration::from_millis(2);
@@ -28,34 +31,60 @@ const COMMIT_DELAY: Duration = Duration::from_millis(2);
 pub(crate) struct Link {
     peer: Peer,
     replica: Replica,
-    /// Request without entries that follows the last one that succeeded.
-    idle: Option<AppendEntriesRequest<Types>>,
+    /// Term for which the link was made.
+    term: u64,
+    /// Last entry that the follower has acknowledged, by entries or by a snapshot.
+    acknowledged: Position,
 }
 
 impl RaftNetworkFactory<Types> for Adapter {
     type Network = Link;
 
     async fn new_client(&mut self, target: Id, _: &EmptyNode) -> Link {
-        Link { peer: Peer::new(Arc::clone(&self.0), &target), replica: Replica::default(), idle: None }
+        let term = self.0.state().vote.term;
+        Link {
+            peer: Peer::new(Arc::clone(&self.0), &target),
+            replica: Replica::default(),
+            term,
+            acknowledged: Position::default(),
+        }
     }
 }
 
 impl Link {
-    /// Waits for the next request. An idle follower gets an empty one now and then: heartbeats tell no commit index, and do not
-    /// notice a follower that has lost its log.
-    async fn next<S>(&mut self, requests: &mut S) -> Option<AppendEntriesRequest<Types>>
+    /// Sends the next request, and returns its result. A follower that loses its log meanwhile is a conflict.
+    async fn next<S>(&mut self, requests: &mut S) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     {
-        let request = match timeout(self.peer.node.timing.step, requests.next()).await {
-            Ok(request) => request?,
-            Err(_) if self.idle.is_some() => return self.idle.clone(),
-            Err(_) => requests.next().await?,
+        let mut request = loop {
+            if let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await {
+                break request?;
+            } else if let Some(lost) = self.probe().await {
+                return Some(Ok(Err(StreamAppendError::Conflict(log_id(lost)))));
+            }
         };
-        if !request.entries.is_empty() {
-            return Some(request);
+        if request.entries.is_empty() {
+            request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
         }
-        Some(timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request))
+        Some(self.append(request).await)
+    }
+
+    /// Sends an idle follower an empty request, as heartbeats tell no commit index. Returns the acknowledged entry if it is lost.
+    /// openraft hears of no success: it would take that for the answer to a request that it is still reading.
+    async fn probe(&mut self) -> Option<Position> {
+        let commit = {
+            let mut state = self.peer.node.state();
+            let matched = state.follower(self.term, &self.peer.id)?.matched;
+            self.acknowledged = self.acknowledged.max(state.tail.position(matched).unwrap_or_default());
+            state.committed.index
+        };
+        let previous = Some(self.acknowledged).filter(|acknowledged| acknowledged.index > 0)?;
+        if self.replica.append(&mut self.peer, self.term, previous, Vec::new(), commit).await.ok()? {
+            return None;
+        }
+        self.peer.node.state().follower(self.term, &self.peer.id)?.matched = 0;
+        Some(std::mem::take(&mut self.acknowledged))
     }
 
     async fn append(
@@ -69,14 +98,7 @@ impl Link {
         let entries = entries.into_iter().map(Payload::entry).collect();
         let (term, commit) = (vote.leader_id.term, leader_commit.map_or(0, |id| id.index));
         let appended = self.replica.append(&mut self.peer, term, position(previous), entries, commit).await;
-        if appended.map_err(unreachable)? {
-            self.idle =
-                Some(AppendEntriesRequest { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit });
-            Ok(Ok(Some(last)))
-        } else {
-            self.idle = None;
-            Ok(Err(StreamAppendError::Conflict(previous)))
-        }
+        Ok(if appended.map_err(unreachable)? { Ok(Some(last)) } else { Err(StreamAppendError::Conflict(previous)) })
     }
 }
 
@@ -101,8 +123,7 @@ impl RaftNetworkV2<Types> for Link {
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         let results = stream::unfold((self, requests.fuse()), |(link, mut requests)| async move {
-            let request = link.next(&mut requests).await?;
-            Some((link.append(request).await, (link, requests)))
+            Some((link.next(&mut requests).await?, (link, requests)))
         });
         Box::pin(std::future::ready(Ok(results.boxed())))
     }

@@ -32,7 +32,7 @@ impl openraft::RaftTypeConfig for Types {
     type Vote = impls::Vote<Self::LeaderId>;
     type Payload = Payload;
     type Entry = openraft::Entry<leader_id_std::CommittedLeaderId<u64>, Payload>;
-    type AsyncRuntime = impls::TokioRuntime;
+    type AsyncRuntime = super::runtime::Runtime;
     type Responder<T: Send + 'static> = Responder<T>;
     type Batch<T: Send + 'static> = impls::InlineBatch<T>;
     type ErrorSource = impls::BoxedErrorSource;

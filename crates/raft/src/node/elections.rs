@@ -84,7 +84,7 @@ impl Node {
         }
         state.forget_leader();
         state.campaign_in(timing.step / 2, timing.step * 2);
-        let yields = state.reluctant && now < state.contact.unwrap_or(self.started) + timing.reluctance;
+        let yields = state.reluctant && !state.is_long_without_leader();
         if state.is_eligible() && state.disk_error.is_none() && (!yields || state.is_alone()) {
             Due::Campaign
         } else {

@@ -76,6 +76,7 @@ impl Node {
     pub(super) async fn on_append(&self, request: AppendEntriesRequest) -> io::Result<AppendEntriesResponse> {
         let (success, lacks_previous) = match self.follow(request.term, &request.header).await? {
             true if !request.is_heartbeat() => {
+                let _storing = self.storing.lock().await;
                 let outcome = self.store(request).await?;
                 (outcome == Outcome::Success, outcome == Outcome::Conflict)
             }
@@ -91,8 +92,8 @@ impl Node {
         })
     }
 
-    /// Stores the leader's entries, and returns when they are on disk.
-    async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome<crate::engine::Types>> {
+    /// Stores the leader's entries, and returns when they are on disk. The caller holds `storing`.
+    pub(super) async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome<crate::engine::Types>> {
         self.check_disk()?;
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());

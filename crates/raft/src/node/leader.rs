@@ -90,6 +90,10 @@ impl Node {
             let mut state = self.state();
             (Arc::clone(state.configuration()), state.tenure_of(term).ok_or(Error::NotLeader)?.lost.clone())
         };
+        // A leader that has lost its vote only hands over. openraft panics at a change by a removed one.
+        if !current.is_voter(&self.header.id) {
+            return Err(Error::NotLeader);
+        }
         let next = current.changed(&change);
         next.check().map_err(Error::Refused)?;
         if next == *current {
@@ -137,7 +141,7 @@ impl Node {
         let handed = async {
             let has_all = |state: &mut State| {
                 let last = state.tail.last().index;
-                state.tenure_of(term).and_then(|tenure| tenure.followers.get(&to)).is_none_or(|it| it.matched >= last)
+                state.follower(term, &to).is_none_or(|it| it.matched >= last)
             };
             self.wait_for(has_all).await?;
             self.state().tenure_of(term).ok_or(Error::NotLeader)?;

@@ -18,7 +18,7 @@ const BYTES_A_SECOND_MIN: u64 = 25 << 10;
 /// Another server, with one connection to it.
 pub(crate) struct Peer {
     pub(crate) node: Arc<Node>,
-    pub(super) id: String,
+    pub(crate) id: String,
     /// Last address that a configuration gave it.
     pub(super) address: String,
     /// In a mutex, because openraft wants its links to be `Sync`.

@@ -4,6 +4,7 @@ use std::{
     sync::Arc,
 };
 
+use openraft::raft::AppendEntriesResponse as Outcome;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -36,6 +37,10 @@ impl Peer {
             Common::Compacted { last_index } => last_index,
         };
         let node = Arc::clone(&self.node);
+        if meta.last.index < its_last {
+            // A new leader may have applied less than its follower. The wait is bounded, as the quorum may need that follower.
+            let _late = timeout(node.timing.timeout * 2, node.wait_for(|state| state.applied.term >= term)).await;
+        }
         if meta.last.index < its_last.min(node.state().applied.index) {
             node.save_snapshot().await?;
             return Err(io::Error::other("the server may have a newer state than the snapshot; another was taken"));
@@ -46,7 +51,7 @@ impl Peer {
     }
 
     async fn stream_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
-        let (node, size) = (Arc::clone(&self.node), meta.size);
+        let (node, size, last) = (Arc::clone(&self.node), meta.size, meta.last.index);
         let request = InstallSnapshotRequest {
             header: node.header.clone(),
             snapshot_version: 1,
@@ -72,7 +77,13 @@ impl Peer {
         let limit = (self.patience(0) * 4).min(STALL_MAX) + self.patience(size / INSTALL_SPEED_UP);
         let response: InstallSnapshotResponse = timeout(limit, connection.response()).await??;
         self.check(term, &response.header, response.term).await?;
-        if response.success { Ok(()) } else { Err(io::Error::other("the server did not install it")) }
+        if !response.success {
+            return Err(io::Error::other("the server did not install it"));
+        }
+        node.update(|state| {
+            state.follower(term, &self.id).map(|follower| follower.matched = follower.matched.max(last))
+        });
+        Ok(())
     }
 }
 
@@ -116,7 +127,12 @@ impl Node {
             let (image, meta) = offload(&*self.disk, keep).await??;
             let vote = Vote::new_committed(request.term, request.header.id.as_str().into());
             let snapshot = snapshot_of(Some(meta), Some(image));
-            self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+            // Entries may have overtaken the snapshot on another connection. openraft panics at one that its log has.
+            let storing = self.storing.lock().await;
+            if self.store(probe.clone()).await? == Outcome::Conflict {
+                self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+            }
+            drop(storing);
             self.metrics.install_time.record(elapsed_ms(began));
             tracing::info!(index = last.index, bytes = request.size, "received the leader's snapshot");
             answer = self.on_append(probe).await?;

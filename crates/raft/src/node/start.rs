@@ -116,6 +116,7 @@ impl Node {
             applying: Mutex::default(),
             ballot: Default::default(),
             administration: Default::default(),
+            storing: Default::default(),
             saving: Default::default(),
             receiving: Mutex::default(),
             proposals,
