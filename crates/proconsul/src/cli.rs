@@ -40,13 +40,14 @@ const EXIT_CODES: &str = "Exit codes:
   4  no answer: not reachable, closed, or too late";
 
 const SIGNALS: &str = "Signals:
-  SIGINT, SIGTERM  stop: take no more calls, answer those in hand, close
+  SIGINT, SIGTERM  stop: hand leadership over, answer the calls in hand, close. The server stays in its cluster,
+                   unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT)
   SIGHUP           read the configuration files again, and take their tls stanza and its certificates
   SIGUSR1          print all metrics on the standard error; what they mean: docs/metrics.md";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a server.
+    /// Run a server, with its data in --data-dir, or with --dev in memory.
     #[command(after_help = SIGNALS)]
     Server(ServerArguments),
     /// List, describe and call methods of a server by name.
@@ -93,8 +94,8 @@ pub(crate) struct ServerArguments {
     /// Run a single server in development mode: in memory, on 127.0.0.1.
     #[arg(long)]
     pub(crate) dev: bool,
-    /// Start from a snapshot file of ours or Consul's, which replaces all stored data.
-    #[arg(long, value_name = "FILE", requires = "dev")]
+    /// With --dev: start from a snapshot file of ours or Consul's.
+    #[arg(long, value_name = "FILE")]
     pub(crate) restore: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) configuration: Configuration,

@@ -6,6 +6,7 @@
 mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
 mod check; // checks a file's content by the table of keys
+mod cluster; // keys, defaults and rules of a server without --dev
 mod definitions; // rules for definitions of services and checks
 mod dns; // setters for the keys of dns_config
 mod duration; // durations in Go's notation
@@ -32,6 +33,7 @@ use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, 
 
 pub(crate) use {
     admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin},
+    cluster::{Clustered, Mode},
     duration::parse as parse_duration,
     error::{ConfigError, PlacedProblem, Warning},
     files::{FILE_BYTES_MAX, Format},
@@ -50,6 +52,8 @@ pub(crate) struct Loaded {
     pub(crate) server: Config,
     /// Settings of the gossip pools.
     pub(crate) gossip: GossipConfig,
+    /// Settings of the cluster, in [`Mode::Clustered`].
+    pub(crate) cluster: Option<Clustered>,
     /// Signals on which the server leaves its cluster.
     pub(crate) leave: LeaveOn,
     /// `log_level` in tracing's words: trace, debug, info, warn or error; from the flag also a filter.
@@ -91,6 +95,7 @@ pub(crate) fn load_with(paths: &[PathBuf], flags: &Flags, base: Config) -> Resul
 /// Does the same as [`load_with`], but continues after errors: returns the configuration as far as it is valid, and all errors.
 pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<ConfigError>) {
     let mut settings = Settings::new(base);
+    settings.enter(flags.mode);
     let mut warnings = Vec::new();
     let mut errors = Vec::new();
     for path in paths {
@@ -108,16 +113,18 @@ pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded
     flags.apply(&mut settings, &mut warnings, &mut errors);
     let mut problems = Vec::new();
     settings.server.tls = settings.tls.build(&mut problems);
+    settings.default_bind();
     settings.expand_addresses(&mut problems, &mut warnings);
     settings.gossip.check_ports(&settings.server, &mut problems);
     gateways::check(&settings.gossip, &settings.server, &mut problems);
+    let cluster = settings.clustered(&mut problems, &mut warnings);
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });
     }
     let Settings { server, mut gossip, log_level, admin, tls, is_server, .. } = settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
-    let gossip = gossip.build(&mut warnings);
-    (Loaded { server, gossip, leave, log_level, admin, warnings, is_server, tls, cloud_joins }, errors)
+    let gossip = gossip.build(cluster.as_ref().map(|cluster| cluster.config.data_dir.clone()), &mut warnings);
+    (Loaded { server, gossip, cluster, leave, log_level, admin, warnings, is_server, tls, cloud_joins }, errors)
 }
 
 impl Loaded {

@@ -3,8 +3,8 @@ mod announce; // addresses and examples, printed after the start
 mod reload; // SIGHUP
 
 use std::{
-    fs::DirBuilder,
-    io::{IsTerminal, Write},
+    fs::{DirBuilder, File},
+    io::{self, IsTerminal, Write},
     os::unix::fs::DirBuilderExt,
     path::Path,
     sync::Arc,
@@ -18,7 +18,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{
     cli::{Configuration, ServerArguments},
-    config::{self, LeaveOn, Loaded},
+    config::{self, Clustered, LeaveOn, Loaded, Mode},
     telemetry::{self, MemoryRecorder},
 };
 
@@ -26,8 +26,10 @@ use crate::{
 const GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
-    if !arguments.dev {
-        bail!("only development mode is there yet: run `proconsul server --dev`, which keeps all in memory");
+    if !arguments.dev && arguments.restore.is_some() {
+        let text = "--restore needs --dev: one server cannot replace the data of a cluster. Start without it, then run \
+                    `proconsul snapshot restore FILE`, which goes through the leader\n";
+        clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, text).exit();
     }
     let loaded = read(&arguments)?;
     let level = &loaded.log_level;
@@ -39,7 +41,8 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
         tracing::warn!("{warning}");
     }
     if let Some(directory) = &loaded.admin.data_dir {
-        make(directory)?;
+        make(directory)
+            .with_context(|| format!("failed to make the data directory {} (data_dir)", directory.display()))?;
     }
     // Installed before the server starts: a metric's handle belongs to the recorder that is installed when it is created.
     let metrics = telemetry::install()?;
@@ -49,27 +52,34 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
         .enable_all()
         .build()
         .context("failed to start the runtime")?
-        .block_on(serve(config, (loaded.gossip, loaded.leave), arguments, json, metrics))
+        .block_on(serve(config, (loaded.gossip, loaded.cluster, loaded.leave), arguments, json, metrics))
 }
 
 /// Reads the configuration files, with the flags on top, and checks the members and certificates that they name.
 fn read(arguments: &ServerArguments) -> Result<Loaded> {
     let Configuration { paths, flags } = &arguments.configuration;
-    let loaded = config::load_with(paths, flags, Config::dev())?;
+    let mut flags = flags.clone();
+    if !arguments.dev {
+        flags.mode = Mode::Clustered;
+        flags.read_environment(std::env::var_os);
+    }
+    let loaded = config::load_with(paths, &flags, Config::dev())?;
     loaded.check_joins()?;
     loaded.check_certificates()?;
     Ok(loaded)
 }
 
-/// Creates the data directory, readable by its owner only.
-fn make(directory: &Path) -> Result<()> {
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    made.with_context(|| format!("failed to make the data directory {} (data_dir)", directory.display()))
+/// Creates the data directory, readable by its owner only. Each new directory's parent is synced, or a power cut could take it away.
+fn make(directory: &Path) -> io::Result<()> {
+    let directory = std::path::absolute(directory)?;
+    let new = directory.ancestors().take_while(|ancestor| !ancestor.exists()).count();
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    directory.ancestors().skip(1).take(new).try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 async fn serve(
     config: Config,
-    (gossip, leave): (GossipConfig, LeaveOn),
+    (gossip, cluster, leave): (GossipConfig, Option<Clustered>, LeaveOn),
     arguments: ServerArguments,
     json: bool,
     metrics: MemoryRecorder,
@@ -79,8 +89,12 @@ async fn serve(
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
     let mut dump = signal(SignalKind::user_defined1())?;
-    let server = Server::start_gossiping(config, Some(Arc::new(metrics.clone())), gossip).await?;
-    announce::announce(&server, json)?;
+    let recorded = Arc::new(metrics.clone());
+    let server = match &cluster {
+        Some(cluster) => Server::start_clustered(config, Some(recorded), gossip, cluster.config.clone()).await?,
+        None => Server::start_gossiping(config, Some(recorded), gossip).await?,
+    };
+    announce::announce(&server, cluster.as_ref(), json)?;
     let arguments = Arc::new(arguments);
     let leaves = loop {
         tokio::select! {
@@ -94,6 +108,10 @@ async fn serve(
             }
             Some(()) = hangup.recv() => reload::reload(&server, &arguments).await,
             Some(()) = dump.recv() => print(&metrics),
+            failure = server.failed() => {
+                server.stop(GRACE).await;
+                bail!("the server cannot go on: {failure}");
+            }
             reason = server.must_stop() => match reason {
                 StopReason::Left => break false,
                 StopReason::JoinedNobody => {

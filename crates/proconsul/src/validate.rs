@@ -8,7 +8,7 @@ use proconsul_tls::Expiry;
 use serde_json::{Value, json};
 
 use crate::{
-    config::{self, ConfigError, Flags, Format, PlacedProblem, Warning},
+    config::{self, ConfigError, Flags, Format, Mode, PlacedProblem, Warning},
     print,
 };
 
@@ -41,7 +41,7 @@ impl fmt::Display for Invalid {
 impl std::error::Error for Invalid {}
 
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
-    let flags = Flags { format: arguments.config_format, ..Flags::default() };
+    let flags = Flags { mode: Mode::Validate, format: arguments.config_format, ..Flags::default() };
     let (mut loaded, errors) = config::examine(&arguments.files, &flags, Config::dev());
     let joins = loaded.check_joins().err();
     let problems = errors.iter().chain(&joins).flat_map(ConfigError::problems);

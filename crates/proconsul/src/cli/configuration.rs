@@ -96,7 +96,12 @@ impl FromArgMatches for Configuration {
         let set = FLAGS.iter().filter(|flag| matches.contains_id(flag.name)).map(|flag| (flag, texts(flag.name)));
         Ok(Self {
             paths: paths.into_iter().map(|(_, path)| path.clone()).collect(),
-            flags: Flags { set: set.collect(), format: matches.get_one(CONFIG_FORMAT).copied(), fragments: texts(HCL) },
+            flags: Flags {
+                set: set.collect(),
+                format: matches.get_one(CONFIG_FORMAT).copied(),
+                fragments: texts(HCL),
+                ..Flags::default()
+            },
         })
     }
 
@@ -144,8 +149,8 @@ mod tests {
             ("node", "a,b"),
             ("node-meta", "k:v"),
             ("grpc-port", "-1"),
-            ("retry-join", "x,y"),
             ("server", "true"),
+            ("retry-join", "x,y"),
             ("ui", "false"),
         ];
         assert_eq!(said, all);

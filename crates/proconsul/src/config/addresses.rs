@@ -56,6 +56,26 @@ pub(super) fn tagged(to: &mut Settings, value: &Value) -> Result<(), String> {
 }
 
 impl Addresses {
+    /// True if a list of members to join is set, even one that is empty or expands to nothing.
+    pub(super) fn join(&self) -> bool {
+        ["retry_join", "retry_join_wan", "primary_gateways"].iter().any(|key| self.lists.contains_key(key))
+    }
+
+    /// True if an address to advertise is set.
+    pub(super) fn advertise(&self) -> bool {
+        self.by_key.keys().any(|key| key.starts_with("advertise_addr"))
+    }
+
+    /// Sets `bind_addr` to Consul's default, unless it is set.
+    pub(super) fn bind_everywhere_by_default(&mut self) {
+        let place = Place { file: PathBuf::from("the defaults").into(), line: 0 };
+        self.by_key.entry("bind_addr").or_insert(Placed {
+            value: "0.0.0.0".to_owned(),
+            place,
+            key: "bind_addr".to_owned(),
+        });
+    }
+
     /// Tells whether this machine's addresses are needed: a value has a template, or is 0.0.0.0 or `::`.
     pub(super) fn need_machine(&self) -> bool {
         let lists = self.lists.values().flatten();

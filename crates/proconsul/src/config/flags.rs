@@ -1,10 +1,10 @@
 //! Flags of `server` that set a key. A flag is treated as a file with this one key: checks, templates and warnings are the same.
 //!
 //! Source: Consul 1.21.4, names and kinds of `agent/config/flags.go`.
-use std::{path::Path, sync::Arc};
+use std::{ffi::OsString, path::Path, sync::Arc};
 
 use super::{
-    Format, Settings, apply,
+    Format, Mode, Settings, apply,
     check::Checker,
     error::{ConfigError, Place, PlacedProblem, Warning},
     keys::{Keys, Kind, TOP},
@@ -48,7 +48,7 @@ const fn no_effect(name: &'static str, key: &'static str) -> Flag {
 /// Every flag that sets a key, in the order of `--help`.
 pub(crate) static FLAGS: &[Flag] = &[
     flag("node", "node_name", "NAME", "Name of this node. Must be unique in the cluster"),
-    flag("node-id", "node_id", "UUID", "Id of this node; none: a new one at every start"),
+    flag("node-id", "node_id", "UUID", "Id of this node; none: a random one, which the data directory keeps"),
     flag("node-meta", "node_meta", "NAME:VALUE", "Metadata of this node; may be given more than once"),
     flag("datacenter", "datacenter", "NAME", "Datacenter of this server"),
     flag("domain", "domain", "DOMAIN", "Domain of the names that are answered and certified"),
@@ -62,7 +62,7 @@ pub(crate) static FLAGS: &[Flag] = &[
         "grpc-port",
         "ports.grpc",
         "PORT",
-        "gRPC port; -1: none, 0: the operating system chooses. Default: 8502, if free",
+        "gRPC port; -1: none, 0: the operating system chooses. Default: none; with --dev 8502, if free",
     ),
     flag(
         "grpc-tls-port",
@@ -80,8 +80,20 @@ pub(crate) static FLAGS: &[Flag] = &[
         "data-dir",
         "data_dir",
         "DIR",
-        "Directory in which the unix socket `admin.sock` is made. Nothing else is kept in it yet",
+        "Directory of the server's data, and of the unix socket `admin.sock`. Required without --dev",
     ),
+    flag("bootstrap", "bootstrap", "BOOL", "Found a cluster of one, which others may join"),
+    flag("bootstrap-expect", "bootstrap_expect", "NUMBER", "Found a cluster once this many servers know each other"),
+    flag("server", "server", "BOOL", "Act as a server of Consul's does: found no cluster without a flag above"),
+    flag("read-replica", "read_replica", "BOOL", "Replicate the data, and never vote"),
+    flag("non-voting-server", "read_replica", "BOOL", "Deprecated name of --read-replica"),
+    flag(
+        "mixed-cluster-role",
+        "mixed_cluster_role",
+        "ROLE",
+        "Highest role beside Consul's servers: non-voter, voter or leader. Default: PROCONSUL_MIXED_CLUSTER_ROLE, or non-voter",
+    ),
+    flag("raft-protocol", "raft_protocol", "NUMBER", "Version of Raft's protocol: 3"),
     flag(
         "retry-join",
         "retry_join",
@@ -112,7 +124,7 @@ pub(crate) static FLAGS: &[Flag] = &[
         "serf-lan-port",
         "ports.serf_lan",
         "PORT",
-        "Port for gossip in the datacenter; 0: the operating system chooses. Default: 8301, if free",
+        "Port for gossip in the datacenter; 0: the operating system chooses. Default: 8301",
     ),
     flag("serf-lan-bind", "serf_lan", "IP", "Address of that port, if it is not that of --bind"),
     flag(
@@ -155,8 +167,6 @@ pub(crate) static FLAGS: &[Flag] = &[
     ),
     no_effect("allow-write-http-from", "http_config.allow_write_http_from"),
     no_effect("auto-reload-config", "auto_reload_config"),
-    no_effect("bootstrap", "bootstrap"),
-    no_effect("bootstrap-expect", "bootstrap_expect"),
     no_effect("check_output_max_size", "check_output_max_size"),
     no_effect("disable-host-node-id", "disable_host_node_id"),
     no_effect("dns-port", "ports.dns"),
@@ -169,19 +179,19 @@ pub(crate) static FLAGS: &[Flag] = &[
     no_effect("log-rotate-bytes", "log_rotate_bytes"),
     no_effect("log-rotate-duration", "log_rotate_duration"),
     no_effect("log-rotate-max-files", "log_rotate_max_files"),
-    no_effect("non-voting-server", "read_replica"),
     no_effect("pid-file", "pid_file"),
     no_effect("protocol", "protocol"),
-    no_effect("raft-protocol", "raft_protocol"),
-    no_effect("read-replica", "read_replica"),
     no_effect("recursor", "recursors"),
     no_effect("segment", "segment"),
-    no_effect("server", "server"),
     no_effect("syslog", "enable_syslog"),
     no_effect("ui", "ui_config.enabled"),
     no_effect("ui-content-path", "ui_config.content_path"),
     no_effect("ui-dir", "ui_config.dir"),
 ];
+
+/// Environment variables, each with the flag that it stands for. They let Consul and this server share their files: Consul refuses keys
+/// that it does not know.
+const VARIABLES: &[(&str, &str)] = &[("PROCONSUL_MIXED_CLUSTER_ROLE", "mixed-cluster-role")];
 
 impl Flag {
     /// Form of the value, by the kind of the key.
@@ -236,6 +246,9 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
 /// Configuration from the command line, other than names of files.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flags {
+    pub(crate) mode: Mode,
+    /// Environment variables that are set: name, flag and value. They win over files, and flags win over them.
+    pub(crate) variables: Vec<(&'static str, &'static Flag, String)>,
     /// Each flag with its values, in the order given.
     pub(crate) set: Vec<(&'static Flag, Vec<String>)>,
     /// `--config-format`: the language of every file, regardless of its name.
@@ -245,12 +258,22 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
+    /// Takes the environment variables that are set and not empty.
+    pub(crate) fn read_environment(&mut self, value_of: impl Fn(&'static str) -> Option<OsString>) {
+        self.variables.extend(VARIABLES.iter().filter_map(|&(variable, name)| {
+            let value = value_of(variable).filter(|value| !value.is_empty())?;
+            Some((variable, FLAGS.iter().find(|flag| flag.name == name)?, value.to_string_lossy().into_owned()))
+        }));
+    }
+
     /// Applies the flags, which override the files.
     pub(super) fn apply(&self, settings: &mut Settings, warnings: &mut Vec<Warning>, errors: &mut Vec<ConfigError>) {
         let mut problems = Vec::new();
         settings.by_flag = true;
-        for (flag, given) in &self.set {
-            let name = format!("--{}", flag.name);
+        let variables =
+            self.variables.iter().map(|(name, flag, value)| ((*name).to_owned(), flag, std::slice::from_ref(value)));
+        let flags = self.set.iter().map(|(flag, given)| (format!("--{}", flag.name), flag, given.as_slice()));
+        for (name, flag, given) in variables.chain(flags) {
             let mut checker = Checker { file: Path::new(&name), settings, problems: Vec::new(), warnings: Vec::new() };
             checker.object(&TOP, "", "", &flag.document(given));
             let place = Place { file: Arc::from(Path::new(&name)), line: 0 };

@@ -3,13 +3,7 @@
 //! Source: Consul 1.21.4, `agent/config/builder.go`.
 use proconsul_server::{Config, MeshGateways};
 
-use super::{
-    error::PlacedProblem,
-    gossip::Gossip,
-    settings::{Settings, text},
-    tls::Placed,
-    tree::Value,
-};
+use super::{error::PlacedProblem, gossip::Gossip, settings::Settings, tls::Placed, tree::Value};
 
 /// Configuration of the way through mesh gateways while it is being loaded.
 #[derive(Debug, Default)]
@@ -39,12 +33,6 @@ pub(super) fn enable(to: &mut Settings, value: &Value) -> Result<(), String> {
 /// Check of `connect.enabled`.
 pub(super) fn connect(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.gossip.gateways.connect_is_off = !value.is_on();
-    Ok(())
-}
-
-/// Setter of `primary_datacenter`.
-pub(super) fn primary_datacenter(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.gossip.gateways.config.primary_datacenter = text(value).to_lowercase();
     Ok(())
 }
 

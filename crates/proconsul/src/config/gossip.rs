@@ -1,7 +1,7 @@
 //! Setters for the keys of gossip, and the resulting configuration of the pools.
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go` and `agent/keyring.go`.
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use base64::{
     Engine,
@@ -47,7 +47,7 @@ pub(super) struct Gossip {
     pub(super) gateways: Gateways,
     /// Cloud auto-join strings, which keep a server from starting.
     pub(super) cloud_joins: Vec<PlacedProblem>,
-    bootstrap_expect: u32,
+    pub(super) bootstrap_expect: u32,
     /// `encrypt`, if it was set; `None` inside: the text is no key.
     encrypt: Option<Placed<Option<EncryptionKey>>>,
     /// `ports.serf_lan`, if it was set.
@@ -96,13 +96,13 @@ impl Gossip {
 
     /// Returns the configuration. If `encrypt` is no key, both pools are off: the operator asked for encryption, so gossip in clear is
     /// no substitute.
-    pub(super) fn build(self, warnings: &mut Vec<Warning>) -> GossipConfig {
+    pub(super) fn build(self, data_dir: Option<PathBuf>, warnings: &mut Vec<Warning>) -> GossipConfig {
         let mut config = GossipConfig {
             lan: self.lan,
             wan: Some(self.wan).filter(|pool| pool.port != PortAt::Off),
             encrypt: None,
             disable_keyring_file: self.disable_keyring_file,
-            data_dir: None, // `--dev` keeps nothing
+            data_dir,
             rejoin_after_leave: self.rejoin_after_leave,
             bootstrap_expect: self.bootstrap_expect,
             mesh_gateways: self.gateways.build(),
@@ -112,7 +112,7 @@ impl Gossip {
             Some(Placed { value: Some(key), .. }) => config.encrypt = Some(key),
             Some(Placed { value: None, place, key }) => {
                 (config.lan.port, config.wan) = (PortAt::Off, None);
-                let text = "is NOT IN EFFECT: it is no gossip key, and Consul does not start with it. This server starts without gossip, \
+                let text = "is NOT IN EFFECT: it is no gossip key, and Consul does not start with it. A server starts only with --dev, without gossip, \
                             and so joins nobody, as it never gossips in clear if a key is set. A key has 16, 24 or 32 bytes in base64: \
                             `consul keygen` makes one"
                     .to_owned();
@@ -136,6 +136,8 @@ pub(super) fn encrypt(to: &mut Settings, value: &Value) -> Result<(), String> {
     // Go's decoder skips line ends.
     let text: String = text(value).chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     let key = BASE64.decode(&text).ok().and_then(EncryptionKey::new);
+    let reason = "is no gossip key: a key has 16, 24 or 32 bytes in base64; `proconsul keygen` makes one";
+    to.dev_only((key.is_none() && !text.is_empty()).then_some(reason));
     to.gossip.encrypt = (!text.is_empty()).then(|| Placed { value: key, place: to.place.clone(), key: to.key.clone() });
     Ok(())
 }
@@ -164,16 +166,6 @@ pub(super) fn wan_port(to: &mut Settings, value: &Value) -> Result<(), String> {
 
 pub(super) fn skip_leave_on_interrupt(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.gossip.leave.interrupt = !value.is_on();
-    Ok(())
-}
-
-/// Setter of `bootstrap_expect`. One server that is expected founds the cluster alone.
-pub(super) fn bootstrap_expect(to: &mut Settings, value: &Value) -> Result<(), String> {
-    let servers = int(value)?;
-    if servers < 0 {
-        return Err(format!("cannot be {servers}. Must be greater than or equal to zero"));
-    }
-    to.gossip.bootstrap_expect = if servers == 1 { 0 } else { count(value)? };
     Ok(())
 }
 

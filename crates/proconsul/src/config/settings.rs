@@ -7,6 +7,7 @@ use proconsul_sockaddr::Machine;
 use super::{
     addresses::Addresses,
     admin::{Admin, AdminPort},
+    cluster::{Cluster, Mode},
     duration::{self, DurationError},
     error::{Place, PlacedProblem, Warning},
     gossip::Gossip,
@@ -24,6 +25,7 @@ pub(crate) const NO_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(365 * 24 *
 pub(super) struct Settings {
     pub(super) server: Config,
     pub(super) gossip: Gossip,
+    pub(super) cluster: Cluster,
     pub(super) log_level: String,
     pub(super) admin: Admin,
     /// The files set `server = true`.
@@ -59,6 +61,7 @@ impl Settings {
         Self {
             server: base,
             gossip: Gossip::dev(),
+            cluster: Cluster::default(),
             log_level: LOG_LEVEL_DEFAULT.to_owned(),
             admin: Admin::default(),
             is_server: false,
@@ -131,12 +134,16 @@ pub(super) type Set = fn(&mut Settings, &Value) -> Result<(), String>;
 
 pub(super) fn datacenter(to: &mut Settings, value: &Value) -> Result<(), String> {
     let name = text(value).to_lowercase();
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_');
-    if name.is_empty() || !name.bytes().all(fits) {
+    if !is_datacenter(&name) {
         return Err(format!("is {name:?}: a datacenter's name has letters, digits, - and _, at least one"));
     }
     to.server.datacenter = name;
     Ok(())
+}
+
+pub(super) fn is_datacenter(name: &str) -> bool {
+    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_');
+    !name.is_empty() && name.bytes().all(fits)
 }
 
 pub(super) fn server_port(to: &mut Settings, value: &Value) -> Result<(), String> {
@@ -183,6 +190,8 @@ impl Settings {
 
 pub(super) fn server_mode(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.is_server = matches!(value, Value::Bool(true));
+    let reason = "is false, as in a client's files, and this is always a server, which would get a vote: set it to true if you want that";
+    to.dev_only((!to.is_server).then_some(reason));
     if !to.is_server {
         to.note("is false, and has no effect: this is always a server".to_owned());
     }
@@ -227,8 +236,10 @@ pub(super) fn data_dir(to: &mut Settings, value: &Value) -> Result<(), String> {
     if directory.exists() && !directory.is_dir() {
         return Err(format!("is {:?}, which is not a directory", text(value)));
     }
-    let text = "is NOT IN EFFECT for data: nothing is kept when the server stops; only the admin socket is made in it";
-    to.notes.push(Note { text: text.to_owned(), harmful: true });
+    if to.cluster.mode == Mode::Dev {
+        let text = "is NOT IN EFFECT for data: with --dev nothing is kept when the server stops; only the admin socket is made in it";
+        to.notes.push(Note { text: text.to_owned(), harmful: true });
+    }
     to.admin.data_dir = Some(directory);
     Ok(())
 }

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::{admin::AdminPort, *};
 
 mod addresses; // keys that hold addresses
+mod cluster; // a server without --dev
 mod definitions; // services and checks
 mod dns; // dns_config and alt_domain
 mod files; // files and directories
@@ -204,8 +205,8 @@ fn every_key_in_effect_is_set_from_either_language() {
     };
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
     assert!(
-        texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}"))),
-        "a new key in effect belongs into this test, or that of gossip"
+        texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{}", cluster::CLUSTER_HCL))),
+        "a new key in effect belongs into this test, or that of gossip or of clusters"
     );
 }
 
@@ -253,6 +254,10 @@ fn defaults_in_the_table_are_those_of_the_server() {
             assert_eq!(admin.port, AdminPort::Given(ADMIN_PORT_DEFAULT));
         }
         assert_eq!(log_level, settings::LOG_LEVEL_DEFAULT);
+        let fragments = vec![text.clone(), "data_dir = \"data\"\nbootstrap = true\nbind_addr = \"::1\"".to_owned()];
+        let flags = Flags { mode: Mode::Clustered, fragments, ..Flags::default() };
+        let cluster = load_with(&[], &flags, Config::dev()).unwrap().cluster.unwrap().config;
+        assert_eq!(format!("{cluster:?}"), format!("{:?}", proconsul_server::ClusterConfig::new("data")), "{path}");
         text.clear();
     }
 }

@@ -3,16 +3,18 @@ use std::{io::Write, net::SocketAddr};
 
 use anyhow::Result;
 use proconsul_admin::Address;
-use proconsul_server::Server;
+use proconsul_server::{Bootstrap, Server};
 use serde_json::json;
 
+use crate::config::Clustered;
+
 /// Prints addresses and commands on the standard output. The admin token is printed nowhere else.
-pub(super) fn announce(server: &Server, json: bool) -> Result<()> {
+pub(super) fn announce(server: &Server, cluster: Option<&Clustered>, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
-        line(server, &mut out)?
+        line(server, cluster, &mut out)?
     } else {
-        text(server, &mut out)?
+        text(server, cluster, &mut out)?
     }
     out.flush()?;
     Ok(())
@@ -37,7 +39,7 @@ impl AdminAddresses {
     }
 }
 
-fn line(server: &Server, out: &mut impl Write) -> Result<()> {
+fn line(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> Result<()> {
     let AdminAddresses { port, socket } = AdminAddresses::of(server);
     let line = json!({
         "listening": {
@@ -54,14 +56,20 @@ fn line(server: &Server, out: &mut impl Write) -> Result<()> {
         "admin_token": port.map(|_| server.admin_token().reveal()),
         "node": server.node_name(),
         "datacenter": server.datacenter(),
+        "cluster": cluster.map(|cluster| json!({
+            "id": server.raft().map(|raft| raft.id()),
+            "data_dir": cluster.config.data_dir.display().to_string(),
+            "status": status(server, cluster),
+        })),
     });
     Ok(writeln!(out, "{line}")?)
 }
 
-fn text(server: &Server, out: &mut impl Write) -> Result<()> {
+fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> Result<()> {
     let address = server.rpc_address();
     let AdminAddresses { port, socket } = AdminAddresses::of(server);
-    writeln!(out, "proconsul server (dev): node {}, datacenter {}", server.node_name(), server.datacenter())?;
+    let mode = if cluster.is_some() { "" } else { " (dev)" };
+    writeln!(out, "proconsul server{mode}: node {}, datacenter {}", server.node_name(), server.datacenter())?;
     writeln!(out, "  server RPC    {address}")?;
     if server.advertised_address() != address {
         writeln!(out, "  for others    {}", server.advertised_address())?;
@@ -82,15 +90,34 @@ fn text(server: &Server, out: &mut impl Write) -> Result<()> {
         writeln!(out, "  admin page    http://{port}/")?;
         writeln!(out, "  admin token   {}  (to end connections there)", server.admin_token().reveal())?;
     }
-    let at = at(address);
+    let at = at(if address.ip().is_unspecified() { server.advertised_address() } else { address });
+    if let Some(cluster) = cluster {
+        writeln!(out, "  data          {}", cluster.config.data_dir.display())?;
+        writeln!(out, "\n{} Try:\n  proconsul operator raft list-peers{at}", status(server, cluster))?;
+    } else {
+        writeln!(out, "\nNothing is kept when it stops. Try:")?;
+    }
     writeln!(
         out,
-        "\nNothing is kept when it stops. Try:\n  \
-         proconsul rpc call Catalog.ListServices{at}\n  \
+        "  proconsul rpc call Catalog.ListServices{at}\n  \
          proconsul rpc call KVS.Apply -d '{{\"Op\":\"set\",\"DirEnt\":{{\"Key\":\"a\",\"Value\":\"aGk=\"}}}}'{at}\n  \
          proconsul rpc call KVS.Get -d '{{\"Key\":\"a\"}}'{at}\n",
     )?;
     Ok(())
+}
+
+/// Sentence about the server's cluster at its start.
+fn status(server: &Server, cluster: &Clustered) -> String {
+    let servers = server.raft().map_or(0, |raft| raft.view().configuration.servers.len());
+    match (servers, cluster.config.bootstrap) {
+        (2.., _) => format!("Its data is that of a cluster of {servers} servers."),
+        _ if cluster.alone_by_default => {
+            "It is a cluster of one, as neither --bootstrap-expect nor --retry-join is given.".to_owned()
+        }
+        (1, _) | (_, Bootstrap::Alone) => "It is a cluster of one, which others may join.".to_owned(),
+        (0, Bootstrap::Expect(servers)) => format!("It waits until it knows {servers} servers, or a leader adds it."),
+        (0, Bootstrap::Join) => "It waits until a leader adds it; --bootstrap-expect would found a cluster.".to_owned(),
+    }
 }
 
 /// `--server` flag for the commands; empty if the server is at their default address.

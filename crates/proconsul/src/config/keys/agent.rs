@@ -4,15 +4,15 @@ use super::{
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
     blocks::{
         ACL, ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
-        DNS_CONFIG, FOUNDS_ALONE, HTTP_CONFIG, LIMITS, NO_ACL, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS,
-        RAFT_LOGSTORE, REPORTING, RPC, SEGMENT, TELEMETRY, UI_CONFIG, UNIX_SOCKETS, XDS,
+        DNS_CONFIG, HTTP_CONFIG, LIMITS, NO_ACL, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE,
+        REPORTING, RPC, SEGMENT, TELEMETRY, UI_CONFIG, UNIX_SOCKETS, XDS,
     },
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
     key,
     services::{CHECK, LOCALITY, SERVICE},
     tls::TLS,
 };
-use crate::config::{addresses, dns, gateways, gossip, node, settings as set, tls};
+use crate::config::{addresses, cluster, dns, gossip, node, settings as set, tls};
 
 /// Meaning, in the docs, of a deprecated key.
 const OLD_NAME: &str = "old name";
@@ -33,8 +33,14 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("bind_addr", Text)
         .default("127.0.0.1")
         .sets(|to, value| addresses::store(to, "bind_addr", value), "address that the server port listens on, IPv4 or IPv6"),
-    key("bootstrap", Bool).default("false"),
-    key("bootstrap_expect", Int).default("0").harmful(FOUNDS_ALONE).checked(gossip::bootstrap_expect),
+    key("bootstrap", Bool).default("false").sets(
+        cluster::bootstrap,
+        "a server without data founds a cluster of one",
+    ),
+    key("bootstrap_expect", Int).default("0").sets(
+        cluster::bootstrap_expect,
+        "servers without data found a cluster once this many know each other",
+    ),
     key("cache", Table(&CACHE)),
     key("check", Table(&CHECK)),
     key("check_output_max_size", Int).default("4096"),
@@ -56,8 +62,8 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("recursors", Texts).checked(|to, value| addresses::store_all(to, "recursors", value)),
     key("data_dir", Text).sets(
         set::data_dir,
-        "directory where the server makes the unix socket `admin.sock`, mode 0600, for `proconsul conns` and its \
-         neighbours; **nothing else is kept in it yet**",
+        "directory of log, snapshots, node id and gossip keys; required without `--dev`. It also has the unix socket `admin.sock`, \
+         mode 0600, and with `--dev` nothing else",
     ),
     key("datacenter", Text)
         .default("dc1")
@@ -114,7 +120,11 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("max_query_time", Duration)
         .default("600s")
         .sets(set::max_query_time, "maximum time that a blocking query waits"),
-    key("node_id", Text).sets(node::node_id, "id of this node, a UUID; none: a new one at every start"),
+    key("mixed_cluster_role", Text).default("non-voter").sets(
+        cluster::mixed_role,
+        "not Consul's: highest role beside Consul's servers, `non-voter`, `voter` or `leader` ([replace-consul.md](replace-consul.md#roles))",
+    ),
+    key("node_id", Text).sets(node::node_id, "id of this node, a UUID; none: a random one, which `data_dir` keeps"),
     key("node_meta", TextMap).sets(node::node_meta, "metadata of this node in the catalog, by which queries can filter"),
     key("node_name", Text).default("proconsul").sets(node::node_name, "name of this node"),
     key("peering", Table(&PEERING)),
@@ -122,8 +132,8 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("pid_file", Text),
     key("ports", Table(&PORTS)),
     key("primary_datacenter", Text).sets(
-        gateways::primary_datacenter,
-        "datacenter that the others join through mesh gateways; none: this one",
+        cluster::primary_datacenter,
+        "datacenter that the others replicate from, and join through mesh gateways; none: this one",
     ),
     key("primary_gateways", Texts).sets(
         |to, value| addresses::store_all(to, "primary_gateways", value),
@@ -131,11 +141,30 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     ),
     key("primary_gateways_interval", Duration).default("30s"),
     key("protocol", Int).default("2"),
-    key("raft_protocol", Int).default("3"),
-    key("raft_snapshot_threshold", Int).default("16384"),
-    key("raft_snapshot_interval", Duration).default("30s"),
-    key("raft_trailing_logs", Int).default("10240"),
-    key("raft_prevote_disabled", Bool).default("false"),
+    key("raft_protocol", Int).default("3").sets(
+        cluster::raft_protocol,
+        "version of Raft's protocol; there is no other",
+    ),
+    key("raft_snapshot_threshold", Int).default("16384").sets(
+        |to, value| cluster::entries(to, value, |all| &mut all.snapshot_threshold),
+        "entries since the last snapshot from which on another is taken; 0: the default",
+    ),
+    key("raft_snapshot_interval", Duration).default("30s").sets(
+        |to, value| cluster::time(to, value, |all| &mut all.snapshot_interval),
+        "shortest time between two looks at that number; 0: the default",
+    ),
+    key("raft_trailing_logs", Int).default("10240").sets(
+        |to, value| cluster::entries(to, value, |all| &mut all.trailing_logs),
+        "entries that the log keeps after a snapshot, for followers that lag; 0: the default",
+    ),
+    key("raft_prevote_disabled", Bool).default("false").sets(
+        |to, value| cluster::switch(to, value, |all| &mut all.prevote_disabled),
+        "a candidate does not first ask whether it could win",
+    ),
+    key("raft_store_check_interval", Duration).default("5m").sets(
+        cluster::store_check_interval,
+        "not Consul's: time between two comparisons of the servers' stores; 0: they are not compared",
+    ),
     key("reconnect_timeout", Duration).default("72h").sets(
         |to, value| gossip::reconnect_timeout(to, value, |all| &mut all.lan),
         "time after which a failed member is forgotten, at least 8h; 0: the default",
@@ -183,7 +212,7 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     ),
     key("serf_wan", Text)
         .sets(|to, value| addresses::store(to, "serf_wan", value), "the same for `ports.serf_wan`"),
-    key("server", Bool).default("true").sets(set::server_mode, "server mode of the agent: always on here"),
+    key("server", Bool).default("true").sets(set::server_mode, "server mode of the agent: always on here. If it is set, only `bootstrap` or `bootstrap_expect` found a cluster"),
     key("server_name", Text),
     key("server_rejoin_age_max", Duration).default("168h"),
     key("service", Table(&SERVICE)),
@@ -225,7 +254,10 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("version_metadata", Text),
     key("build_date", Free),
     key("audit", Table(&AUDIT)).enterprise(),
-    key("read_replica", Bool).or(&["non_voting_server"]).enterprise(),
+    key("read_replica", Bool).or(&["non_voting_server"]).sets(
+        |to, value| cluster::switch(to, value, |all| &mut all.read_replica),
+        "the server replicates the data, and never votes; also `non_voting_server`",
+    ),
     key("segment", Text).enterprise(),
     key("segments", Tables(&SEGMENT)).enterprise(),
     key("partition", Text).enterprise(),
@@ -241,7 +273,7 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("acl_master_token", Text).moved("acl.tokens.initial_management"),
     key("acl_replication_token", Text).moved("acl.tokens.replication"),
     key("enable_acl_replication", Bool).moved("acl.enable_token_replication"),
-    key("acl_datacenter", Text).moved("primary_datacenter").harmful(NO_ACL),
+    key("acl_datacenter", Text).moved("primary_datacenter").harmful(NO_ACL).checked(cluster::acl),
     key("acl_default_policy", Text).default("allow").moved("acl.default_policy").harmful(NO_ACL),
     key("acl_down_policy", Text).moved("acl.down_policy"),
     key("acl_ttl", Text).moved("acl.token_ttl"),

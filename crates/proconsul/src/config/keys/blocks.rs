@@ -4,13 +4,12 @@ use super::{
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
     key,
 };
-use crate::config::{addresses, dns, gateways, gossip, settings as set};
+use crate::config::{addresses, cluster, dns, gateways, gossip, settings as set};
 
-pub(super) const FOUNDS_ALONE: &str = "this server waits for no others: it is a cluster of one";
 pub(super) const NO_ACL: &str = "calls are not checked: whoever reaches the server may read and write everything";
 
 pub(super) static ACL: Keys = Keys(&[
-    key("enabled", Bool).harmful(NO_ACL),
+    key("enabled", Bool).harmful(NO_ACL).checked(cluster::acl),
     key("enable_token_replication", Bool),
     key("policy_ttl", Duration).default("30s"),
     key("role_ttl", Duration),
@@ -46,11 +45,26 @@ pub(super) static AUTO_CONFIG: Keys = Keys(&[
 ]);
 
 pub(super) static AUTOPILOT: Keys = Keys(&[
-    key("cleanup_dead_servers", Bool).default("true"),
-    key("last_contact_threshold", Duration).default("200ms"),
-    key("max_trailing_logs", Int).default("250"),
-    key("min_quorum", Uint),
-    key("server_stabilization_time", Duration).default("10s"),
+    key("cleanup_dead_servers", Bool).default("true").sets(
+        |to, value| cluster::switch(to, value, |all| &mut all.autopilot.cleanup_dead_servers),
+        "failed servers are removed from Raft. A cluster's first leader stores this block; later, `operator autopilot set-config` changes it",
+    ),
+    key("last_contact_threshold", Duration).default("200ms").sets(
+        |to, value| cluster::autopilot_time(to, value, |all| &mut all.last_contact_threshold),
+        "longest time since a healthy server heard from the leader",
+    ),
+    key("max_trailing_logs", Int).default("250").sets(
+        |to, value| cluster::autopilot_count(to, value, |all| &mut all.max_trailing_logs),
+        "most entries by which a healthy server trails the leader",
+    ),
+    key("min_quorum", Uint).sets(
+        |to, value| cluster::autopilot_count(to, value, |all| &mut all.min_quorum),
+        "number of voters below which no failed server is removed",
+    ),
+    key("server_stabilization_time", Duration).default("10s").sets(
+        |to, value| cluster::autopilot_time(to, value, |all| &mut all.server_stabilization_time),
+        "time for which a new server must be healthy to get a vote",
+    ),
     key("disable_upgrade_migration", Bool).enterprise(),
     key("redundancy_zone_tag", Text).enterprise(),
     key("upgrade_version_tag", Text).enterprise(),
@@ -149,8 +163,13 @@ pub(super) static PEERING: Keys =
     Keys(&[key("enabled", Bool).default("true"), key("test_allow_peer_registrations", Bool)]);
 
 pub(super) static PERFORMANCE: Keys = Keys(&[
-    key("leave_drain_time", Duration).default("5s"),
-    key("raft_multiplier", Int).default("5"),
+    key("leave_drain_time", Duration).default("5s").sets(
+        |to, value| cluster::time(to, value, |all| &mut all.leave_drain_time),
+        "time for which a server still answers after it has left; 0: the default",
+    ),
+    key("raft_multiplier", Int)
+        .default("5")
+        .sets(cluster::raft_multiplier, "factor of Raft's timeouts, 1 to 10; 1 finds a silent leader soonest"),
     key("rpc_hold_timeout", Duration).default("7s").sets(
         set::rpc_hold_timeout,
         "time for which a call is held while there is no leader, and made again where that is safe",
@@ -166,7 +185,7 @@ pub(super) static PORTS: Keys = Keys(&[
     key("https", Int).default("-1"),
     key("serf_lan", Int).default("8301").sets(
         gossip::lan_port,
-        "port for gossip in the datacenter, TCP and UDP; 0: the operating system chooses. Where the default is taken, the server runs \
+        "port for gossip in the datacenter, TCP and UDP; 0: the operating system chooses. Where the default is taken, `--dev` runs \
          without it",
     ),
     key("serf_wan", Int)
