@@ -65,6 +65,9 @@ pub(crate) enum Command {
     Top(crate::admin::TopArguments),
     #[command(flatten)]
     Gossip(crate::gossip::Command),
+    /// Show and change the servers of a cluster, ours or Consul's.
+    #[command(subcommand)]
+    Operator(Box<crate::operator::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.
@@ -118,7 +121,9 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
         }
         let name = text.strip_prefix('-').map(|rest| rest.split('=').next().unwrap_or(rest));
         let is_flag = |name: &str| {
-            let known = |command: &clap::Command| command.get_arguments().any(|flag| flag.get_long() == Some(name));
+            let named =
+                |flag: &clap::Arg| flag.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name));
+            let known = |command: &clap::Command| command.get_arguments().any(named);
             name == "help" || known(command) || known(&root)
         };
         match name {
@@ -155,6 +160,7 @@ mod tests {
             ("proconsul rpc call KVS.Get -d{} -x -nonsense", "proconsul rpc call KVS.Get -d{} -x -nonsense"),
             ("proconsul tls ca create -- -days", "proconsul tls ca create -- -days"),
             ("proconsul server --admin-port -1", "proconsul server --admin-port -1"),
+            ("proconsul operator raft list-peers -datacenter=a", "proconsul operator raft list-peers --datacenter=a"),
             ("proconsul server -help", "proconsul server --help"),
             ("proconsul -version", "proconsul --version"),
         ] {

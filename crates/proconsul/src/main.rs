@@ -11,6 +11,7 @@ mod exit; // exit codes
 mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, event and rtt
 mod grpc_proxy; // proconsul grpc-proxy
 mod number; // numbers on the command line
+mod operator; // proconsul operator
 mod print; // tables for people, JSON for programs
 mod routes; // proconsul routes
 mod rpc; // proconsul rpc
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         cli::Command::Slow(arguments) => admin::slow(&arguments, json),
         cli::Command::Top(arguments) => admin::top(&arguments, json),
         cli::Command::Gossip(command) => gossip::run(&command, json),
+        cli::Command::Operator(command) => operator::run(&command, json),
         cli::Command::Routes => {
             routes::run(json);
             Ok(())

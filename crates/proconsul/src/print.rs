@@ -58,6 +58,28 @@ pub(crate) fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String
     table.trim_fmt()
 }
 
+/// Aligns rows in columns with two spaces between them.
+pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+    let mut widths = Vec::new();
+    for row in rows {
+        widths.resize(widths.len().max(row.len()), 0);
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let line = |row: &Vec<String>| {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Aligns a peer's texts under a header, as Consul's commands do.
+pub(crate) fn columns_under<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows = rows.map(|row| row.map(|cell| printable(&cell)));
+    columns(&std::iter::once(header.map(str::to_owned)).chain(rows).map(Vec::from).collect::<Vec<_>>())
+}
+
 /// Prints our version and that of the compatible Consul.
 pub(crate) fn version(json: bool) {
     let version = env!("CARGO_PKG_VERSION");

@@ -16,8 +16,8 @@ use anyhow::Result;
 use tokio::runtime;
 
 pub(crate) use arguments::{Command, secret};
-pub(crate) use exchange::NoAnswer;
-pub(crate) use grpc::Refused;
+pub(crate) use exchange::{NoAnswer, Session};
+pub(crate) use grpc::{Refused, status_error};
 pub(crate) use via::{TlsArguments, dial_help};
 
 pub(crate) fn run(command: Command, json: bool) -> Result<()> {

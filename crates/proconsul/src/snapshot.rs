@@ -63,9 +63,16 @@ pub(crate) struct ServerArguments {
     pub(crate) server: String,
     #[command(flatten)]
     pub(crate) tls: crate::rpc::TlsArguments,
-    /// ACL token, which needs acl:write. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
+    /// ACL token, which for snapshots needs acl:write. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = crate::rpc::secret)]
     pub(crate) token: Option<Token>,
+}
+
+impl ServerArguments {
+    /// Token of the flag, or else of the environment.
+    pub(crate) fn token(&self) -> Token {
+        self.token.clone().unwrap_or_else(|| std::env::var("CONSUL_HTTP_TOKEN").map(Token::new).unwrap_or_default())
+    }
 }
 
 /// Arguments of `proconsul snapshot save`.
@@ -108,7 +115,7 @@ pub(crate) struct InspectArguments {
     pub(crate) format: Format,
 }
 
-/// Output format of `snapshot inspect`.
+/// Output format of `snapshot inspect` and `operator autopilot state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// Tables for people.

@@ -2,7 +2,7 @@
 use proconsul_admin::view::GossipAnswer;
 
 use super::keyring::{Shown, listing};
-pub(super) use crate::print::printable;
+pub(super) use crate::print::{columns, printable};
 
 /// Text of an answer; `None`: there is nothing to say. `is_wan`: the pool between datacenters was asked.
 pub(super) fn text(answer: &GossipAnswer, is_wan: bool) -> Option<String> {
@@ -20,22 +20,6 @@ pub(super) fn text(answer: &GossipAnswer, is_wan: bool) -> Option<String> {
             format!("Estimated {from} <-> {to} rtt: {ms:.3} ms (using {pool} coordinates)")
         }
     })
-}
-
-/// Aligns rows in columns with two spaces between them.
-pub(super) fn columns(rows: &[Vec<String>]) -> String {
-    let mut widths = Vec::new();
-    for row in rows {
-        widths.resize(widths.len().max(row.len()), 0);
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
-        }
-    }
-    let line = |row: &Vec<String>| {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

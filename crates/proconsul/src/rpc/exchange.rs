@@ -15,7 +15,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::{arguments::CallArguments, via::dial_help};
+use super::{
+    arguments::CallArguments,
+    via::{TlsArguments, dial_help},
+};
 use crate::address;
 
 /// Time limit for connecting if the call has none.
@@ -32,9 +35,17 @@ pub(super) fn connect_limit(arguments: &CallArguments) -> Duration {
 trait Io: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
 
+/// Server and method of a session's calls.
+#[derive(Clone, Copy)]
+struct Callee<'a> {
+    server: &'a str,
+    tls: &'a TlsArguments,
+    method: &'a str,
+}
+
 /// Stream for calls: a whole connection, or the first yamux stream of one.
-pub(super) struct Session<'a> {
-    arguments: &'a CallArguments,
+pub(crate) struct Session<'a> {
+    callee: Callee<'a>,
     client: Client<Box<dyn Io>>,
     /// Task that drives the yamux connection, if there is one.
     connection: Option<JoinHandle<Result<(), ConnectionError>>>,
@@ -46,25 +57,37 @@ impl<'a> Session<'a> {
     /// # Errors
     /// Flags contradict each other, a file cannot be used, or the server cannot be reached.
     pub(super) async fn open(arguments: &'a CallArguments) -> Result<Self> {
-        let CallArguments { server, tls, .. } = arguments;
-        let via = tls.via()?;
         // The caller applies the call's own time limit to the whole.
-        let limit = connect_limit(arguments);
+        Self::connect(&arguments.server, &arguments.tls, &arguments.method, connect_limit(arguments)).await
+    }
+
+    /// Connects to `server` within `limit`, for calls of `method`.
+    ///
+    /// # Errors
+    /// The same as of [`open`](Self::open).
+    pub(crate) async fn connect(
+        server: &'a str,
+        tls: &'a TlsArguments,
+        method: &'a str,
+        limit: Duration,
+    ) -> Result<Self> {
+        let callee = Callee { server, tls, method };
+        let via = tls.via()?;
         let dialled = dial(server, tls.route(), &via, limit).await.map_err(|error| {
             let said = format!("cannot call {server} (--server{})", dial_help(&error));
             anyhow::Error::new(error).context(said)
         })?;
         let dialled = InWords(dialled);
         if tls.route() == Route::RpcInsecure {
-            return Ok(Self { arguments, client: Client::new(Box::new(dialled)), connection: None });
+            return Ok(Self { callee, client: Client::new(Box::new(dialled)), connection: None });
         }
         let (control, _incoming, driver) = Connection::new(dialled, Side::Client, Config::default());
         let mut connection = Some(tokio::spawn(driver));
         match control.open().await {
-            Ok(stream) => Ok(Self { arguments, client: Client::new(Box::new(stream)), connection }),
+            Ok(stream) => Ok(Self { callee, client: Client::new(Box::new(stream)), connection }),
             Err(error) => {
                 let error = CallError::from(io::Error::other(error));
-                Err(no_answer(arguments, &why(&mut connection, error).await).into())
+                Err(no_answer(callee, &why(&mut connection, error).await).into())
             }
         }
     }
@@ -73,11 +96,11 @@ impl<'a> Session<'a> {
     ///
     /// # Errors
     /// [`CallError::Answered`], after which the session may be unusable, or [`NoAnswer`], after which it is.
-    pub(super) async fn call(&mut self, request: &[u8]) -> Result<Bytes> {
-        match self.client.call_raw(&self.arguments.method, request, None).await {
+    pub(crate) async fn call(&mut self, request: &[u8]) -> Result<Bytes> {
+        match self.client.call_raw(self.callee.method, request, None).await {
             Ok(reply) => Ok(reply),
             Err(error @ CallError::Answered(_)) => Err(error.into()),
-            Err(error) => Err(no_answer(self.arguments, &why(&mut self.connection, error).await).into()),
+            Err(error) => Err(no_answer(self.callee, &why(&mut self.connection, error).await).into()),
         }
     }
 }
@@ -102,8 +125,8 @@ pub(crate) struct NoAnswer {
     pub(super) hint: String,
 }
 
-fn no_answer(arguments: &CallArguments, why: &str) -> NoAnswer {
-    let hint = match (arguments.tls.is_plain(), arguments.tls.shows_a_certificate()) {
+fn no_answer(Callee { server, tls, method }: Callee<'_>, why: &str) -> NoAnswer {
+    let hint = match (tls.is_plain(), tls.shows_a_certificate()) {
         (true, _) => "is it a server port (--server)? if it takes TLS only, say --tls; `proconsul doctor` shows",
         // A server checks the certificate after our side of the handshake is complete, and its alert may be lost when it closes.
         (_, false) => {
@@ -111,6 +134,6 @@ fn no_answer(arguments: &CallArguments, why: &str) -> NoAnswer {
         }
         (_, true) => "`proconsul doctor` shows what it takes, and with which certificates",
     };
-    let hint = address::hint(&arguments.server).unwrap_or_else(|| hint.to_owned());
-    NoAnswer { server: arguments.server.clone(), method: arguments.method.clone(), why: why.to_owned(), hint }
+    let hint = address::hint(server).unwrap_or_else(|| hint.to_owned());
+    NoAnswer { server: server.to_owned(), method: method.to_owned(), why: why.to_owned(), hint }
 }

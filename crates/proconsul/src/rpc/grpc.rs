@@ -231,20 +231,24 @@ fn headers(arguments: &CallArguments) -> Result<HeaderMap> {
 
 /// Converts the final status of a call to an error that has an exit code.
 fn failed(arguments: &CallArguments, status: &Status) -> anyhow::Error {
-    let code = usize::try_from(i32::from(status.code())).ok().and_then(|code| CODES.get(code)).unwrap_or(&"Unknown");
-    if is_answer(status) {
-        return Refused { code, message: status.message().to_owned() }.into();
-    }
     let hint = match (arguments.grpc.is_some(), arguments.tls.is_plain()) {
         (true, true) => "is it a gRPC port (--grpc)? if it takes TLS, say --tls",
         (false, true) => "is it a server port (--server)? if it takes TLS only, say --tls; `proconsul doctor` shows",
         (_, false) => "`proconsul doctor` shows what it takes, and with which certificates",
     };
-    let why = format!("{code}: {}", status.message());
     let server = server(arguments);
     let other = if arguments.grpc.is_none() { address::hint(&server) } else { None };
     let hint = other.unwrap_or_else(|| hint.to_owned());
-    NoAnswer { server, method: arguments.method.clone(), why, hint }.into()
+    status_error(status, server, &arguments.method, hint)
+}
+
+/// Converts a status to [`Refused`] if the server sent it, and else to [`NoAnswer`] with the hint.
+pub(crate) fn status_error(status: &Status, server: String, method: &str, hint: String) -> anyhow::Error {
+    let code = usize::try_from(i32::from(status.code())).ok().and_then(|code| CODES.get(code)).unwrap_or(&"Unknown");
+    if is_answer(status) {
+        return Refused { code, message: status.message().to_owned() }.into();
+    }
+    NoAnswer { server, method: method.to_owned(), why: format!("{code}: {}", status.message()), hint }.into()
 }
 
 #[cfg(test)]

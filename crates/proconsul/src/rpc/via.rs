@@ -37,7 +37,7 @@ pub(crate) struct TlsArguments {
     client_key: Option<PathBuf>,
     /// Datacenter that answers the call. In TLS the server's certificate must have the name server.DC.DOMAIN, with dc1 by default;
     /// --tls-server-name sets another name.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, visible_alias = "datacenter", value_name = "NAME")]
     dc: Option<String>,
     /// Domain of the server, the last part of that name.
     #[arg(long, value_name = "NAME", default_value = "consul")]

@@ -1,6 +1,6 @@
 //! Client of the snapshot route (type byte 5): one request and one answer, each followed by a stream of bytes.
 
-use std::{env, io, time::Duration};
+use std::{io, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use proconsul_msgpack::{GoStr, Scan, Scanner, from_slice, to_vec};
@@ -8,10 +8,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Dialled, dial},
 };
-use proconsul_structs::{
-    Token,
-    snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse},
-};
+use proconsul_structs::snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse};
 use proconsul_tls::io_in_words;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -74,7 +71,17 @@ pub(super) fn block_on<T>(what: impl Future<Output = Result<T>>) -> Result<T> {
 impl Stream {
     /// Connects, and sends the request.
     pub(crate) async fn open(arguments: &ServerArguments, op: SnapshotOp, allow_stale: bool) -> Result<Self> {
-        let ServerArguments { server, tls, token } = arguments;
+        Self::open_in(arguments.tls.dc().unwrap_or(DATACENTER).into(), arguments, op, allow_stale).await
+    }
+
+    /// As [`open`](Self::open), for a datacenter that the command line does not name.
+    pub(crate) async fn open_in(
+        datacenter: GoStr,
+        arguments: &ServerArguments,
+        op: SnapshotOp,
+        allow_stale: bool,
+    ) -> Result<Self> {
+        let ServerArguments { server, tls, .. } = arguments;
         if tls.route() == Route::RpcInsecure {
             bail!("byte 7 leads to no snapshots: use --tls or --alpn");
         }
@@ -84,13 +91,7 @@ impl Stream {
             let said = format!("cannot ask {server} (--server{})", dial_help(&error));
             anyhow::Error::new(error).context(said)
         })?;
-        let from_environment = || env::var("CONSUL_HTTP_TOKEN").map(Token::new).unwrap_or_default();
-        let request = SnapshotRequest {
-            datacenter: GoStr::from(tls.dc().unwrap_or(DATACENTER)),
-            token: token.clone().unwrap_or_else(from_environment),
-            allow_stale,
-            op,
-        };
+        let request = SnapshotRequest { datacenter, token: arguments.token(), allow_stale, op };
         let mut stream = Self { io, server: server.clone() };
         stream.send(&to_vec(&request)?).await?;
         Ok(stream)

@@ -1,0 +1,44 @@
+//! `proconsul operator`: Consul's commands for Raft and autopilot, over the server port.
+//!
+//! Source: Consul 1.21.4, flags and output of `consul operator`; the JSON is that of its HTTP API below `/v1/operator`.
+mod arguments; // the command line
+mod autopilot; // operator autopilot
+mod raft; // operator raft
+mod remote; // typed calls to one server
+
+use anyhow::Result;
+use serde_json::Value;
+use tokio::runtime;
+
+use crate::print;
+use arguments::{Autopilot, Raft};
+
+pub(crate) use {arguments::Command, remote::Remote};
+
+/// Output of a command, in both forms.
+struct Output {
+    text: String,
+    json: Value,
+}
+
+impl Output {
+    fn print(&self, json: bool) {
+        if json { print::value(&self.json, true) } else { print::line(&self.text) }
+    }
+}
+
+pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
+    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let output = match command {
+            Command::Raft(Raft::ListPeers(remote)) => raft::list_peers(remote).await,
+            Command::Raft(Raft::RemovePeer(arguments)) => raft::remove_peer(arguments).await,
+            Command::Raft(Raft::TransferLeader(arguments)) => raft::transfer_leader(arguments).await,
+            Command::Autopilot(Autopilot::GetConfig(remote)) => autopilot::get_config(remote).await,
+            Command::Autopilot(Autopilot::SetConfig(arguments)) => autopilot::set_config(arguments).await,
+            Command::Autopilot(Autopilot::State(arguments)) => autopilot::state(arguments).await,
+            Command::Autopilot(Autopilot::Health(remote)) => return autopilot::health(remote, json).await,
+        };
+        output?.print(json);
+        Ok(())
+    })
+}

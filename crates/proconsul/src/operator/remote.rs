@@ -1,0 +1,76 @@
+//! Typed calls to the server of the command line.
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use proconsul_msgpack::{GoStr, from_slice, to_vec};
+use proconsul_structs::{
+    methods::Method,
+    query::{DcSpecificRequest, QueryOptions, WriteRequest},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::timeout;
+
+use super::arguments::boolean;
+use crate::{config::parse_duration, rpc::Session, snapshot::ServerArguments};
+
+/// Server to call, and the options of calls.
+#[derive(Debug, Args)]
+pub(crate) struct Remote {
+    #[command(flatten)]
+    pub(crate) at: ServerArguments,
+    /// Let the server answer reads from its own state, also without a leader.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
+    stale: Option<bool>,
+    /// Time limit for each answer.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = time_limit)]
+    pub(crate) timeout: Duration,
+}
+
+impl Remote {
+    /// Datacenter of requests; empty: the server's own.
+    pub(crate) fn datacenter(&self) -> GoStr {
+        self.at.tls.dc().unwrap_or_default().into()
+    }
+
+    /// Request of a read.
+    pub(crate) fn query(&self) -> DcSpecificRequest {
+        let query_options =
+            QueryOptions { token: self.at.token(), allow_stale: self.stale == Some(true), ..QueryOptions::default() };
+        DcSpecificRequest { datacenter: self.datacenter(), query_options, ..DcSpecificRequest::default() }
+    }
+
+    /// Options of a write.
+    pub(super) fn write(&self) -> WriteRequest {
+        WriteRequest { token: self.at.token() }
+    }
+
+    /// Makes one call, and never repeats it.
+    pub(crate) async fn call<M: Method<Request: Serialize, Reply: DeserializeOwned>>(
+        &self,
+        request: &M::Request,
+    ) -> Result<M::Reply> {
+        self.call_at::<M>(&self.at.server, self.timeout, request).await
+    }
+
+    /// As [`call`](Self::call), to any server with the same certificates.
+    pub(crate) async fn call_at<M: Method<Request: Serialize, Reply: DeserializeOwned>>(
+        &self,
+        server: &str,
+        limit: Duration,
+        request: &M::Request,
+    ) -> Result<M::Reply> {
+        let (method, request) = (M::ROW.name, to_vec(request)?);
+        let call = async { Session::connect(server, &self.at.tls, method, limit).await?.call(&request).await };
+        let reply = timeout(limit, call)
+            .await
+            .with_context(|| format!("{server} gave no answer to {method} in {limit:?}"))??;
+        from_slice(&reply).with_context(|| format!("the answer of {server} to {method} cannot be read"))
+    }
+}
+
+fn time_limit(text: &str) -> Result<Duration> {
+    let limit = parse_duration(text)?;
+    ensure!(!limit.is_zero(), "nothing answers in no time");
+    Ok(limit)
+}
