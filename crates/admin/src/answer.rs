@@ -107,6 +107,10 @@ impl<S: Source> Handler<S> {
                 Ok(servers) => json(&servers),
                 Err(why) => plain(StatusCode::NOT_FOUND, why + "\n"),
             },
+            Endpoint::Raft => match source.raft() {
+                Some(raft) => json(&raft),
+                None => plain(StatusCode::NOT_FOUND, "this server replicates nothing\n"),
+            },
             Endpoint::Gossip => self.gossip(body).await,
             Endpoint::Kill(id) if source.kill(id).await => {
                 tracing::info!(conn = id, "a connection is ended from the admin listener");

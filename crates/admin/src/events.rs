@@ -19,7 +19,7 @@ use crate::{
     Source,
     members::{Members, members},
     serve::ANSWER_TIME_MAX,
-    view::Snapshot,
+    view::{RaftView, Snapshot},
 };
 
 /// Interval between two snapshots.
@@ -101,18 +101,20 @@ impl Feed {
     }
 }
 
-/// A snapshot as it is sent. [`Snapshot`] has no members: programs make values of it, which one more field would break.
+/// A snapshot as it is sent. [`Snapshot`] has neither members nor Raft: programs make values of it, which one more field would break.
 #[derive(Debug, Serialize)]
 pub(crate) struct WithMembers {
     #[serde(flatten)]
     snapshot: Snapshot,
     #[serde(flatten)]
     members: Option<Members>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    raft: Option<RaftView>,
 }
 
 /// Makes a snapshot with the members of the gossip pools, within its bounds.
 pub(crate) async fn snapshot_with_members<S: Source>(source: &S) -> WithMembers {
-    WithMembers { snapshot: snapshot(source).await, members: members(source).await }
+    WithMembers { snapshot: snapshot(source).await, members: members(source).await, raft: source.raft() }
 }
 
 /// Makes a snapshot, within its bounds.

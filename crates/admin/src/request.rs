@@ -40,6 +40,7 @@ pub(crate) enum Endpoint {
         wan: bool,
     },
     Servers,
+    Raft,
     /// Joins, leaves and changes gossip pools.
     Gossip,
     /// Ends a connection.
@@ -81,6 +82,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     ("/v1/members", Endpoint::Members { wan: false }),
     ("/v1/members/wan", Endpoint::Members { wan: true }),
     ("/v1/servers", Endpoint::Servers),
+    ("/v1/raft", Endpoint::Raft),
 ];
 
 /// Path of gossip requests.

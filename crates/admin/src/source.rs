@@ -1,6 +1,6 @@
 //! Traits that supply the answers.
 use crate::view::{
-    ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, ResetView, RouteView,
+    ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, RaftView, ResetView, RouteView,
     RoutedServerView, ServerView, SlowView, StreamView,
 };
 
@@ -58,6 +58,11 @@ pub trait Source: Send + Sync + 'static {
     /// The server passes no calls on.
     fn servers(&self) -> impl Future<Output = Result<Vec<RoutedServerView>, String>> + Send {
         async { Err(NO_GOSSIP.to_owned()) }
+    }
+
+    /// Role, log positions and peers. The default is for a source that replicates nothing.
+    fn raft(&self) -> Option<RaftView> {
+        None
     }
 
     /// Answers a request about the gossip pools within [`GOSSIP_TIME_MAX`](crate::GOSSIP_TIME_MAX). The default is for a source without

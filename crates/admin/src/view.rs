@@ -2,11 +2,13 @@
 //!
 //! A peer chooses the names in its certificate: a program that shows them must escape markup and control characters.
 mod gossip; // members of the gossip pools, requests to them
+mod raft; // a server's place in its cluster
 mod routed; // servers that calls are passed on to
 
 use serde::{Deserialize, Serialize};
 
 pub use gossip::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, MemberStatus, MemberView, StatusPattern};
+pub use raft::{PeerView, RaftView};
 pub use routed::RoutedServerView;
 
 /// A connection on the server port, at `/v1/conns`.

@@ -1,4 +1,5 @@
 //! Admin listeners of a server, and the data source behind them.
+mod raft; // admin view of the server's place in its cluster
 mod views; // admin views of connections, streams, calls and routes
 
 pub(crate) use views::millis;
@@ -13,8 +14,8 @@ use futures_util::{StreamExt, stream};
 use proconsul_admin::{
     Address, Admin, BindError, Listen, Page, Recorded, Source, Token,
     view::{
-        ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, ResetView, RouteView,
-        RoutedServerView, ServerView, SlowView, StreamView,
+        ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, RaftView, ResetView,
+        RouteView, RoutedServerView, ServerView, SlowView, StreamView,
     },
 };
 use proconsul_layers::SlowCalls;
@@ -23,6 +24,7 @@ use proconsul_mux::{
     driver::{Entry, Registry},
 };
 use proconsul_netrpc::server::{Connection, Description};
+use proconsul_raft::Raft;
 use proconsul_router::Router;
 use tokio::{
     sync::watch,
@@ -57,6 +59,8 @@ pub(crate) struct Facts {
     pub(crate) gossip: Option<AskedPools>,
     /// Servers that calls are passed on to; `None`: the server has no gossip.
     pub(crate) router: Option<Router>,
+    /// Consensus; `None`: the server replicates nothing.
+    pub(crate) raft: Option<Raft>,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
 }
@@ -161,13 +165,20 @@ impl Source for AdminSource {
         Ok(router.view().iter().map(views::routed).collect())
     }
 
+    fn raft(&self) -> Option<RaftView> {
+        let raft = self.0.raft.as_ref()?;
+        let known: Vec<_> = self.0.router.iter().flat_map(Router::view).map(|server| views::routed(&server)).collect();
+        Some(raft::view(raft, &known))
+    }
+
     fn metrics_text(&self) -> String {
         self.0.recorded.as_ref().map(|recorded| recorded.metrics_text()).unwrap_or_default()
     }
 
     fn healthy(&self) -> Health {
-        let stops = self.0.port.is_stopping();
-        Health { ok: !stops, detail: if stops { "the server stops" } else { "the server port is served" }.into() }
+        let stops = self.0.port.is_stopping().then_some("the server stops");
+        let trouble = stops.or_else(|| raft::trouble(self.0.raft.as_ref()?));
+        Health { ok: trouble.is_none(), detail: trouble.unwrap_or("the server port is served").into() }
     }
 
     fn server(&self) -> ServerView {

@@ -114,6 +114,27 @@
     cell(member.why.join(" ") || "–", "words theirs"),
   ];
 
+  const known = (n) => (n === null ? "–" : whole.format(n));
+  const showRaft = (raft) => {
+    write($("raft-role"), raft.role);
+    write($("raft-term"), whole.format(raft.term));
+    for (const name of ["last", "commit", "applied", "snapshot"]) write($("raft-" + name), whole.format(raft[name + "_index"]));
+    $("peers-note").hidden = raft.role === "Leader" || raft.peers.length < 2;
+    rows("peers", raft.peers, (peer) => peer.id, (peer) => {
+      const state = peer.is_leader ? "leader" : peer.lags ? "lags" : "follower";
+      const lag = peer.lags ? "number bad" : "number";
+      return [
+        cell((peer.name || peer.id) + (peer.id === raft.id ? " (this one)" : ""), "theirs"),
+        cell(peer.address, "minor theirs"),
+        { ...cell(state), state },
+        cell(peer.is_voter ? "yes" : "no"),
+        number(known(peer.index)),
+        cell(known(peer.behind), lag),
+        cell(peer.last_contact_ms === 0 ? "now" : ms(peer.last_contact_ms), lag),
+      ];
+    });
+  };
+
   let shown = null;
   const show = (now) => {
     shown = now;
@@ -131,6 +152,9 @@
     write($("tile-parked"), more + whole.format(sum(now.conns, (conn) => (conn.state === "parked" ? 1 : 0))));
     write($("tile-health"), now.health.ok ? "good" : now.health.detail);
     $("tile-health").className = now.health.ok ? "good" : "bad";
+
+    $("raft").hidden = !now.raft;
+    if (now.raft) showRaft(now.raft);
 
     for (const route of now.routes) {
       const live = $("live-" + route.label);

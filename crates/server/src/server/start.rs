@@ -228,6 +228,7 @@ impl Server {
                 left: Arc::clone(&left),
             }),
             router,
+            raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
             recorded,
         }));
         let background_tasks = vec![
