@@ -72,7 +72,7 @@ pub(crate) enum Command {
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.
     Decode(crate::decode::Arguments),
-    /// Test every route of a server, and explain each failed check.
+    /// Test every route of a server, or examine a cluster, and explain each failed check.
     Doctor(crate::doctor::Arguments),
     /// Load a test server, ours or Consul's, and print latencies.
     Bench(crate::bench::Arguments),

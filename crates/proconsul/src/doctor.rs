@@ -3,6 +3,7 @@
 //! Probes collect facts, and a pure function turns facts into findings: start at [`diagnose`](diagnose::diagnose). No request
 //! changes anything on the server, see [`facts::Request`].
 mod certificate; // a certificate's fields, and the verification of its chain
+mod cluster; // doctor cluster
 mod credentials; // CA, client certificate and key of the command line
 mod diagnose; // from facts to findings
 mod dial; // the connections
@@ -21,7 +22,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
+use clap::{Args, Subcommand};
 use proconsul_server::Config;
 use proconsul_types::Secret;
 use rustls::pki_types::ServerName;
@@ -46,6 +47,7 @@ const ADDRESSES_MAX: usize = 8;
 
 /// Arguments of `proconsul doctor`.
 #[derive(Debug, Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 #[command(after_help = "Exit codes:
   0  all is as it should be
   1  there are problems; the table and the lines below it say which, and what to change
@@ -54,9 +56,11 @@ const ADDRESSES_MAX: usize = 8;
 
 What each line means: docs/rpc/doctor.md")]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    subject: Option<Subject>,
     /// Server port to test, ours or Consul's; 8300 if it is left out.
-    #[arg(value_name = "HOST:PORT", value_parser = crate::address::server)]
-    pub(crate) server: String,
+    #[arg(value_name = "HOST:PORT", required = true, value_parser = crate::address::server)]
+    pub(crate) server: Option<String>,
     /// CA certificates to verify the server's certificate with (PEM).
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
@@ -108,6 +112,13 @@ pub(crate) struct Arguments {
     pub(crate) timeout: Duration,
 }
 
+/// Subjects other than a server's ports.
+#[derive(Debug, Subcommand)]
+enum Subject {
+    /// Examine a cluster: votes, health, lag, and the leader's duties in use that proconsul lacks.
+    Cluster(Box<cluster::Arguments>),
+}
+
 /// Outcome with problems. The findings are printed before it is returned.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unhealthy {
@@ -120,6 +131,11 @@ pub(crate) enum Unhealthy {
 }
 
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
+    let server = match (&arguments.subject, &arguments.server) {
+        (Some(Subject::Cluster(arguments)), None) => return cluster::run(arguments, json),
+        (None, Some(server)) => server.clone(),
+        _ => bail!("say `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`"),
+    };
     if arguments.timeout.is_zero() {
         bail!("--timeout is 0s, in which nothing answers: give a longer one");
     }
@@ -128,14 +144,13 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let tester = Tester::new(arguments, config.as_ref().map(|config| &config.gossip), expected.datacenter.as_deref())?;
     let credentials = Credentials::read(&files);
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let facts = runtime.block_on(examine(arguments, credentials, &expected, &tester));
+    let facts = runtime.block_on(examine(&server, arguments, credentials, &expected, &tester));
     let findings = diagnose::diagnose(&facts, &expected);
     if json {
         crate::print::value(&report::json(&facts, &expected, &findings), true);
     } else {
         report::print(&facts, &expected, &findings);
     }
-    let server = arguments.server.clone();
     let count = findings.iter().filter(|finding| finding.severity == Severity::Problem).count();
     if findings.iter().any(|finding| finding.cause.is_no_answer()) {
         return Err(Unhealthy::NoAnswer(server).into());
@@ -175,17 +190,23 @@ fn settings(arguments: &Arguments, config: Option<&Config>) -> (Files, Expected)
 }
 
 /// Makes all connections.
-async fn examine(arguments: &Arguments, credentials: Credentials, expected: &Expected, tester: &Tester) -> Facts {
+async fn examine(
+    server: &str,
+    arguments: &Arguments,
+    credentials: Credentials,
+    expected: &Expected,
+    tester: &Tester,
+) -> Facts {
     let limit = arguments.timeout;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut facts = Facts {
-        server: arguments.server.clone(),
+        server: server.to_owned(),
         credentials: credentials.facts,
         now: i64::try_from(now).unwrap_or(i64::MAX),
         timeout: limit,
         ..Facts::default()
     };
-    let address = match resolve(&arguments.server, limit).await {
+    let address = match resolve(server, limit).await {
         Ok(address) => address,
         Err(why) => {
             facts.probed = plan::first().into_iter().map(|probe| (probe, Outcome::Unconnected(why.clone()))).collect();

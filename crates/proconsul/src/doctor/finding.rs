@@ -154,6 +154,22 @@ causes! {
     GossipDatacenter = "gossip-datacenter",
     /// A gossip port speaks another protocol, or does not answer a ping.
     GossipWrongPort = "gossip-wrong-port",
+    /// The server is in no cluster yet.
+    NoCluster = "no-cluster",
+    /// The server knows no leader.
+    NoLeader = "no-leader",
+    /// A server is down, or lags.
+    ServerUnhealthy = "server-unhealthy",
+    /// The cluster gave no health or no snapshot.
+    NotExamined = "not-examined",
+    /// The next failure of a voter stops the cluster.
+    NoTolerance = "no-tolerance",
+    /// The cluster uses a leader's duty that proconsul lacks.
+    DutyMissing = "duty-missing",
+    /// One voter adds no failure tolerance.
+    EvenVoters = "even-voters",
+    /// A proconsul server among Consul's asks for no vote.
+    VoteDeclined = "vote-declined",
 }
 
 impl Cause {

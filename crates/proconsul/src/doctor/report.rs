@@ -181,14 +181,23 @@ pub(super) fn print(facts: &Facts, expected: &Expected, findings: &[Finding]) {
         });
         crate::print::table(&["GOSSIP", "PORT", "PING OVER TCP", "PING OVER UDP"], rows);
     }
+    print_findings(&facts.server, findings);
+}
+
+/// Prints a line for each finding, and the verdict on `subject`.
+pub(super) fn print_findings(subject: &str, findings: &[Finding]) {
     if !findings.is_empty() {
         crate::print::line("");
     }
     for finding in findings {
         let change = if finding.change.is_empty() { String::new() } else { format!(" -> {}", finding.change) };
-        crate::print::line(&format!("{:8} {}{change}", finding.severity.as_str(), finding.what));
+        crate::print::line(&crate::print::printable(&format!(
+            "{:8} {}{change}",
+            finding.severity.as_str(),
+            finding.what
+        )));
     }
-    crate::print::line(&format!("\n{}: {}", facts.server, verdict(findings)));
+    crate::print::line(&format!("\n{subject}: {}", verdict(findings)));
 }
 
 /// Summary of the findings in a few words.
@@ -207,6 +216,20 @@ fn verdict(findings: &[Finding]) -> String {
 
 fn count(many: usize, what: &str) -> String {
     format!("{many} {what}{}", if many == 1 { "" } else { "s" })
+}
+
+pub(super) fn findings_json(findings: &[Finding]) -> Value {
+    findings
+        .iter()
+        .map(|finding| {
+            json!({
+                "severity": finding.severity.as_str(),
+                "cause": finding.cause.label(),
+                "what": finding.what,
+                "change": finding.change,
+            })
+        })
+        .collect()
 }
 
 pub(super) fn json(facts: &Facts, expected: &Expected, findings: &[Finding]) -> Value {
@@ -254,24 +277,13 @@ pub(super) fn json(facts: &Facts, expected: &Expected, findings: &[Finding]) -> 
             })
         })
         .collect();
-    let findings_json: Vec<Value> = findings
-        .iter()
-        .map(|finding| {
-            json!({
-                "severity": finding.severity.as_str(),
-                "cause": finding.cause.label(),
-                "what": finding.what,
-                "change": finding.change,
-            })
-        })
-        .collect();
     json!({
         "server": facts.server,
         "address": facts.address.map(|address| address.to_string()),
         "routes": routes,
         "certificates": certificates,
         "gossip": gossip,
-        "findings": findings_json,
+        "findings": findings_json(findings),
         "verdict": verdict(findings),
     })
 }

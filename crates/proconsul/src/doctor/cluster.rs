@@ -1,0 +1,248 @@
+//! `proconsul doctor cluster`: asks a cluster, ours or Consul's, about its servers and its data. It changes nothing.
+mod diagnose; // from facts to findings
+
+use std::{
+    io::{self, Read},
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::client::CallError;
+use proconsul_services::duties::{self, Duty};
+use proconsul_structs::{
+    catalog::ServiceSpecificRequest,
+    methods::{catalog, operator, status},
+    operator::{AutopilotServerHealth, RaftServer},
+    query::DcSpecificRequest,
+    snapshot::SnapshotOp,
+    status::EmptyReadRequest,
+};
+use serde_json::{Value, json};
+use tokio::runtime::{self, Runtime};
+
+use super::{Unhealthy, finding::Severity, report};
+use crate::{operator::Remote, print, snapshot::stream::Stream};
+
+/// Time limit for the question to a server that is not known to be healthy.
+const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
+
+const HEADER: [&str; 8] = ["Node", "Address", "State", "Voter", "Healthy", "Last Contact", "Last Index", "Behind"];
+
+/// Arguments of `proconsul doctor cluster`.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    remote: Remote,
+    /// The servers' primary_datacenter, which their data does not tell. Default: their own.
+    #[arg(long, value_name = "NAME")]
+    primary_datacenter: Option<String>,
+    /// Do not look for a leader's duties, for which all data is downloaded into memory.
+    #[arg(long, conflicts_with = "primary_datacenter")]
+    no_duties: bool,
+}
+
+/// Answers of a cluster, without judgement.
+#[derive(Default)]
+struct Facts {
+    peers: Vec<Peer>,
+    /// Duties that the cluster uses and proconsul lacks; `None`: not known.
+    duties: Option<Vec<&'static Duty>>,
+    /// Errors of questions that were not answered.
+    unanswered: Vec<String>,
+}
+
+/// A server of the Raft configuration.
+#[derive(Default)]
+struct Peer {
+    server: RaftServer,
+    /// The leader's opinion; `None`: it has none yet, or there is no leader.
+    health: Option<AutopilotServerHealth>,
+    /// Failure of the question to the server itself.
+    failure: Option<Failure>,
+}
+
+enum Failure {
+    Unreachable,
+    /// It answered with this error.
+    Refused(String),
+}
+
+impl Peer {
+    fn is_healthy(&self) -> bool {
+        self.health.as_ref().is_some_and(|health| health.healthy)
+    }
+
+    /// The leader's figures, if the server ever told it any.
+    fn stats(&self) -> Option<&AutopilotServerHealth> {
+        self.health.as_ref().filter(|health| health.last_index > 0)
+    }
+}
+
+impl Facts {
+    fn leader(&self) -> Option<&Peer> {
+        self.peers.iter().find(|peer| peer.server.leader)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.iter().filter(|peer| peer.server.voter)
+    }
+
+    fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    /// Number of healthy voters that may fail.
+    fn tolerance(&self) -> usize {
+        self.voters().filter(|peer| peer.is_healthy()).count().saturating_sub(self.quorum())
+    }
+
+    /// Number of the leader's entries that a peer lacks.
+    fn behind(&self, peer: &Peer) -> Option<u64> {
+        Some(self.leader()?.stats()?.last_index.saturating_sub(peer.stats()?.last_index))
+    }
+}
+
+pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut facts = runtime.block_on(examine(&arguments.remote))?;
+    if !arguments.no_duties && facts.leader().is_some() {
+        match missing_duties(&runtime, arguments) {
+            Ok(duties) => facts.duties = Some(duties),
+            Err(error) => facts.unanswered.push(format!("the leader's duties are not known: {error:#}")),
+        }
+    }
+    let findings = diagnose::diagnose(&facts);
+    let server = format!("the cluster of {}", arguments.remote.at.server);
+    let count = findings.iter().filter(|finding| finding.severity == Severity::Problem).count();
+    if json {
+        let report = json!({
+            "ok": count == 0,
+            "servers": facts.peers.iter().map(|peer| peer_json(&facts, peer)).collect::<Value>(),
+            "failure_tolerance": facts.tolerance(),
+            "missing_duties": facts.duties.as_ref().map(|duties| duties.iter().map(|duty| duty.name).collect::<Value>()),
+            "findings": report::findings_json(&findings),
+        });
+        print::value(&report, true);
+    } else {
+        print::line(&text(&facts));
+        report::print_findings(&server, &findings);
+    }
+    if count > 0 { Err(Unhealthy::Problems { server, count }.into()) } else { Ok(()) }
+}
+
+async fn examine(remote: &Remote) -> Result<Facts> {
+    // Stale, as a cluster without a leader needs the answer most.
+    let mut stale = remote.query();
+    stale.query_options.allow_stale = true;
+    let servers = remote.call::<operator::RaftGetConfiguration>(&stale).await?.servers.unwrap_or_default();
+    let peers = servers.into_iter().map(|server| Peer { server, ..Peer::default() }).collect();
+    let mut facts = Facts { peers, ..Facts::default() };
+    let mut health = Vec::new();
+    if facts.leader().is_some() {
+        match remote.call::<operator::ServerHealth>(&remote.query()).await {
+            Ok(reply) => health = reply.servers.unwrap_or_default(),
+            Err(error) => facts.unanswered.push(format!("the servers' health is not known: {error:#}")),
+        }
+    }
+    for peer in &mut facts.peers {
+        peer.health = health.iter().find(|health| health.id == peer.server.id).cloned();
+        if !peer.is_healthy() {
+            peer.failure = probe(remote, &peer.server.address.to_str_lossy()).await;
+        }
+    }
+    Ok(facts)
+}
+
+/// Asks a server the question by which its leader judges it.
+async fn probe(remote: &Remote, address: &str) -> Option<Failure> {
+    let error =
+        remote.call_at::<status::RaftStats>(address, PROBE_TIME_MAX, &EmptyReadRequest::default()).await.err()?;
+    Some(match error.downcast_ref() {
+        Some(CallError::Answered(text)) => Failure::Refused(text.to_string()),
+        _ => Failure::Unreachable,
+    })
+}
+
+/// Reads a snapshot as it arrives. It holds the cluster's secrets, so none of it goes to a disk.
+fn missing_duties(runtime: &Runtime, arguments: &Arguments) -> Result<Vec<&'static Duty>> {
+    let remote = &arguments.remote;
+    let datacenter = runtime.block_on(datacenter(remote))?;
+    let is_secondary = arguments.primary_datacenter.as_ref().is_some_and(|name| datacenter != *name.to_lowercase());
+    let stale = remote.query().query_options.allow_stale;
+    let mut stream = runtime.block_on(Stream::open_in(datacenter, &remote.at, SnapshotOp::SAVE, stale))?;
+    runtime.block_on(stream.finish())?;
+    let (_, first) = runtime.block_on(stream.answer())?;
+    let archive = first.as_slice().chain(Download { runtime, stream });
+    let (_, snapshot) = proconsul_server::read_snapshot(archive).map_err(anyhow::Error::msg)?;
+    Ok(duties::missing(&snapshot.tables, is_secondary))
+}
+
+/// Name of the datacenter, which a request for a snapshot must have: that of the flag, or of the servers in the catalog.
+async fn datacenter(remote: &Remote) -> Result<GoStr> {
+    let DcSpecificRequest { datacenter, query_options, .. } = remote.query();
+    if !datacenter.is_empty() {
+        return Ok(datacenter);
+    }
+    let request =
+        ServiceSpecificRequest { service_name: "consul".into(), query_options, ..ServiceSpecificRequest::default() };
+    let servers = remote.call::<catalog::ServiceNodes>(&request).await?.service_nodes.unwrap_or_default();
+    Ok(servers.first().context("the catalog shows no server: give --token, or --dc")?.datacenter.clone())
+}
+
+/// Blocking reader of a snapshot's stream.
+struct Download<'a> {
+    runtime: &'a Runtime,
+    stream: Stream,
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.runtime.block_on(self.stream.read(into)).map_err(io::Error::other)
+    }
+}
+
+fn text(facts: &Facts) -> String {
+    fn known(value: Option<impl ToString>) -> String {
+        value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+    }
+    let row = |peer: &Peer| {
+        [
+            peer.server.node.to_string(),
+            peer.server.address.to_string(),
+            if peer.server.leader { "leader" } else { "follower" }.to_owned(),
+            peer.server.voter.to_string(),
+            known(peer.health.as_ref().map(|health| health.healthy)),
+            known(peer.stats().map(|stats| stats.last_contact)),
+            known(peer.stats().map(|stats| stats.last_index)),
+            known(facts.behind(peer)),
+        ]
+    };
+    let duties = match facts.duties.as_deref() {
+        None => "not known".to_owned(),
+        Some([]) => "none".to_owned(),
+        Some(duties) => duties.iter().map(|duty| duty.name).collect::<Vec<_>>().join(", "),
+    };
+    format!(
+        "{}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nLeader's duties in use that proconsul lacks: {duties}",
+        print::columns_under(HEADER, facts.peers.iter().map(row)),
+        facts.voters().count(),
+        facts.quorum(),
+        facts.tolerance(),
+    )
+}
+
+fn peer_json(facts: &Facts, peer: &Peer) -> Value {
+    json!({
+        "id": peer.server.id.to_string(),
+        "node": peer.server.node.to_string(),
+        "address": peer.server.address.to_string(),
+        "leader": peer.server.leader,
+        "voter": peer.server.voter,
+        "healthy": peer.health.as_ref().map(|health| health.healthy),
+        "last_contact": peer.stats().map(|stats| stats.last_contact.to_string()),
+        "last_index": peer.stats().map(|stats| stats.last_index),
+        "behind": facts.behind(peer),
+    })
+}

@@ -1,0 +1,122 @@
+//! Findings about a cluster.
+use proconsul_structs::operator::SerfStatus;
+
+use super::{Facts, Failure, Peer};
+use crate::doctor::finding::{Cause, Finding, note, problem, warning};
+
+/// Words in the error with which a proconsul server withholds its figures, so that Consul's autopilot gives it no vote.
+const WITHHELD: &str = "withholds its Raft stats";
+
+/// Lists the findings, the most severe first.
+pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(of_quorum(facts));
+    findings.extend(facts.peers.iter().filter_map(|peer| of_peer(facts, peer)));
+    findings.extend(facts.unanswered.iter().map(|error| problem(Cause::NotExamined, error, "")));
+    findings.extend(facts.duties.iter().flatten().map(|duty| {
+        let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);
+        warning(Cause::DutyMissing, what, "keep voters of Consul's")
+    }));
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}
+
+fn of_quorum(facts: &Facts) -> Option<Finding> {
+    let (voters, quorum) = (facts.voters().count(), facts.quorum());
+    if facts.peers.is_empty() {
+        let change =
+            "start as many servers as bootstrap_expect says; `proconsul members` shows whom retry_join has found";
+        Some(problem(Cause::NoCluster, "the server is in no cluster yet", change))
+    } else if facts.leader().is_none() {
+        let what = format!("the server knows no leader, which needs {quorum} of the {voters} voters");
+        Some(problem(
+            Cause::NoLeader,
+            what,
+            "start the voters that are down; if they are lost, see peers.json in docs/operator.md",
+        ))
+    } else if facts.tolerance() == 0 {
+        Some(warning(Cause::NoTolerance, "the next failure of a voter stops the cluster", "run 3 or 5 healthy voters"))
+    } else {
+        let what = format!("{voters} voters tolerate no more failures than {}", voters - 1);
+        voters.is_multiple_of(2).then(|| note(Cause::EvenVoters, what, ""))
+    }
+}
+
+fn of_peer(facts: &Facts, peer: &Peer) -> Option<Finding> {
+    let name = format!("{} ({})", peer.server.node, peer.server.address);
+    let start =
+        format!("start it; if it is gone for good: proconsul operator raft remove-peer --id {}", peer.server.id);
+    let (why, change) = match (&peer.failure, &peer.health) {
+        _ if peer.is_healthy() => return None,
+        (Some(Failure::Refused(text)), _) if text.contains(WITHHELD) => {
+            let what = format!("{name} asks for no vote, and so Consul's autopilot calls it unhealthy");
+            return Some(note(Cause::VoteDeclined, what, "--mixed-cluster-role voter gives it one, unless it is a read replica"));
+        }
+        (Some(Failure::Refused(text)), _) => (format!("answers: {text}"), "see its log"),
+        (Some(Failure::Unreachable), _) => ("does not answer".to_owned(), start.as_str()),
+        (None, None) => return None,
+        (None, Some(health)) if health.serf_status != SerfStatus::ALIVE => (
+            "answers, but gossip does not find it alive".to_owned(),
+            "`proconsul doctor HOST:PORT` tests its gossip ports",
+        ),
+        (None, Some(health)) => {
+            let lag = |behind| format!("is {behind} entries behind, and heard the leader {} ago", health.last_contact);
+            let why = facts.behind(peer).map_or_else(|| "has not told the leader of its log yet".to_owned(), lag);
+            (why, "wait while it catches up; if it does not, check its disk and its network")
+        }
+    };
+    Some(problem(Cause::ServerUnhealthy, format!("{name} {why}"), change))
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_services::duties::LACKING;
+    use proconsul_structs::operator::{AutopilotServerHealth, RaftServer};
+
+    use super::*;
+
+    /// A letter for each server: Leader, Voter, Down, Slow, Withholding.
+    fn cluster(letters: &str) -> Facts {
+        let peer = |letter| Peer {
+            server: RaftServer { leader: letter == 'L', voter: letter != 'W', ..RaftServer::default() },
+            health: letters.contains('L').then(|| AutopilotServerHealth {
+                healthy: "LV".contains(letter),
+                serf_status: SerfStatus::ALIVE,
+                last_index: if letter == 'S' { 100 } else { 900 },
+                ..AutopilotServerHealth::default()
+            }),
+            failure: match letter {
+                'D' => Some(Failure::Unreachable),
+                'W' => Some(Failure::Refused(format!("it {WITHHELD}"))),
+                _ => None,
+            },
+        };
+        Facts { peers: letters.chars().map(peer).collect(), ..Facts::default() }
+    }
+
+    fn causes(facts: &Facts) -> String {
+        diagnose(facts).iter().map(|finding| finding.cause.label()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_shape_of_a_cluster_has_its_findings() {
+        for (letters, expected) in [
+            ("LVV", ""),
+            ("", "no-cluster"),
+            ("L", "no-tolerance"),
+            ("LVVV", "even-voters"),
+            ("LVVW", "vote-declined"),
+            ("LVD", "server-unhealthy no-tolerance"),
+            ("LVVVS", "server-unhealthy"),
+            ("VDD", "no-leader server-unhealthy server-unhealthy"),
+        ] {
+            assert_eq!(causes(&cluster(letters)), expected, "{letters}");
+        }
+        assert!(diagnose(&cluster("LVS"))[0].what.contains("is 800 entries behind"));
+    }
+
+    #[test]
+    fn duties_are_warnings_and_an_unanswered_question_is_a_problem() {
+        let facts = Facts { duties: Some(vec![&LACKING[0]]), unanswered: vec!["denied".into()], ..cluster("LVV") };
+        assert_eq!(causes(&facts), "not-examined duty-missing");
+    }
+}
