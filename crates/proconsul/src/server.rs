@@ -33,10 +33,12 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     }
     let loaded = read(&arguments)?;
     let level = &loaded.log_level;
-    let filter = EnvFilter::try_new(level)
+    // The consensus library logs each failed message as an error. The Raft crate logs the events that matter.
+    let quiet = if level == "trace" || level.contains("openraft") { "" } else { "openraft=off," };
+    let filter = EnvFilter::try_new(format!("{quiet}{level}"))
         .with_context(|| format!("log level {level:?} is not known: use trace, debug, info, warn or error"))?;
-    let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(colours).init();
+    let colours = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(colours).init();
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -135,7 +137,7 @@ async fn serve(
 
 /// Prints all metrics on the standard error in one write, so that no log line comes between them.
 fn print(metrics: &MemoryRecorder) {
-    if let Err(error) = std::io::stderr().lock().write_all(metrics.dump().as_bytes()) {
+    if let Err(error) = io::stderr().lock().write_all(metrics.dump().as_bytes()) {
         tracing::debug!(%error, "metrics could not be printed");
     }
 }
