@@ -4,6 +4,7 @@
 
 pub(crate) mod go;
 pub(crate) mod raft; // clusters of Go and Rust servers
+mod rolling; // three servers restarted in turn
 pub(crate) mod servers;
 mod structs; // our encodings, decoded by Go
 mod tls;
@@ -28,7 +29,8 @@ cargo xtask interop [--require-go] [--release] [--server PATH] [--only REGEX] [-
   --server PATH    run this server binary, do not build one
   --only REGEX     of the client suite, only the checks whose names match, those about TLS if it begins with `^tls/`; nothing
                    else is run. `structs`: only what our structures encode, decoded by Go, and bad input. `raft`: only
-                   clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore
+                   clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore.
+                   `rolling`: only the rolling restart of three servers
   --floor          check the suite itself against the Go server of this repository
   --against H:P    run the client suite against a server that is already there; nothing else is run
   --against-pid N  its process, for the checks that look at memory and descriptors
@@ -84,6 +86,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         Some(path) => path.clone(),
         None => servers::build_proconsul(options.profile)?,
     };
+    if options.only.as_deref() == Some(rolling::NAME) {
+        return rolling::check(&peers.rolling, &binary);
+    }
     if let Some(only) = options.only.as_deref().filter(|only| only.starts_with(tls::CHECKS)) {
         return tls::checks(&peers, &binary, Some(only));
     }
@@ -105,6 +110,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     }
     heading("our Raft servers in clusters with hashicorp/raft");
     raft::mixed(&go, options.profile, &[])?;
+    rolling::check(&peers.rolling, &binary)?;
     heading("our client and gossip members with peers of HashiCorp's modules");
     our_side(&peers)
 }
@@ -194,12 +200,18 @@ struct Load {
 
 impl Load {
     fn start(client: &Path, server: &Server, how: Stop) -> Result<Self> {
-        let mut child = Command::new(client)
-            .args(["-addr", server.addr(), "-grpc-addr", server.grpc_addr(), "-restart", &how.to_string()])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("starting the client")?;
+        Self::of(Command::new(client).args([
+            "-addr",
+            server.addr(),
+            "-grpc-addr",
+            server.grpc_addr(),
+            "-restart",
+            &how.to_string(),
+        ]))
+    }
+
+    fn of(command: &mut Command) -> Result<Self> {
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("starting the client")?;
         let stdout = child.stdout.take().expect("it was asked for above");
         Ok(Self { child, lines: BufReader::new(stdout) })
     }

@@ -3,6 +3,7 @@
 
 mod bench; // our server compared with the Go floor server, as a table
 mod ci; // the steps of the build machine
+mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
 mod cross; // tests across crates
 mod fuzz; // the fuzz targets and their seeds
@@ -30,6 +31,7 @@ const COMMANDS: &[Command] = &[
     command("test", "all cross-crate tests: recorded behaviour, fuzz corpora", cross::run),
     command("interop", "Go peers made of HashiCorp's modules against our server, and the reverse", interop::run),
     command("bench", "our server beside a Go server on HashiCorp's modules, as a table", bench::run),
+    command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("tidy", "layers, code map, cores without tokio, lengths of files, ignored tests, paths", tidy::run),
     command("codegen", "Rust from the .proto files; --check says what is not as generated", codegen::run),
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),

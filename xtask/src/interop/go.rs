@@ -16,6 +16,8 @@ pub(crate) struct Peers {
     pub(crate) load: PathBuf,
     /// Caller of servers through a pool with the rules of Consul's agents.
     pub(crate) pool: PathBuf,
+    /// Clients of a cluster whose servers are restarted.
+    pub(crate) rolling: PathBuf,
     pub(crate) structs: PathBuf,
     /// Member of a gossip pool.
     pub(crate) serfpeer: PathBuf,
@@ -40,7 +42,15 @@ impl Go {
     /// Builds every program of the module into its `bin`, which git ignores.
     pub(crate) fn build(&self, module: &Path) -> Result<Peers> {
         let bin = module.join("bin");
-        let programs = ["./cmd/client", "./cmd/server", "./cmd/load", "./cmd/pool", "./cmd/serfpeer", "./cmd/structs"];
+        let programs = [
+            "./cmd/client",
+            "./cmd/server",
+            "./cmd/load",
+            "./cmd/pool",
+            "./cmd/rolling",
+            "./cmd/serfpeer",
+            "./cmd/structs",
+        ];
         self.build_packages(module, &programs, &bin)?;
         self.build_packages(&module.join("current"), &["."], &bin)?;
         let program = |name| bin.join(name);
@@ -49,6 +59,7 @@ impl Go {
             server: program("server"),
             load: program("load"),
             pool: program("pool"),
+            rolling: program("rolling"),
             structs: program("structs"),
             serfpeer: program("serfpeer"),
             current: program("current"),
