@@ -39,7 +39,7 @@ const OVERFLOWING: &str = "(() => {
 #[test]
 fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
     let Some(mut browser) = Browser::start() else { return };
-    let server = Server::start();
+    let server = Server::clustered(&[]);
     let mut page = browser.page();
     page.open(&server.page);
     page.until("document.getElementById('link-text').innerText === 'live'");

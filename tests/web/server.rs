@@ -8,6 +8,7 @@ use std::{
 
 use proconsul_tests::golden::server::binary;
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::PROMPTLY;
 
@@ -20,14 +21,27 @@ pub(crate) struct Server {
     pub(crate) page: String,
     /// Token required for changes over the admin listener.
     pub(crate) token: String,
+    /// Address in the gossip pool.
+    pub(crate) gossip: String,
+    _data: Option<TempDir>,
 }
 
 impl Server {
     pub(crate) fn start() -> Self {
+        Self::start_with(&["--dev"], None)
+    }
+
+    /// Starts a server with a data directory.
+    pub(crate) fn clustered(more: &[&str]) -> Self {
+        let data = TempDir::new().expect("a folder");
+        let path = data.path().display().to_string();
+        Self::start_with(&[&["--bind", "127.0.0.1", "--data-dir", &path], more].concat(), Some(data))
+    }
+
+    fn start_with(more: &[&str], data: Option<TempDir>) -> Self {
         let mut child = Command::new(binary().expect("the binary is built"))
             .args([
                 "server",
-                "--dev",
                 "--server-port",
                 "0",
                 "--grpc-port",
@@ -40,6 +54,7 @@ impl Server {
                 "0",
                 "--json",
             ])
+            .args(more)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -59,6 +74,8 @@ impl Server {
             rpc: text(&line["listening"]["rpc"]),
             page: format!("http://{}/", text(&line["listening"]["admin"])),
             token: text(&line["admin_token"]),
+            gossip: text(&line["listening"]["serf_lan"]),
+            _data: data,
         }
     }
 }

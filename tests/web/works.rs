@@ -194,3 +194,20 @@ fn events_of(snapshot: &Value) -> String {
         }};"
     )
 }
+
+#[test]
+fn the_leader_shows_its_indexes_and_the_follower_that_lags() {
+    let Some(mut browser) = Browser::start() else { return };
+    let leader = Server::clustered(&["--node", "one", "--hcl", "autopilot { cleanup_dead_servers = false }"]);
+    let replica = Server::clustered(&["--node", "two", "--read-replica", "--retry-join", &leader.gossip]);
+    let mut page = browser.page();
+    page.open(&leader.page);
+    let two = row("peers", 0, "two");
+    page.until(&format!("{two}.cells[2].innerText === 'follower'"));
+    page.until(&format!("{two}.cells[4].innerText === document.getElementById('raft-commit').innerText"));
+    assert_eq!(page.eval("document.getElementById('raft-role').innerText"), "Leader");
+    assert_eq!(page.eval(&format!("{two}.cells[3].innerText")), "no", "a read replica has no vote");
+    drop(replica);
+    page.until("document.querySelector('#peers .lags')");
+    assert_eq!(page.errors(), Vec::<String>::new());
+}

@@ -96,7 +96,7 @@ impl Needs {
         let mut called: BTreeMap<Option<&str>, &str> = BTreeMap::new();
         let mut traffic: BTreeMap<&str, Traffic> = BTreeMap::new();
         for (step, outcome) in case.steps.iter().zip(&case.outcome) {
-            needs.extend(of_step(step));
+            needs.extend(of_step(step, outcome));
             if step.op == Op::StreamOpen {
                 called.insert(step.label.as_deref(), step.path.as_deref().unwrap_or_default());
             }
@@ -216,7 +216,7 @@ fn follows_config_entries(step: &Step) -> bool {
     step.path.as_deref() == Some(REFUSES_ONLY) && topic.is_some_and(|topic| matches!(topic, 3..=6 | 8..=13 | 15..=18))
 }
 
-fn of_step(step: &Step) -> Vec<String> {
+fn of_step(step: &Step, outcome: &Value) -> Vec<String> {
     let mut needs = Vec::new();
     if step.port != Port::Rpc {
         needs.push(format!("port:{}", step.port.name()));
@@ -228,7 +228,8 @@ fn of_step(step: &Step) -> Vec<String> {
     if is_stream && step.port == Port::Rpc && step.path.is_some() {
         needs.push("route:8".into());
     }
-    needs.extend(step.method.clone());
+    let is_unknown = outcome["error"].as_str().is_some_and(|error| error.starts_with("rpc: can't find"));
+    needs.extend(step.method.clone().filter(|_| !is_unknown));
     needs
 }
 

@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
+use tempfile::TempDir;
 
 use super::target::Target;
 
@@ -25,16 +26,26 @@ const LOG_LINES: usize = 40;
 pub struct Server {
     /// Addresses and names of the server.
     pub target: Target,
-    /// Address in the pool between datacenters.
-    serf_wan: Option<SocketAddr>,
+    gossip: Gossip,
     child: Child,
     log: Log,
-    /// Server of the other datacenter, in the variant `wan`.
-    other: Option<Box<Self>>,
+    /// Further servers of the variants `wan` and `cluster`.
+    others: Vec<Self>,
+    /// Data directory, in the variant `cluster`.
+    _data: Option<TempDir>,
+}
+
+/// Addresses of a server in its gossip pools.
+#[derive(Default)]
+struct Gossip {
+    lan: Option<SocketAddr>,
+    wan: Option<SocketAddr>,
 }
 
 /// Variant with a second server in a datacenter of its own.
 const WAN: &str = "wan";
+/// Variant with three voters that keep their data on disk.
+const CLUSTER: &str = "cluster";
 
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<VecDeque<String>>>);
@@ -74,15 +85,31 @@ impl Drop for Server {
 /// There is no binary, or it does not print its addresses, or never becomes ready. The error holds its last log lines.
 pub fn start_server(variant: &Path) -> Result<Server> {
     let name = variant.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+    if name == CLUSTER {
+        return start_cluster(variant);
+    }
     let mut server = start(variant, name, &[])?;
     if name == WAN {
-        let first = server.serf_wan.context("the server has no pool between datacenters")?.to_string();
+        let first = server.gossip.wan.context("the server has no pool between datacenters")?.to_string();
         let other = start(variant, name, &["--node", "probe-srv2", "--datacenter", "dc2", "--retry-join-wan", &first])?;
         server.target.rpc2 = Some(other.target.rpc);
         server.target.wait_joined().with_context(|| format!("its last words:\n{}", server.last_words()))?;
-        server.other = Some(Box::new(other));
+        server.others.push(other);
     }
     Ok(server)
+}
+
+/// Starts three servers, and returns a follower with the leader as its second server. The first one founds the cluster, so it leads.
+fn start_cluster(variant: &Path) -> Result<Server> {
+    let promote = r#"autopilot { server_stabilization_time = "0s", last_contact_threshold = "5s" }"#;
+    let leader = start(variant, CLUSTER, &["--bootstrap", "--hcl", promote])?;
+    let first = leader.gossip.lan.context("the server has no gossip")?.to_string();
+    let join = |node| start(variant, CLUSTER, &["--node", node, "--retry-join", &first]);
+    let (mut follower, third) = (join("probe-srv2")?, join("probe-srv3")?);
+    follower.target.wait_voters(3).with_context(|| format!("the leader's last words:\n{}", leader.last_words()))?;
+    follower.target.rpc2 = Some(leader.target.rpc);
+    follower.others = vec![leader, third];
+    Ok(follower)
 }
 
 fn start(variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
@@ -90,7 +117,6 @@ fn start(variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
     command
         .args([
             "server",
-            "--dev",
             "--serf-lan-port",
             "0",
             "--serf-wan-port",
@@ -108,6 +134,11 @@ fn start(variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
         ])
         .arg(variant)
         .args(more);
+    let data = (name == CLUSTER).then(TempDir::new).transpose()?;
+    match &data {
+        Some(data) => command.arg("--data-dir").arg(data.path()),
+        None => command.arg("--dev"),
+    };
     if let Some(golden) = variant.parent().and_then(Path::parent) {
         command.current_dir(golden); // a variant names its certificates relative to here
     }
@@ -129,14 +160,14 @@ fn start(variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
         follow(output, move |line| log.keep(line));
     }
     let target = Target::at(([127, 0, 0, 1], 0).into());
-    let mut server = Server { target, serf_wan: None, child, log, other: None };
+    let mut server = Server { target, gossip: Gossip::default(), child, log, others: Vec::new(), _data: data };
     let told = listening.recv_timeout(START_TIMEOUT).map_err(|_| anyhow!("it did not say where it listens"));
-    let ready = told.and_then(|(target, serf_wan)| {
+    let ready = told.and_then(|(target, gossip)| {
         server.target = target.for_variant(name);
         if more.contains(&"dc2") {
             server.target.dc = "dc2".into();
         }
-        server.serf_wan = serf_wan;
+        server.gossip = gossip;
         server.target.wait_ready()
     });
     ready.with_context(|| format!("the server for {name} did not start; its last words:\n{}", server.last_words()))?;
@@ -147,15 +178,15 @@ fn follow(output: impl std::io::Read + Send + 'static, mut each: impl FnMut(Stri
     thread::spawn(move || BufReader::new(output).lines().map_while(std::result::Result::ok).for_each(&mut each));
 }
 
-/// The target in a line like `{"listening":{"rpc":"127.0.0.1:8300"}}`, and the address in the pool between datacenters.
-fn announced(line: &str) -> Option<(Target, Option<SocketAddr>)> {
+/// The target in a line like `{"listening":{"rpc":"127.0.0.1:8300"}}`, and the addresses in the gossip pools.
+fn announced(line: &str) -> Option<(Target, Gossip)> {
     let line: Value = serde_json::from_str(line).ok()?;
     let listening = line.get("listening")?;
     let address = |name: &str| listening.get(name)?.as_str()?.parse().ok();
     let mut target = Target::at(address("rpc")?);
     target.grpc = address("grpc");
     target.grpc_tls = address("grpc_tls");
-    Some((target, address("serf_wan")))
+    Some((target, Gossip { lan: address("serf_lan"), wan: address("serf_wan") }))
 }
 
 /// Names of the methods and routes that the binary serves; routes as `route:5`.
@@ -210,9 +241,9 @@ mod tests {
     fn the_first_line_tells_where_the_server_listens() {
         let line =
             r#"{"listening":{"rpc":"127.0.0.1:4000","grpc":"127.0.0.1:4001","serf_wan":"127.0.0.1:4002"},"node":"x"}"#;
-        let (target, serf_wan) = announced(line).unwrap();
+        let (target, gossip) = announced(line).unwrap();
         assert_eq!(target.rpc.port(), 4000);
-        assert_eq!((target.grpc.unwrap().port(), serf_wan.unwrap().port()), (4001, 4002));
+        assert_eq!((target.grpc.unwrap().port(), gossip.wan.unwrap().port()), (4001, 4002));
         assert!(announced("started").is_none() && announced("{}").is_none());
     }
 }

@@ -152,6 +152,24 @@ impl Target {
         Ok(())
     }
 
+    /// Waits until the server's cluster has `count` voters.
+    ///
+    /// # Errors
+    /// It does not within [`READY_TIMEOUT`].
+    pub fn wait_voters(&self, count: usize) -> Result<()> {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        let voters =
+            |body: &Value| body["Servers"].as_array().into_iter().flatten().filter(|one| one["Voter"] == true).count();
+        loop {
+            let last = self.ask("Operator.RaftGetConfiguration", &json!({}));
+            match &last {
+                Ok(Answer::Reply(reply, _)) if voters(&reply.body) == count => return Ok(()),
+                _ if Instant::now() > deadline => bail!("{} has no {count} voters: {last:?}", self.rpc),
+                _ => thread::sleep(READY_INTERVAL),
+            }
+        }
+    }
+
     fn ask(&self, method: &str, args: &Value) -> Result<Answer> {
         let deadline = Instant::now() + Duration::from_secs(5);
         // Not from the source address: where connections are counted by it, these are not the case's.
