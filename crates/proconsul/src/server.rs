@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use proconsul_server::{Config, GossipConfig, Server, StopReason};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -46,6 +47,9 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
         make(directory)
             .with_context(|| format!("failed to make the data directory {} (data_dir)", directory.display()))?;
     }
+    if !arguments.dev {
+        raise_file_limit();
+    }
     // Installed before the server starts: a metric's handle belongs to the recorder that is installed when it is created.
     let metrics = telemetry::install()?;
     let restore = arguments.restore.as_deref().map(crate::snapshot::load).transpose()?;
@@ -69,6 +73,14 @@ fn read(arguments: &ServerArguments) -> Result<Loaded> {
     loaded.check_joins()?;
     loaded.check_certificates()?;
     Ok(loaded)
+}
+
+/// Raises the soft limit of open files to the hard one, as Go's runtime does for Consul. The usual 1,024 allow few agents.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, limit = limit.current, "the limit of open files cannot be raised; set it with ulimit -n");
+    }
 }
 
 /// Creates the data directory, readable by its owner only. Each new directory's parent is synced, or a power cut could take it away.

@@ -49,7 +49,11 @@ fn of_peer(facts: &Facts, peer: &Peer) -> Option<Finding> {
         _ if peer.is_healthy() => return None,
         (Some(Failure::Refused(text)), _) if text.contains(WITHHELD) => {
             let what = format!("{name} asks for no vote, and so Consul's autopilot calls it unhealthy");
-            return Some(note(Cause::VoteDeclined, what, "--mixed-cluster-role voter gives it one, unless it is a read replica"));
+            return Some(note(
+                Cause::VoteDeclined,
+                what,
+                "--mixed-cluster-role voter gives it one, unless it is a read replica",
+            ));
         }
         (Some(Failure::Refused(text)), _) => (format!("answers: {text}"), "see its log"),
         (Some(Failure::Unreachable), _) => ("does not answer".to_owned(), start.as_str()),
