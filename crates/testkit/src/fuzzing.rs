@@ -13,6 +13,7 @@ mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
 mod pieces; // splitting of input into chunks
+mod raft; // Raft's messages and log files
 mod snapshot; // snapshot files and the state in them
 mod structures; // structures of the wire protocol
 mod yamux; // input of a yamux session
@@ -27,6 +28,7 @@ pub use hcl::hcl;
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
+pub use raft::{raft_log, raft_seeds, raft_wire};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
 pub use yamux::yamux;
@@ -55,4 +57,6 @@ pub const TARGETS: &[Target] = &[
     ("gossip_stream", gossip_stream),
     ("gossip_snapshot", gossip_snapshot),
     ("gossip_tags", gossip_tags),
+    ("raft_wire", raft_wire),
+    ("raft_log", raft_log),
 ];

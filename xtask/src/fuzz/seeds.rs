@@ -1,4 +1,4 @@
-//! Seed corpora, made from recordings of real peers; those of gossip from members that run.
+//! Seed corpora, made from recordings of real peers; those of gossip and Raft by running these crates.
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -62,7 +62,7 @@ pub(super) fn write() -> Result<()> {
         let line: Value = serde_json::from_str(line).context(HCL_TEXTS)?;
         corpora.add("hcl", &format!("text-{number:03}"), line["text"].as_str().unwrap_or_default().into());
     }
-    from_members(&mut corpora)?;
+    from_test_kit(&mut corpora)?;
     for (target, seeds) in &corpora.0 {
         let dir = workspace_root().join("fuzz/corpus").join(target);
         fs::create_dir_all(&dir)?;
@@ -80,18 +80,19 @@ pub(super) fn write() -> Result<()> {
     Ok(())
 }
 
-/// Targets of gossip, whose seeds are what members send each other.
-const GOSSIP: &[&str] = &["gossip_packets", "gossip_stream", "gossip_snapshot", "gossip_tags"];
+/// Targets whose seeds are made by running their crates.
+const GENERATED: &[&str] =
+    &["gossip_packets", "gossip_stream", "gossip_snapshot", "gossip_tags", "raft_wire", "raft_log"];
 
-/// Runs members of a gossip pool against each other, in a program of the test kit, since only that needs the crate.
-fn from_members(corpora: &mut Corpora) -> Result<()> {
-    let example = ["run", "--quiet", "-p", "proconsul-testkit", "--example", "gossip_seeds"];
-    let out = command("cargo", &example).stderr(Stdio::inherit()).output().context("gossip_seeds")?;
-    ensure!(out.status.success(), "gossip_seeds failed");
+/// Takes the seeds of gossip and Raft from a program of the test kit, since only that needs their crates.
+fn from_test_kit(corpora: &mut Corpora) -> Result<()> {
+    let example = ["run", "--quiet", "-p", "proconsul-testkit", "--example", "seeds"];
+    let out = command("cargo", &example).stderr(Stdio::inherit()).output().context("the example seeds")?;
+    ensure!(out.status.success(), "the example seeds failed");
     for line in String::from_utf8(out.stdout)?.lines() {
         let words: Vec<&str> = line.split(' ').collect();
-        let [target, name, hex] = words[..] else { bail!("gossip_seeds: {line}") };
-        let target = GOSSIP.iter().find(|known| **known == target).with_context(|| target.to_owned())?;
+        let [target, name, hex] = words[..] else { bail!("the example seeds: {line}") };
+        let target = GENERATED.iter().find(|known| **known == target).with_context(|| target.to_owned())?;
         corpora.add(target, name, bytes(&Value::from(hex)));
     }
     Ok(())

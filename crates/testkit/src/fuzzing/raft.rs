@@ -1,0 +1,31 @@
+//! Raft's messages, and the files of its log.
+mod disk; // a log's directory in memory
+mod log; // segments
+mod wire; // requests and replies
+
+use bytes::Bytes;
+use proconsul_msgpack::Time;
+use proconsul_raft::{Configuration, Entry, Server};
+
+pub use self::{log::raft_log, wire::raft_wire};
+use super::Seed;
+
+/// Seeds of both targets of Raft.
+pub fn raft_seeds() -> Vec<Seed> {
+    let of = |target| move |(name, input): (&str, Vec<u8>)| Seed { target, name: name.to_owned(), input };
+    wire::seeds().into_iter().map(of("raft_wire")).chain(log::seeds().into_iter().map(of("raft_log"))).collect()
+}
+
+/// A log with an entry of each kind.
+fn sample_log() -> Vec<Entry> {
+    let server = |id: &str, voter| Server { id: id.to_owned(), address: format!("{id}:8300"), voter };
+    let configuration = Configuration { servers: vec![server("a", true), server("b", false)] };
+    let appended_at = Time::from_unix(1_700_000_000, 5);
+    let entry = |index, term, kind, data| Entry { index, term, kind, data, extensions: Bytes::new(), appended_at };
+    vec![
+        entry(1, 1, Entry::CONFIGURATION, configuration.encode()),
+        entry(2, 2, Entry::NOOP, Bytes::new()),
+        Entry { extensions: "chunk".into(), ..entry(3, 2, Entry::COMMAND, "command".into()) },
+        entry(4, 3, Entry::BARRIER, Bytes::new()),
+    ]
+}
