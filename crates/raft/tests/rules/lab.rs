@@ -26,7 +26,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two looks at a condition. All that needs no timer has happened after it.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
 /// Longest wait on the paused clock.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Lab {
     pub(crate) raft: Raft,
