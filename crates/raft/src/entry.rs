@@ -1,5 +1,5 @@
 //! Entries of the log, as hashicorp/raft has them.
-use std::{fmt, time::SystemTime};
+use std::fmt;
 
 use bytes::Bytes;
 use proconsul_msgpack::{Time, Wire};
@@ -53,8 +53,9 @@ impl Entry {
     pub const CONFIGURATION: u8 = 5;
 
     /// Creates an empty entry that has no position yet.
+    #[cfg(feature = "engine")]
     pub(crate) fn proposed(kind: u8) -> Self {
-        Self { kind, appended_at: SystemTime::now().into(), ..Self::default() }
+        Self { kind, appended_at: std::time::SystemTime::now().into(), ..Self::default() }
     }
 
     /// Configuration that the entry holds; `None`: it is of another kind.

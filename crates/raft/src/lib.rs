@@ -3,34 +3,49 @@
 //!
 //! Start at [`Raft`]. The caller brings the [`StateMachine`], a [`Connect`] that dials, and the connections that it accepts. Not here:
 //! the meaning of entries, ports and TLS, and the choice of servers.
+#![cfg_attr(feature = "engine", doc = include_str!("../README.md"))]
 mod configuration; // servers of a cluster
+#[cfg(feature = "engine")]
 mod connection; // requests and replies on a stream
+#[cfg(feature = "engine")]
 mod engine; // openraft behind this log and wire
 mod entry; // entries of the log
 mod error; // errors of requests
+#[cfg(feature = "engine")]
 mod latch; // an event that happens once
 mod machine; // the replicated state
+#[cfg(feature = "engine")]
 mod node; // tasks of a running server
 mod options; // settings
+#[cfg(feature = "engine")]
 mod peers_file; // peers.json
+#[cfg(feature = "engine")]
 mod raft; // handle of a running server
+#[cfg(feature = "engine")]
 mod state; // a server's knowledge and decisions
 mod status; // role, leader and positions
 pub mod storage; // log, vote and snapshots on disk
+#[cfg(feature = "engine")]
 mod tail; // the log in memory
+#[cfg(feature = "engine")]
 mod tenure; // a leader's state in one term
+#[cfg(feature = "engine")]
 mod timing; // times of elections and leases
 mod transport; // connections between servers
 pub mod wire; // hashicorp/raft's messages
 
 pub use configuration::{Change, Configuration, Server};
+#[cfg(feature = "engine")]
 pub use connection::STALL_MAX;
 pub use entry::{Entry, Position};
 pub use error::Error;
 pub use machine::{Image, Output, StateMachine};
+#[cfg(feature = "engine")]
 pub use node::{ENTRY_BYTES_MAX, StartError};
 pub use options::Options;
+#[cfg(feature = "engine")]
 pub use raft::Raft;
 pub use status::{FollowerProgress, Progress, Role, View};
+#[cfg(feature = "engine")]
 pub use tenure::{PROPOSALS_MAX, PROPOSED_BYTES_MAX};
 pub use transport::{Connect, Stream};
