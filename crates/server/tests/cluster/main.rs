@@ -1,5 +1,8 @@
 //! Clusters of servers with data directories, in one process.
+mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time
+mod membership; // servers that come and go
+mod mixed; // restraint among Consul servers
 #[allow(dead_code, reason = "the tests of the port use the rest")]
 #[path = "../port/support.rs"]
 mod port;
