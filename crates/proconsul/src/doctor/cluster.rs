@@ -70,6 +70,11 @@ enum Failure {
 }
 
 impl Peer {
+    /// True if it has a vote; `None`: only its address is known.
+    fn votes(&self) -> Option<bool> {
+        (!self.server.id.is_empty()).then_some(self.server.voter)
+    }
+
     fn is_healthy(&self) -> bool {
         self.health.as_ref().is_some_and(|health| health.healthy)
     }
@@ -133,11 +138,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 }
 
 async fn examine(remote: &Remote) -> Result<Facts> {
-    // Stale, as a cluster without a leader needs the answer most.
-    let mut stale = remote.query();
-    stale.query_options.allow_stale = true;
-    let servers = remote.call::<operator::RaftGetConfiguration>(&stale).await?.servers.unwrap_or_default();
-    let peers = servers.into_iter().map(|server| Peer { server, ..Peer::default() }).collect();
+    let peers = servers(remote).await?.into_iter().map(|server| Peer { server, ..Peer::default() }).collect();
     let mut facts = Facts { peers, ..Facts::default() };
     let mut health = Vec::new();
     if facts.leader().is_some() {
@@ -153,6 +154,19 @@ async fn examine(remote: &Remote) -> Result<Facts> {
         }
     }
     Ok(facts)
+}
+
+/// Reads the server's own Raft configuration. One that has not heard a leader since its start tells only the addresses.
+async fn servers(remote: &Remote) -> Result<Vec<RaftServer>> {
+    let mut stale = remote.query();
+    stale.query_options.allow_stale = true;
+    match remote.call::<operator::RaftGetConfiguration>(&stale).await {
+        Err(error) if error.to_string().contains("No cluster leader") => {
+            let server = |address| RaftServer { address, node: "(unknown)".into(), ..RaftServer::default() };
+            Ok(remote.call::<status::Peers>(&stale).await?.into_iter().map(server).collect())
+        }
+        reply => Ok(reply?.servers.unwrap_or_default()),
+    }
 }
 
 /// Asks a server the question by which its leader judges it.
@@ -212,21 +226,24 @@ fn text(facts: &Facts) -> String {
             peer.server.node.to_string(),
             peer.server.address.to_string(),
             if peer.server.leader { "leader" } else { "follower" }.to_owned(),
-            peer.server.voter.to_string(),
+            known(peer.votes()),
             known(peer.health.as_ref().map(|health| health.healthy)),
             known(peer.stats().map(|stats| stats.last_contact)),
             known(peer.stats().map(|stats| stats.last_index)),
             known(facts.behind(peer)),
         ]
     };
+    let table = print::columns_under(HEADER, facts.peers.iter().map(row));
+    if facts.leader().is_none() {
+        return table;
+    }
     let duties = match facts.duties.as_deref() {
         None => "not known".to_owned(),
         Some([]) => "none".to_owned(),
         Some(duties) => duties.iter().map(|duty| duty.name).collect::<Vec<_>>().join(", "),
     };
     format!(
-        "{}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nLeader's duties in use that proconsul lacks: {duties}",
-        print::columns_under(HEADER, facts.peers.iter().map(row)),
+        "{table}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nLeader's duties in use that proconsul lacks: {duties}",
         facts.voters().count(),
         facts.quorum(),
         facts.tolerance(),
@@ -239,7 +256,7 @@ fn peer_json(facts: &Facts, peer: &Peer) -> Value {
         "node": peer.server.node.to_string(),
         "address": peer.server.address.to_string(),
         "leader": peer.server.leader,
-        "voter": peer.server.voter,
+        "voter": peer.votes(),
         "healthy": peer.health.as_ref().map(|health| health.healthy),
         "last_contact": peer.stats().map(|stats| stats.last_contact.to_string()),
         "last_index": peer.stats().map(|stats| stats.last_index),

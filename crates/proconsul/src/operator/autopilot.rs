@@ -74,7 +74,7 @@ pub(super) async fn state(State { format, remote }: &State) -> Result<Output> {
     let json = json!({
         "Healthy": state.healthy,
         "FailureTolerance": state.failure_tolerance,
-        "OptimisticFailureTolerance": 0, // Enterprise's
+        "OptimisticFailureTolerance": state.failure_tolerance, // differs only with Enterprise's redundancy zones
         "Servers": servers.collect::<Value>(),
         "Leader": state.leader.to_string(),
         "Voters": state.voters.iter().flatten().map(ToString::to_string).collect::<Value>(),
@@ -117,7 +117,7 @@ fn state_text(state: &AutopilotState) -> String {
     let head: [(&str, &dyn Display); 4] = [
         ("Healthy:", &state.healthy),
         ("Failure Tolerance:", &state.failure_tolerance),
-        ("Optimistic Failure Tolerance:", &0),
+        ("Optimistic Failure Tolerance:", &state.failure_tolerance),
         ("Leader:", &state.leader),
     ];
     let mut lines = Vec::from(head.map(|(name, value)| format!("{name:30}{value}")));

@@ -26,7 +26,7 @@ const HEADER: [&str; 8] =
 
 pub(super) async fn list_peers(remote: &Remote) -> Result<Output> {
     let reply = remote.call::<operator::RaftGetConfiguration>(&remote.query()).await;
-    let reply = reply.context("failed to list the peers (--stale needs no leader)")?;
+    let reply = reply.context("failed to list the peers")?;
     let servers = reply.servers.unwrap_or_default();
     let json = json!({"Servers": servers.iter().map(peer_json).collect::<Value>(), "Index": reply.index});
     Ok(Output { text: peers(&servers), json })

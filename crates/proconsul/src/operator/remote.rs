@@ -19,7 +19,7 @@ use crate::{config::parse_duration, rpc::Session, snapshot::ServerArguments};
 pub(crate) struct Remote {
     #[command(flatten)]
     pub(crate) at: ServerArguments,
-    /// Let the server answer reads from its own state, also without a leader.
+    /// Let the server answer reads from its own state, also after it has lost its leader.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     stale: Option<bool>,
     /// Time limit for each answer.

@@ -47,7 +47,7 @@ fn flags_win_over_files_and_fragments_over_flags() {
     let flags = Flags {
         set: vec![(&FLAGS[0], vec!["flag".to_owned()])],
         fragments: vec!["node_name = \"fragment\"".to_owned(), "ports { server = 1 }".to_owned()],
-        format: None,
+        ..Flags::default()
     };
     let server = load_with(&[], &flags, Config::dev()).unwrap().server;
     assert_eq!((server.node_name.as_str(), server.server_port), ("fragment", 1));
@@ -119,7 +119,7 @@ fn every_flag_has_a_key_and_help_if_that_key_has_an_effect() {
     for flag in FLAGS {
         let all = all();
         let (_, key) = all.iter().find(|(path, _)| path == flag.key).unwrap_or_else(|| panic!("{flag:?}"));
-        let in_effect = matches!(key.effect, Effect::Sets(..)) && flag.name != "server";
+        let in_effect = matches!(key.effect, Effect::Sets(..));
         assert_eq!(!flag.help.is_empty(), in_effect, "{flag:?}");
     }
     let mut names: Vec<&str> = FLAGS.iter().map(|flag| flag.name).collect();

@@ -21,13 +21,13 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
 }
 
 fn of_quorum(facts: &Facts) -> Option<Finding> {
-    let (voters, quorum) = (facts.voters().count(), facts.quorum());
+    let voters = facts.voters().count();
     if facts.peers.is_empty() {
         let change =
             "start as many servers as bootstrap_expect says; `proconsul members` shows whom retry_join has found";
         Some(problem(Cause::NoCluster, "the server is in no cluster yet", change))
     } else if facts.leader().is_none() {
-        let what = format!("the server knows no leader, which needs {quorum} of the {voters} voters");
+        let what = "the server knows no leader, which needs a majority of the voters";
         Some(problem(
             Cause::NoLeader,
             what,
@@ -56,6 +56,7 @@ fn of_peer(facts: &Facts, peer: &Peer) -> Option<Finding> {
             ));
         }
         (Some(Failure::Refused(text)), _) => (format!("answers: {text}"), "see its log"),
+        (Some(Failure::Unreachable), _) if facts.leader().is_none() => ("does not answer".to_owned(), "start it"),
         (Some(Failure::Unreachable), _) => ("does not answer".to_owned(), start.as_str()),
         (None, None) => return None,
         (None, Some(health)) if health.serf_status != SerfStatus::ALIVE => (
