@@ -2,7 +2,7 @@
 //! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
 mod support;
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 use support::{Running, code, err, out, run};
@@ -10,6 +10,9 @@ use tempfile::TempDir;
 
 /// Folders of `tests/released`.
 const RELEASES: &[&str] = &["346c00b"];
+
+/// Archives in `tests/released/data`, one for each format of the data directory.
+const DATA_DIRECTORIES: &[&str] = &["format-1.tar.gz"];
 
 /// Keys that no version takes any more, with the reason.
 const REMOVED_KEYS: &[(&str, &str)] =
@@ -114,5 +117,27 @@ fn every_released_snapshot_opens_whole() {
         assert_eq!(nodes["ServiceNodes"][0]["ServicePort"], 8080, "{release}: {nodes}");
         let entry = server.reply("KVS.ListKeys", r#"{"Prefix":"released/"}"#);
         assert_eq!(entry["Keys"].as_array().map(Vec::len), Some(2), "{release}: {entry}");
+    }
+}
+
+#[test]
+fn every_released_data_directory_opens_whole_and_takes_writes() {
+    for archive in DATA_DIRECTORIES {
+        let data = TempDir::new().expect("a folder");
+        let unpacked = Command::new("tar").arg("-xzf").arg(released("data", archive)).current_dir(&data).status();
+        assert!(unpacked.expect("tar(1) is there").success());
+        let id = fs::read_to_string(data.path().join("node-id")).expect("an id");
+        // Twice, so that files of that version are read beside those of this one.
+        for keys in [2, 3] {
+            let server = Running::keeping(data.path());
+            assert_eq!(server.announced["cluster"]["id"], id.trim(), "{archive}");
+            let reply = server.reply("KVS.List", r#"{"Key":"released/"}"#);
+            let values: Vec<_> =
+                reply["Entries"].as_array().into_iter().flatten().map(|entry| &entry["Value"]).collect();
+            assert_eq!(values, vec!["cmVsZWFzZWQ="; keys], "{archive}: {reply}");
+            let nodes = server.reply("Catalog.ServiceNodes", r#"{"ServiceName":"web"}"#);
+            assert_eq!(nodes["ServiceNodes"][0]["ServicePort"], 8080, "{archive}: {nodes}");
+            server.put("released/later", "cmVsZWFzZWQ=");
+        }
     }
 }

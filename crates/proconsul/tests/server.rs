@@ -110,10 +110,10 @@ fn a_port_that_is_taken_is_named() {
 }
 
 #[test]
-fn what_is_not_development_is_not_there_yet_and_says_so() {
+fn a_server_needs_a_data_directory_or_dev_and_says_so() {
     let output = run(&["server"]);
     assert_eq!(code(&output), Some(1));
-    assert!(err(&output).contains("--dev"), "{}", err(&output));
+    assert!(err(&output).contains("--data-dir") && err(&output).contains("--dev"), "{}", err(&output));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::{
     io::{BufRead, BufReader, Read},
     net::SocketAddr,
+    path::Path,
     process::{Child, Command, ExitStatus, Output, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
     thread,
@@ -41,7 +42,9 @@ pub(crate) const DEV: [&str; 13] = [
 pub(crate) fn proconsul() -> Command {
     let mut command = Command::new(BINARY);
     command.stdin(Stdio::null());
-    for name in ["RUST_LOG", "CONSUL_HTTP_TOKEN", "PROCONSUL_ADMIN", "PROCONSUL_ADMIN_TOKEN"] {
+    for name in
+        ["RUST_LOG", "CONSUL_HTTP_TOKEN", "PROCONSUL_ADMIN", "PROCONSUL_ADMIN_TOKEN", "PROCONSUL_MIXED_CLUSTER_ROLE"]
+    {
         command.env_remove(name);
     }
     command
@@ -101,6 +104,12 @@ impl Running {
     /// As [`dev`](Self::dev), with more arguments.
     pub(crate) fn dev_with(arguments: &[&str]) -> Self {
         Self::of(proconsul().args(DEV).args(arguments))
+    }
+
+    /// A cluster of one with this data directory, on ports of its own.
+    pub(crate) fn keeping(data: &Path) -> Self {
+        let arguments = DEV.iter().filter(|argument| **argument != "--dev");
+        Self::of(proconsul().args(arguments).args(["--node", "alone", "--grpc-tls-port", "-1", "--data-dir"]).arg(data))
     }
 
     /// Address of its TCP admin listener.

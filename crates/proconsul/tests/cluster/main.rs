@@ -1,0 +1,10 @@
+//! Clusters of real processes on the loopback, with their data on disk.
+mod calls; // reads and writes of keys, and a load of them
+mod descriptors; // clients that take all connections
+mod disk; // a full disk and damaged files
+mod faults; // kills, pauses, restarts and the loss of a quorum
+mod operator; // operator commands and doctor
+mod servers; // servers that are started, stopped and started again
+mod start; // a cluster of one, and refusals to start
+#[path = "../support/mod.rs"]
+mod support;
