@@ -23,7 +23,8 @@ use proconsul_structs::operator::{AutopilotConfig, AutopilotState, ServerHealth,
 pub use steps::{Removal, Step};
 
 /// Time for which one leader must hear nothing of a failed server before it removes it, unless another has taken its place.
-pub const FAILED_SERVER_GRACE: Duration = Duration::from_secs(45);
+/// It covers a restart at a new address, which gossip accepts about 40 s after the failure.
+pub const FAILED_SERVER_GRACE: Duration = Duration::from_secs(60);
 
 /// Time for which a living server that an operator removed is not added again: the interval of Consul's reconciliation.
 pub const REMOVAL_HOLD: Duration = Duration::from_secs(60);

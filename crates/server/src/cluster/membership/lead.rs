@@ -101,7 +101,9 @@ impl Membership {
         if leader.is_empty() || seen.peers.iter().any(|peer| leader == *peer.address) {
             return Ok(());
         }
-        Err(format!("it is in another cluster, led by {leader}; it can join with an empty data directory"))
+        Err(format!(
+            "it is in another cluster, led by {leader}; stop the servers of the cluster that was founded by mistake"
+        ))
     }
 
     /// Makes a removed server leave the pools if it has failed, so that it leaves the catalog too.
