@@ -27,8 +27,8 @@ use crate::{Access, Context, at_once::at_once};
 
 /// Registers the methods of `Operator` about Raft and autopilot.
 pub fn register_consensus(registry: &mut Registry, context: &Arc<Context>, consensus: &Arc<dyn Consensus>) {
+    registry.insert(RaftGetConfiguration::INDEX, raft::configuration(context, Arc::clone(consensus)));
     let mut methods = Methods { registry, context, consensus };
-    methods.read::<RaftGetConfiguration>(raft::configuration);
     methods.write::<RaftRemovePeerByAddress>(raft::remove_by_address);
     methods.write::<RaftRemovePeerByID>(raft::remove_by_id);
     methods.read::<AutopilotGetConfiguration>(autopilot::configuration);

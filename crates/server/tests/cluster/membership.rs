@@ -113,6 +113,16 @@ async fn a_server_with_bootstrap_expect_joins_an_existing_cluster_whose_settings
 }
 
 #[tokio::test]
+async fn a_restarted_server_without_a_quorum_lists_its_peers_on_a_stale_request() {
+    let mut cluster = Cluster::start(2, |_| {}).await;
+    cluster.stop(0).await;
+    cluster.stop(1).await;
+    cluster.resume(0).await;
+    let reply = call(cluster.server(0), "Operator.RaftGetConfiguration", json!({"AllowStale": true})).await.unwrap();
+    assert_eq!(reply["Servers"].as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
 async fn two_clusters_that_meet_in_gossip_do_not_take_each_others_servers() {
     let cluster = Cluster::start(1, |setup| setup.cluster.bootstrap = Bootstrap::Expect(1)).await;
     let other = Cluster::start(1, |setup| setup.config.node_name = "other".into()).await;
