@@ -164,7 +164,6 @@ impl State {
         }
         if has_won {
             (self.tenure, self.elections) = (Some(Tenure::new(self.now)), 0);
-            self.catch_up_to.get_or_insert(self.tail.last().index + 1);
         } else if self.vote.candidate != self.own.id {
             self.campaign_in(self.timing.lease, self.timing.lease);
         }
@@ -278,6 +277,10 @@ impl State {
 
     pub(crate) fn set_applied(&mut self, applied: Position) {
         (self.applied, self.committed) = (applied, self.committed.max(applied));
+        // Not at the election: a later leader may cut this log below the tenure's first entry.
+        if self.is_serving() {
+            self.catch_up_to.get_or_insert(applied.index);
+        }
         let done = self.unapplied_servers.partition_point(|servers| servers.at.index <= applied.index);
         if let Some(servers) = self.unapplied_servers.drain(..done).next_back() {
             self.applied_servers = servers;

@@ -122,3 +122,22 @@ async fn a_consistent_read_fails_within_the_lease_if_there_is_a_later_term() {
     assert_eq!(soon(lab.raft.confirm()).await, Err(Error::NotLeader));
     assert!(!lab.raft.leads());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_to_the_lease_across_a_restart() {
+    let mut lab = Lab::follower(log(3), 3).await;
+    lab.restart().await.unwrap();
+    for granted in [false, true] {
+        assert_eq!(lab.dial().0.call::<VoteResponse>(Request::Vote(candidacy("b", 3, 3))).await.granted, granted);
+        sleep(TIMEOUT / 2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_committed_nothing_catches_up_with_a_shorter_log() {
+    let lab = Lab::follower(log(6), 0).await;
+    lab.script(&Script::StallDisk);
+    lab.win().await;
+    lab.accept(append(4, (2, 2), commands(4, 3..=4), 3)).await;
+    assert!(lab.raft.has_caught_up());
+}
