@@ -187,8 +187,14 @@ func restores(h *history) {
 		h.verify()
 		request := control.Request{Op: "restore", Index: 1 + uint64(round/2)*(h.comparedTo+1000), Count: 100 + round, Bytes: 1000 + round}
 		h.note("restore at %v", leader)
-		h.lead(leader)
-		must(leader.call(request, patience))
+		h.until(func() error { // a busy machine may cost the lease before the restore begins
+			h.lead(leader)
+			_, err := leader.call(request, patience)
+			if err != nil && !errors.Is(err, notLeader) {
+				failf("%w", err)
+			}
+			return err
+		})
 		if _, index := h.settle(); index <= request.Index {
 			failf("the log goes on at %d after a restore of index %d", index, request.Index)
 		}
