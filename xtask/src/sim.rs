@@ -5,19 +5,28 @@ use crate::run::{command, succeed};
 
 /// Help text of `cargo xtask sim`.
 const USAGE: &str = "\
-cargo xtask sim [--seeds N] [--from N]
+cargo xtask sim [router|raft] [--seeds N] [--from N]
 
+  router      calls go to 25 servers in 5 datacenters while these stop, freeze, or cannot be reached
+  raft        3 or 5 servers replicate writes through crashes, bad disks, partitions and changes of servers
   --seeds N   number of runs (default 10000)
   --from N    seed of the first run (default 0)
 
-Calls go to 25 simulated servers in 5 datacenters while these stop, freeze, or cannot be reached. A run that breaks a promise prints
-its seed and what happened in it. `cargo test` makes 1000 runs.";
+Without a name both run. A run that breaks a promise prints its seed and what happened in it; for raft, SIM_LOG=debug adds the
+servers' logs. `cargo test` makes 1000 runs of each.";
 
 /// Number of runs without `--seeds`.
 const SEEDS_DEFAULT: u64 = 10_000;
+/// Number of runs between two reports of progress.
+const SEEDS_AT_ONCE: u64 = 10_000;
+
+/// Name, test and cargo profile of each simulation.
+const SIMULATIONS: [(&str, &str, &str); 2] =
+    [("router", "calls_survive_faults", "test"), ("raft", "clusters_survive_faults", "sim")];
 
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
+    only: Option<String>,
     seeds: u64,
     from: u64,
 }
@@ -27,21 +36,28 @@ struct Options {
 /// # Errors
 /// A run that breaks a promise, or arguments that are wrong.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let Some(Options { seeds, from }) = Options::parse(args)? else {
+    let Some(Options { only, seeds, from }) = Options::parse(args)? else {
         println!("{USAGE}");
         return Ok(());
     };
-    let test = ["test", "-p", "proconsul-router", "--test", "simulation", "calls_survive_faults", "--", "--nocapture"];
-    let mut simulation = command("cargo", &test);
-    succeed(simulation.env("SIM_SEEDS", seeds.to_string()).env("SIM_FROM", from.to_string()))?;
-    println!("{seeds} runs from seed {from} on kept every promise");
+    for (name, test, profile) in
+        SIMULATIONS.into_iter().filter(|(name, ..)| only.as_ref().is_none_or(|only| only == name))
+    {
+        let package = format!("proconsul-{name}");
+        let test = ["test", "--profile", profile, "-p", &package, "--test", "simulation", test, "--", "--nocapture"];
+        for done in (0..seeds).step_by(SEEDS_AT_ONCE as usize) {
+            let (mut simulation, runs) = (command("cargo", &test), SEEDS_AT_ONCE.min(seeds - done));
+            succeed(simulation.env("SIM_SEEDS", runs.to_string()).env("SIM_FROM", (from + done).to_string()))?;
+            println!("{name}: {} runs from seed {from} on kept every promise", done + runs);
+        }
+    }
     Ok(())
 }
 
 impl Options {
     /// Reads the arguments. `None`: help was asked for.
     fn parse(args: &[String]) -> Result<Option<Self>> {
-        let mut options = Self { seeds: SEEDS_DEFAULT, from: 0 };
+        let mut options = Self { only: None, seeds: SEEDS_DEFAULT, from: 0 };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut number = || -> Result<u64> {
@@ -52,6 +68,7 @@ impl Options {
                 "-h" | "--help" => return Ok(None),
                 "--seeds" => options.seeds = number()?,
                 "--from" => options.from = number()?,
+                name if SIMULATIONS.iter().any(|(known, ..)| *known == name) => options.only = Some(name.to_owned()),
                 other => bail!("{other}: no such argument\n\n{USAGE}"),
             }
         }
@@ -66,8 +83,11 @@ mod tests {
     #[test]
     fn arguments_are_read() {
         let parse = |args: &[&str]| Options::parse(&args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>());
-        assert_eq!(parse(&[]).expect("right"), Some(Options { seeds: SEEDS_DEFAULT, from: 0 }));
-        assert_eq!(parse(&["--from", "7", "--seeds", "1"]).expect("right"), Some(Options { seeds: 1, from: 7 }));
+        assert_eq!(parse(&[]).expect("right"), Some(Options { only: None, seeds: SEEDS_DEFAULT, from: 0 }));
+        assert_eq!(
+            parse(&["raft", "--from", "7", "--seeds", "1"]).expect("right"),
+            Some(Options { only: Some("raft".into()), seeds: 1, from: 7 })
+        );
         assert_eq!(parse(&["--help"]).expect("right"), None);
         assert!(parse(&["--seeds"]).is_err() && parse(&["--seeds", "many"]).is_err() && parse(&["7"]).is_err());
     }

@@ -1,0 +1,194 @@
+//! Faults, and the acts of an operator who does not wait for them to pass.
+use std::sync::Arc;
+
+use proconsul_raft::Change;
+use tokio::{sync::RwLock, task::JoinSet, time::sleep};
+
+use crate::{
+    Mutant,
+    cluster::{Cluster, Process},
+    coverage::count,
+    disk::{Drive, Faults, Trap},
+};
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Crash,
+    CrashAll,
+    CrashAtDisk,
+    /// Servers end right after they have answered, the more likely for a vote.
+    CrashAtReplies,
+    FullDisk,
+    SlowDisk,
+    FailingDisk,
+    Partition,
+    Operator(Act),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Act {
+    AddVoter,
+    AddNonVoter,
+    Demote,
+    Remove,
+    /// Removes a server, and puts an empty one with a new id at its address.
+    Replace,
+    Transfer,
+    Snapshot,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Shape {
+    Isolated,
+    Deaf,
+    Mute,
+    Halves,
+    /// Two halves that both reach one host.
+    Bridge,
+    RandomLinks,
+}
+
+/// Causes faults until the storm ends, and returns when each is over. A run draws from a few kinds only, so that these pile up.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    use {Act::*, Fault::*};
+    let faults = [
+        Crash,
+        CrashAll,
+        CrashAtDisk,
+        CrashAtDisk,
+        CrashAtReplies,
+        FullDisk,
+        SlowDisk,
+        SlowDisk,
+        FailingDisk,
+        Partition,
+        Partition,
+        Partition,
+    ];
+    let acts = [AddVoter, AddVoter, AddNonVoter, Demote, Remove, Replace, Transfer, Transfer, Snapshot].map(Operator);
+    let kinds: Vec<_> =
+        (0..3 + cluster.below(8)).map(|at| cluster.one_of(if at % 2 == 0 { &faults[..] } else { &acts })).collect();
+    // Only a power cut of a quorum exposes lying disks.
+    let kinds = if cluster.mutant == Some(Mutant::LyingDisk) { vec![CrashAll] } else { kinds };
+    let (mut pending, changing) = (JoinSet::new(), Arc::new(RwLock::new(())));
+    cluster.network.lock().delay_ms_max = cluster.one_of(&[1, 5, 40]);
+    cluster.network.lock().mishaps_percent = cluster.one_of(&[0, 0, 1, 3]);
+    for host in &cluster.hosts {
+        let lies_about = (cluster.mutant == Some(Mutant::LyingDisk)).then_some(".seg");
+        *host.lock().drive.faults() =
+            Faults { delay_ms_max: cluster.one_of(&[1, 5, 40]), lies_about, ..Faults::default() };
+    }
+    // Most runs have their first leader before their first fault.
+    sleep(cluster.millis(0..700)).await;
+    let pause_ms_max = cluster.one_of(&[300, 800, 2000]);
+    while cluster.storm.during(sleep(cluster.millis(0..cluster.one_of(&[20, 300, pause_ms_max])))).await.is_some() {
+        let (fault, host) = (cluster.one_of(&kinds), if cluster.chance(40) { cluster.leader() } else { cluster.any() });
+        cluster.oracle().note(format!("{fault:?}, host {host}"));
+        pending.spawn(cause(cluster.clone(), fault, host, changing.clone()));
+    }
+    cluster.oracle().note("the faults end");
+    cluster.network.lock().change(|network| (network.cut, network.mishaps_percent) = Default::default());
+    for host in &cluster.hosts {
+        *host.lock().drive.faults() = Faults { delay_ms_max: 2, ..Faults::default() };
+    }
+    pending.join_all().await;
+}
+
+async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<RwLock<()>>) {
+    let drive = cluster.hosts[host].lock().drive.clone();
+    let a_while = cluster.storm.during(sleep(cluster.millis(100..cluster.one_of(&[800, 3500]))));
+    let set_trap = |trap| {
+        let mut faults = drive.faults();
+        faults.trap_path = cluster.one_of(&["", ".seg", "manifest", "vote", "snapshots"]);
+        faults.trap = Some((cluster.below(if faults.trap_path == "vote" { 4 } else { 14 }) as u32, trap));
+    };
+    match fault {
+        _ if cluster.storm.has_ended() => {}
+        Fault::Crash => cluster.hosts[host].lock().life.end(),
+        Fault::CrashAll => cluster.hosts.iter().for_each(|host| host.lock().life.end()),
+        Fault::CrashAtDisk => set_trap(Trap::Crash),
+        Fault::CrashAtReplies => {
+            cluster.network.lock().replies_kill = true;
+            cluster.hosts[host].lock().life.end();
+            a_while.await;
+            cluster.network.lock().replies_kill = false;
+        }
+        Fault::FailingDisk => {
+            cluster.hosts[host].lock().may_fail = true;
+            set_trap(Trap::Error);
+        }
+        Fault::FullDisk => {
+            set_trap(Trap::Full);
+            a_while.await;
+            drive.faults().full = false;
+        }
+        Fault::SlowDisk => {
+            drive.faults().delay_ms_max = cluster.one_of(&[200, 1000, 4000]);
+            a_while.await;
+            drive.faults().delay_ms_max = 2;
+        }
+        Fault::Partition => {
+            let links = links_to_cut(&cluster, host);
+            cluster.network.lock().cut.extend(&links);
+            a_while.await;
+            cluster.oracle().note(format!("healed: {links:?}"));
+            cluster.network.lock().change(|network| network.cut.retain(|link| !links.contains(link)));
+        }
+        Fault::Operator(act) => {
+            if let Some(process) = cluster.process(if matches!(act, Act::Snapshot) { host } else { cluster.leader() }) {
+                process.life.during(operate(&cluster, &process, act, host, &changing)).await;
+            }
+        }
+    }
+}
+
+fn links_to_cut(cluster: &Cluster, host: usize) -> Vec<(usize, usize)> {
+    use Shape::*;
+    let shape = cluster.one_of(&[Isolated, Isolated, Deaf, Mute, Halves, Bridge, RandomLinks]);
+    let sides: Vec<_> = cluster.all().map(|_| cluster.chance(50)).collect();
+    let is_cut = |&(from, to): &(usize, usize)| match shape {
+        _ if from == to => false,
+        Isolated => from == host || to == host,
+        Deaf => to == host,
+        Mute => from == host,
+        Halves => sides[from] != sides[to],
+        Bridge => sides[from] != sides[to] && from != host && to != host,
+        RandomLinks => cluster.chance(30),
+    };
+    let links = cluster.all().flat_map(|from| cluster.all().map(move |to| (from, to))).filter(is_cut).collect();
+    count(&format!("partition {shape:?}"));
+    cluster.oracle().note(format!("cut, {shape:?}: {links:?}"));
+    links
+}
+
+/// A replacement runs alone, so that nobody adds the old server again before its disk is wiped. Other acts overlap.
+async fn operate(cluster: &Cluster, Process { raft, .. }: &Process, act: Act, mut host: usize, changing: &RwLock<()>) {
+    let _turn = if matches!(act, Act::Replace) {
+        (Some(changing.write().await), None)
+    } else {
+        (None, Some(changing.read().await))
+    };
+    let before = raft.view().configuration;
+    if matches!(act, Act::AddVoter | Act::AddNonVoter) {
+        let mut hosts = (host..cluster.hosts.len()).chain(0..host);
+        host = hosts.find(|host| !before.is_voter(&cluster.server(*host, true).id)).unwrap_or(host);
+    }
+    let id = cluster.server(host, true).id;
+    let result = match act {
+        Act::AddVoter => raft.change(Change::Add(cluster.server(host, true))).await,
+        Act::AddNonVoter => raft.change(Change::Add(cluster.server(host, false))).await,
+        Act::Demote => raft.change(Change::Demote(id.clone())).await,
+        Act::Remove | Act::Replace => raft.change(Change::Remove(id.clone())).await,
+        Act::Transfer => raft.transfer(Some(id.as_str()).filter(|id| *id != raft.id())).await,
+        Act::Snapshot => raft.snapshot().await.map(drop),
+    };
+    cluster.oracle().note(format!("{act:?} of {id} at {}: {result:?}", raft.id()));
+    if result.is_ok() && (matches!(act, Act::Transfer | Act::Snapshot) || raft.view().configuration != before) {
+        count(&format!("operator {act:?}"));
+        if matches!(act, Act::Replace) {
+            let mut host = cluster.hosts[host].lock();
+            host.life.end();
+            (host.id, host.drive) = (format!("{id}'"), Drive::new(cluster.below(1000) as u64));
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Clusters of real servers on a virtual network, disk and clock, with faults that follow from a seed.
+//!
+//! `SIM_SEEDS` and `SIM_FROM` choose the runs, as `cargo xtask sim raft` does. `SIM_LOG=debug` prints the servers' logs.
+mod clients; // writes and reads
+mod cluster; // hosts and processes
+mod coverage; // counts of faults
+mod disk; // the virtual disk
+mod faults; // faults and an operator's acts
+mod life; // the end of a process
+mod machine; // the replicated state
+mod network; // the virtual network
+mod oracle; // the promises
+mod run; // one run
+mod storage; // log, vote and snapshots by themselves
+
+use std::{env, sync::mpsc, thread, time::Duration};
+
+use crate::{
+    coverage::{COVERED, Counts},
+    run::run,
+};
+
+/// Number of runs in `cargo test`.
+const SEEDS: u64 = 1000;
+/// Real time after which a run counts as a loop that never lets the virtual clock move.
+const RUN_TIME_MAX: Duration = Duration::from_secs(120);
+/// Number of failed runs after which no more are made.
+const FAILURES_MAX: usize = 20;
+
+/// A deliberate bug, which the checks must find.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mutant {
+    LyingDisk,
+    ForgottenVote,
+    IncompleteSnapshot,
+    UnconfirmedRead,
+    DoubtAsRefusal,
+}
+
+#[test]
+fn clusters_survive_faults() {
+    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect(name));
+    let (from, runs) = (number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS));
+    if let Ok(filter) = env::var("SIM_LOG") {
+        tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).init();
+    }
+    let (seeds, threads) = (from..from + runs, thread::available_parallelism().map_or(1, usize::from));
+    let start = |worker| {
+        let ((done, outcomes), mut seeds) = (mpsc::sync_channel(64), seeds.clone().skip(worker).step_by(threads));
+        thread::spawn(move || seeds.all(|seed| done.send(run(seed, None)).is_ok()));
+        outcomes
+    };
+    let workers: Vec<_> = (0..threads).map(start).collect();
+    let (mut counts, mut failures) = (Counts::new(), Vec::new());
+    for (seed, worker) in seeds.zip(workers.iter().cycle()) {
+        let outcome = worker
+            .recv_timeout(RUN_TIME_MAX)
+            .unwrap_or_else(|error| panic!("seed {seed} does not end: {error}; {failures:#?}"));
+        outcome.counts.into_iter().for_each(|(event, count)| *counts.entry(event).or_default() += count);
+        if let Some(violation) = outcome.violation {
+            if failures.is_empty() {
+                println!("{}", outcome.history.join("\n"));
+            }
+            failures.push(format!("seed {seed}: {violation}"));
+            if failures.len() == FAILURES_MAX {
+                break;
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}\nRepeat one: cargo xtask sim raft --seeds 1 --from SEED", failures.join("\n"));
+    counts.iter().for_each(|(event, count)| println!("{count:>10}  {event}"));
+    let missing: Vec<_> = COVERED.iter().filter(|event| !counts.contains_key(**event)).collect();
+    assert!(runs < SEEDS || missing.is_empty(), "no run had {missing:?}");
+}
+
+#[test]
+fn a_seed_gives_the_same_history_twice() {
+    for seed in 0..10 {
+        let (first, second) = (run(seed, None), run(seed, None));
+        let difference = first.history.iter().zip(&second.history).find(|(first, second)| first != second);
+        assert!(first == second, "seed {seed}: {difference:#?}");
+    }
+}
+
+#[test]
+fn the_checks_find_deliberate_bugs() {
+    for (mutant, violation) in [
+        (Mutant::LyingDisk, "states differ"),
+        (Mutant::ForgottenVote, "two votes"),
+        (Mutant::IncompleteSnapshot, "states differ"),
+        (Mutant::UnconfirmedRead, "old consistent read"),
+        (Mutant::DoubtAsRefusal, "refused write shows"),
+    ] {
+        let found = (0..SEEDS)
+            .find(|seed| run(*seed, Some(mutant)).violation.is_some_and(|found| found.starts_with(violation)));
+        println!("{mutant:?} is found by seed {}", found.unwrap_or_else(|| panic!("{mutant:?} passes")));
+    }
+}

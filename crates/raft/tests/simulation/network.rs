@@ -1,0 +1,220 @@
+//! Connections as TCP has them: ordered, but late, held up by a partition until it heals, or broken at any byte.
+use std::{
+    collections::{BTreeSet, VecDeque},
+    io::{self, ErrorKind},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use proconsul_raft::{
+    Connect, Stream,
+    wire::{Decoder, Request, VoteResponse},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Instant, Sleep, sleep},
+};
+
+use crate::{cluster::Cluster, coverage::count, life::Life};
+
+/// Conditions between the hosts.
+#[derive(Default)]
+pub(crate) struct Network {
+    /// Pairs of sender and receiver between which nothing arrives.
+    pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// Hosts without power. They neither refuse connections nor close them.
+    pub(crate) dark: BTreeSet<usize>,
+    pub(crate) delay_ms_max: u64,
+    /// Share of writes that break their connection, and of those that come seconds late.
+    pub(crate) mishaps_percent: u64,
+    /// Some replies are the last act of their process.
+    pub(crate) replies_kill: bool,
+    /// Readers that wait for the end of a partition.
+    held: Vec<Waker>,
+}
+
+impl Network {
+    fn passes(&self, from: usize, to: usize) -> bool {
+        !self.cut.contains(&(from, to)) && !self.dark.contains(&from)
+    }
+
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut Self)) {
+        change(self);
+        self.held.drain(..).for_each(Waker::wake);
+    }
+}
+
+/// The network as one process sees it. A host's address is its number.
+#[derive(Clone)]
+pub(crate) struct Interface {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) host: usize,
+    pub(crate) life: Life,
+}
+
+impl Connect for Interface {
+    fn connect<'a>(&'a self, _: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move {
+            let (cluster, host) = (&self.cluster, address.parse().map_err(io::Error::other)?);
+            sleep(cluster.millis(1..4)).await;
+            while ![(self.host, host), (host, self.host)]
+                .iter()
+                .all(|&(from, to)| cluster.network.lock().passes(from, to))
+            {
+                sleep(Duration::from_millis(400)).await;
+            }
+            let process = cluster.process(host).ok_or(ErrorKind::ConnectionRefused)?;
+            let pipes = Arc::new(Mutex::default());
+            let socket = |own, peer, side| Socket {
+                own,
+                peer,
+                side,
+                pipes: Arc::clone(&pipes),
+                timer: Box::pin(sleep(Duration::ZERO)),
+            };
+            let accepted = socket(Self { cluster: cluster.clone(), host, life: process.life }, self.host, ACCEPTOR);
+            let cluster = cluster.clone();
+            tokio::spawn(async move {
+                if let Err(error) = process.raft.serve(accepted).await {
+                    cluster
+                        .oracle()
+                        .require(error.kind() != ErrorKind::InvalidData, || format!("protocol broken: {error}"));
+                }
+            });
+            Ok(Box::new(socket(self.clone(), host, DIALLER)) as Box<dyn Stream>)
+        })
+    }
+}
+
+const DIALLER: usize = 0;
+const ACCEPTOR: usize = 1;
+
+/// Bytes on their way from one side to the other.
+#[derive(Default)]
+struct Pipe {
+    /// Writes with their times of arrival. An empty one closes the stream.
+    queue: VecDeque<(Instant, Bytes)>,
+    reader: Option<Waker>,
+    /// The unanswered request, if it asks for a vote or announces a snapshot.
+    request: Option<Request>,
+}
+
+impl Pipe {
+    fn push(&mut self, delay: Duration, bytes: &[u8]) {
+        self.queue.push_back((Instant::now() + delay, Bytes::copy_from_slice(bytes)));
+        self.reader.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+struct Socket {
+    own: Interface,
+    peer: usize,
+    side: usize,
+    /// By the side that writes.
+    pipes: Arc<Mutex<[Pipe; 2]>>,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Socket {
+    fn maybe_crash(&self, percent: u64, event: &str) {
+        if self.own.cluster.network.lock().replies_kill && self.own.cluster.chance(percent) {
+            count(event);
+            self.own.life.end();
+        }
+    }
+
+    /// Shows votes to the oracle. True for the content of a snapshot.
+    fn inspect(&self, bytes: &[u8]) -> bool {
+        let requests = &mut self.pipes.lock()[DIALLER];
+        let mut decoder = Decoder::default();
+        match (self.side, requests.request.take()) {
+            (DIALLER, Some(Request::InstallSnapshot(_))) => return true,
+            (DIALLER, _) if matches!(bytes[0], 1 | 2) => {
+                decoder.push(bytes);
+                requests.request = decoder.request().unwrap();
+                if let Some(Request::Vote(request)) = &requests.request {
+                    self.own.cluster.oracle().voted(request.term, &request.header.id, &request.header.id);
+                }
+            }
+            (ACCEPTOR, Some(Request::Vote(request))) => {
+                decoder.push(bytes);
+                decoder.value::<String>().unwrap();
+                if let Some(response) = decoder.value::<VoteResponse>().unwrap().filter(|response| response.granted) {
+                    self.own.cluster.oracle().voted(request.term, &response.header.id, &request.header.id);
+                    self.maybe_crash(50, "crash after a vote");
+                }
+            }
+            (ACCEPTOR, None) => self.maybe_crash(2, "crash after a reply"),
+            (_, request) => requests.request = request,
+        }
+        false
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Self { own, peer, side, pipes, timer } = self.get_mut();
+        if own.life.has_ended() {
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
+        let pipe = &mut pipes.lock()[1 - *side];
+        let Some((arrival, bytes)) = pipe.queue.front_mut() else {
+            pipe.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        };
+        if *arrival > Instant::now() {
+            timer.as_mut().reset(*arrival);
+            ready!(timer.as_mut().poll(context));
+        }
+        let mut network = own.cluster.network.lock();
+        if !network.passes(*peer, own.host) {
+            network.held.push(context.waker().clone());
+            return Poll::Pending;
+        }
+        let taken = bytes.split_to(bytes.len().min(buffer.remaining()));
+        buffer.put_slice(&taken);
+        if bytes.is_empty() && !taken.is_empty() {
+            pipe.queue.pop_front();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.own.life.has_ended() {
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
+        let (cluster, is_snapshot) = (&self.own.cluster, self.inspect(bytes));
+        let (network, pipe) = (cluster.network.lock(), &mut self.pipes.lock()[self.side]);
+        let percent = network.mishaps_percent * if is_snapshot { 15 } else { 1 };
+        let delay = cluster.millis(if cluster.chance(percent) { 0..3000 } else { 0..network.delay_ms_max + 1 });
+        if cluster.chance(percent) {
+            count(if is_snapshot { "snapshot cut off" } else { "connection broken" });
+            pipe.push(delay, &bytes[..cluster.below(bytes.len())]);
+            pipe.push(delay, &[]);
+        } else {
+            pipe.push(delay, bytes);
+        }
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.pipes.lock()[self.side].push(Duration::from_millis(1), &[]);
+    }
+}
