@@ -13,7 +13,7 @@ use proconsul_tests::golden::{
 };
 
 /// Minimum number of cases that run. Raise it with new cases; never lower it, as fewer cases mean lost coverage.
-const CASES_RUN_AT_LEAST: usize = 400;
+const CASES_RUN_AT_LEAST: usize = 467;
 
 /// Maximum number of cases that need a second try. One or two depend on the load of the machine; more are a race in the server.
 const SECOND_TRIES_AT_MOST: usize = 5;

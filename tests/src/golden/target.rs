@@ -182,5 +182,5 @@ impl Target {
 }
 
 fn is_unknown_method(header: &Value) -> bool {
-    header["Error"].as_str().is_some_and(|error| error.starts_with("rpc: can't find"))
+    header["Error"].as_str().is_some_and(|error| error.contains("rpc: can't find"))
 }
