@@ -167,7 +167,11 @@ fn what_a_server_emits_stands_in_the_table() {
     }
     // Tests of the router check its metrics: a server alone calls no others.
     let routers = [metric::ROUTER_CALL, metric::ROUTER_FAILED, metric::RPC_CROSS_DC].map(|row| row.name);
-    let is_missing = |name: &&str| !seen.contains(name) && !routers.contains(name);
+    // Those of clusters are checked in `tests/cluster/metrics.rs`.
+    let clusters = ["autopilot.", "leader.barrier", "raft.", "rpc.consistentRead", "rpc.raft_handoff", "server."];
+    let is_missing = |name: &&str| {
+        !seen.contains(name) && !routers.contains(name) && !clusters.iter().any(|prefix| name.starts_with(prefix))
+    };
     let missing: Vec<_> = metric::METRICS.iter().map(|row| row.name).filter(is_missing).collect();
     assert!(missing.is_empty(), "nobody emits {missing:?}: {}", memory.dump());
     let requests = format!("counter    {} 2\n", metric::RPC_REQUEST.name);

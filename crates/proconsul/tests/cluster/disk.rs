@@ -72,6 +72,7 @@ fn a_full_disk_refuses_writes_loses_nothing_and_takes_writes_when_there_is_room(
         error.as_ref().is_some_and(|error| error.to_string().contains("No space left"))
     });
     assert_has(&node, Read::Default, "before");
+    assert!(node.metrics().contains("raft_wal_write_errors"));
 
     fs::remove_file(&ballast).expect("removed");
     write(&node, "after");

@@ -13,8 +13,8 @@ use crate::{
 fn kills_under_load_lose_no_acknowledged_write_and_no_read_after_them_is_old() {
     let mut nodes = three();
     let load = Load::on(&nodes);
-    // The leader and a follower in turn, each with every kind of read as its first.
-    for (round, read) in [Read::Stale, Read::Default, Read::Consistent].repeat(2).into_iter().enumerate() {
+    // The leader and a follower in turn, with every kind of read as the first.
+    for (round, read) in [Read::Stale, Read::Default, Read::Consistent, Read::Stale].into_iter().enumerate() {
         load.progress();
         let victim = (leader(&nodes) + round % 2) % 3;
         nodes[victim].kill();

@@ -3,6 +3,7 @@ mod calls; // reads and writes of keys, and a load of them
 mod descriptors; // clients that take all connections
 mod disk; // a full disk and damaged files
 mod faults; // kills, pauses, restarts and the loss of a quorum
+mod metrics; // metrics of clusters
 mod operator; // operator commands and doctor
 mod servers; // servers that are started, stopped and started again
 mod start; // a cluster of one, and refusals to start

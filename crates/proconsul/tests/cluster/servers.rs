@@ -2,7 +2,9 @@
 use std::{
     fmt::Debug,
     fs,
+    io::{self, Write},
     net::{Ipv4Addr, SocketAddr},
+    os::unix::net::UnixStream,
     path::PathBuf,
     process::{Command, Output, Stdio},
     sync::atomic::{AtomicU8, Ordering},
@@ -147,6 +149,19 @@ impl Node {
         eventually("the admin socket answers", || block_on(client.get("/v1/raft")))
     }
 
+    /// Its address in the gossip pool.
+    pub(crate) fn gossip(&self) -> String {
+        format!("{}:{}", self.address.ip(), self.config["ports"]["serf_lan"])
+    }
+
+    /// Its answer to Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        let mut socket = UnixStream::connect(self.data().join("admin.sock")).expect("it listens");
+        socket.set_read_timeout(Some(SETTLED)).expect("a socket option");
+        socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("sent");
+        io::read_to_string(socket).expect("an answer")
+    }
+
     /// Runs a command against it.
     pub(crate) fn run(&self, line: &str) -> Output {
         proconsul()
@@ -179,7 +194,7 @@ pub(crate) fn three() -> [Node; 3] {
     for node in &mut nodes {
         node.config["retry_join"] = json!(members);
         node.start();
-        members.push(format!("{}:{}", node.address.ip(), node.config["ports"]["serf_lan"]));
+        members.push(node.gossip());
     }
     for node in &mut nodes {
         node.config["retry_join"] = json!(members);
