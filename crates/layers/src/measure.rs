@@ -13,7 +13,7 @@ use proconsul_types::{Call, MethodRow, Operation, Outcome, metric};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::SlowCalls;
+use crate::{RequestLimits, SlowCalls};
 
 /// RPC system that a call came by: the label `rpc_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,12 +47,22 @@ impl MeasureLayer {
     /// Makes a layer for `methods` methods; `method_index` is below that number. Metrics go to the recorder that is installed
     /// now, and the slowest calls to `slow`.
     pub fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>) -> Self {
+        Self::with_role(methods, rpc_type, slow, None)
+    }
+
+    /// As [`new`](Self::new). `role` knows whether this server leads; without it, it always does.
+    pub(crate) fn with_role(
+        methods: usize,
+        rpc_type: RpcType,
+        slow: Arc<SlowCalls>,
+        role: Option<Arc<RequestLimits>>,
+    ) -> Self {
         let requests = match rpc_type {
             RpcType::NetRpc => metrics::counter!(metric::RPC_REQUEST.name),
             RpcType::Grpc | RpcType::Internal => Counter::noop(),
         };
-        let handles = (0..methods).map(|_| OnceLock::new()).collect();
-        Self { handles: Arc::new(Handles { rpc_type, requests, handles, slow }) }
+        let handles = (0..methods).map(|_| Default::default()).collect();
+        Self { handles: Arc::new(Handles { rpc_type, requests, handles, slow, role }) }
     }
 }
 
@@ -64,11 +74,12 @@ impl<S> Layer<S> for MeasureLayer {
     }
 }
 
-/// The counter, and one pair of histograms per method: looked up by name once and then never again.
+/// The counter, and one pair of histograms per method and role: looked up by name once and then never again.
 struct Handles {
     rpc_type: RpcType,
     requests: Counter,
-    handles: Vec<OnceLock<[Histogram; 2]>>,
+    handles: Vec<[OnceLock<[Histogram; 2]>; 2]>,
+    role: Option<Arc<RequestLimits>>,
     slow: Arc<SlowCalls>,
 }
 
@@ -76,18 +87,19 @@ impl Handles {
     fn record(&self, index: u16, method: &'static MethodRow, took: Duration, ok: bool) {
         self.requests.increment(1);
         let Some(slot) = self.handles.get(usize::from(index)) else { return };
-        let pair = slot.get_or_init(|| [self.handle(method, "false"), self.handle(method, "true")]);
+        let leads = self.role.as_ref().is_none_or(|role| role.leads());
+        let pair = slot[usize::from(leads)]
+            .get_or_init(|| ["false", "true"].map(|errored| self.handle(method, errored, leads)));
         pair[usize::from(!ok)].record(took.as_secs_f64() * 1e3);
     }
 
-    fn handle(&self, method: &'static MethodRow, errored: &'static str) -> Histogram {
+    fn handle(&self, method: &'static MethodRow, errored: &'static str, leads: bool) -> Histogram {
         let request_type = match method.operation {
             Operation::Read => "read",
             Operation::Write | Operation::Exempt => "write",
         };
-        // A server without peers leads; a follower's calls will say so when there is one.
         metrics::histogram!(metric::RPC_SERVER_CALL.name, "method" => method.name, "errored" => errored,
-            "request_type" => request_type, "rpc_type" => self.rpc_type.as_str(), "leader" => "true")
+            "request_type" => request_type, "rpc_type" => self.rpc_type.as_str(), "leader" => leads.to_string())
     }
 }
 

@@ -114,6 +114,11 @@ impl RequestLimits {
     pub fn new(rates: RequestRates, leads: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self::with_clock(rates, leads, MonotonicClock)
     }
+
+    /// True while this server is the leader.
+    pub(crate) fn leads(&self) -> bool {
+        (self.leads)()
+    }
 }
 
 impl Default for RequestLimits {

@@ -24,8 +24,8 @@ pub fn stack<S>(
     limits: Arc<RequestLimits>,
 ) -> Stack<S> {
     let handler = DeadlineLayer.layer(handler);
-    let limited = LimitsLayer::new(methods, rpc_type, limits).layer(handler);
-    CatchPanicLayer.layer(MeasureLayer::new(methods, rpc_type, slow).layer(limited))
+    let limited = LimitsLayer::new(methods, rpc_type, Arc::clone(&limits)).layer(handler);
+    CatchPanicLayer.layer(MeasureLayer::with_role(methods, rpc_type, slow, Some(limits)).layer(limited))
 }
 
 #[cfg(test)]
