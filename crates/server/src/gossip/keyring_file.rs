@@ -1,13 +1,9 @@
 //! Gossip keys on disk, in Consul's format: a JSON list of keys in base64, the primary one first.
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::PathBuf,
-};
+use std::{fs, io, path::PathBuf};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_gossip::{KeyStore, Keyring};
+use proconsul_raft::storage::{FileSystem, write_durably};
 
 /// File of a pool's keys.
 pub(super) struct KeyringFile {
@@ -50,15 +46,8 @@ impl KeyringFile {
 
     /// Replaces the file as a whole, readable by its owner only.
     fn write(&self, keyring: &Keyring) -> io::Result<()> {
-        if let Some(directory) = self.path.parent() {
-            fs::create_dir_all(directory)?;
-        }
         let keys: Vec<String> = keyring.keys().iter().map(|key| STANDARD.encode(key.reveal())).collect();
-        let beside = self.path.with_extension("keyring.new");
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-        file.write_all(serde_json::to_string_pretty(&keys)?.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&beside, &self.path)
+        write_durably(&FileSystem, &self.path, serde_json::to_string_pretty(&keys)?.as_bytes())
     }
 }
 
