@@ -220,7 +220,10 @@ impl Snapshots {
     async fn save<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: &mut IO) -> Result<(), End> {
         let Ok(_place) = self.saves.acquire().await else { return Err(End::Stopped) };
         let core = CorePermit::acquire(&self.cores).await;
-        let snapshot = self.context.store.snapshot();
+        let mut snapshot = self.context.store.snapshot();
+        if self.log.raft().is_some() {
+            Arc::make_mut(&mut snapshot).tables.round_up_own_indexes();
+        }
         let facts = self.context.leadership.facts();
         let last_contact = self.context.leadership.last_contact().unwrap_or_default().into();
         let query_meta = QueryMeta {

@@ -16,4 +16,4 @@ mod tests;
 
 pub use records::{Item, RECORD_BYTES_MAX, Records, RecordsError};
 pub use restore::{Restore, RestoreError};
-pub use save::{SaveError, snapshot_bytes, write_snapshot};
+pub use save::{SaveError, snapshot_bytes, write_contents, write_snapshot};

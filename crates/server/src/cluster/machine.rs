@@ -94,6 +94,7 @@ impl StateMachine for StoreMachine {
     fn image(&self) -> Arc<dyn Image> {
         let mut snapshot = Snapshot::clone(&self.store.snapshot());
         snapshot.tables.restore_chunking(self.chunks.lock().clone().into());
+        snapshot.tables.round_up_own_indexes();
         Arc::new(StoreImage(snapshot))
     }
 
@@ -164,6 +165,15 @@ mod tests {
         second.replace(2, second.read(&mut &bytes[..]).unwrap());
         assert!(second.apply(&chunks[2..]).unwrap()[0].is::<Outcome>());
         assert_eq!(stored(&second), Some((2 * CHUNK_BYTES, 3)));
+    }
+
+    #[test]
+    fn a_snapshot_has_no_index_that_consuls_lacks() {
+        let (machine, mut bytes) = (StoreMachine::new(Arc::default()), Vec::new());
+        // The second write changes no count, so the index of usage stays behind that of the keys.
+        machine.apply(&entries([set(1), set(2)].map(|data| (data, Bytes::new())))).unwrap();
+        machine.image().write(&mut bytes).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("proconsul."));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use futures_util::{
 };
 use proconsul_gossip::{Status, consul::ServerMeta};
 use proconsul_netrpc::Fault;
-use proconsul_state::{Snapshot, snapshot::write_snapshot};
+use proconsul_state::{Snapshot, snapshot::write_contents};
 use proconsul_structs::{Method, methods::status::RaftStats};
 use proconsul_types::metric;
 use tokio::{
@@ -58,10 +58,10 @@ impl Checkpoints {
     }
 }
 
-/// CRC-32 of the bytes that a snapshot of the tables has.
+/// CRC-32 of all records.
 fn checksum(snapshot: &Snapshot) -> Option<u32> {
     let mut sum = flate2::CrcWriter::new(io::sink());
-    write_snapshot(snapshot, &mut sum).ok().map(|()| sum.crc().sum())
+    write_contents(snapshot, &mut sum).ok().map(|()| sum.crc().sum())
 }
 
 /// Servers whose checksum is not that of a majority. Without a majority, that is all of them.

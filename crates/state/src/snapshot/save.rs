@@ -40,11 +40,21 @@ pub enum SaveError {
 /// # Errors
 /// The writer failed, or a record exceeds what MessagePack can express.
 pub fn write_snapshot(snapshot: &Snapshot, to: impl Write) -> Result<(), SaveError> {
-    let mut out = Out { piece: Vec::with_capacity(2 * PIECE_BYTES), to };
+    let mut out = Out { piece: Vec::with_capacity(2 * PIECE_BYTES), to, with_indexes: true };
     encode_into(&mut out.piece, &SnapshotHeader { last_index: snapshot.tables.last_index() })?;
     out.tables(&snapshot.tables)?;
-    out.to.write_all(&out.piece)?;
-    Ok(())
+    Ok(out.to.write_all(&out.piece)?)
+}
+
+/// Writes the records that every server has alike at the same index of the log, each with its own indexes. The indexes of whole
+/// tables are left out: some depend on when, and from whose snapshot, a server restored.
+///
+/// # Errors
+/// As [`write_snapshot`].
+pub fn write_contents(tables: &Tables, to: impl Write) -> Result<(), SaveError> {
+    let mut out = Out { piece: Vec::with_capacity(2 * PIECE_BYTES), to, with_indexes: false };
+    out.tables(tables)?;
+    Ok(out.to.write_all(&out.piece)?)
 }
 
 /// Number of bytes that [`write_snapshot`] writes. An archive states it in front of them.
@@ -74,6 +84,7 @@ impl Write for Count {
 struct Out<W> {
     piece: Vec<u8>,
     to: W,
+    with_indexes: bool,
 }
 
 impl<W: Write> Out<W> {
@@ -114,7 +125,7 @@ impl<W: Write> Out<W> {
         self.config_entries(tables)?;
         self.federation_states(tables)?;
         self.each::<SystemMetadataEntry>(MessageType::SystemMetadata, tables)?;
-        for (key, value) in tables.saved_indexes() {
+        for (key, value) in self.with_indexes.then(|| tables.saved_indexes()).into_iter().flatten() {
             self.record(MessageType::Index, &IndexEntry { key: GoStr::from(key), value })?;
         }
         self.each_message::<pbpeering::Peering, peering::Peering>(MessageType::PeeringWrite, tables)?;

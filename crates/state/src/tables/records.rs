@@ -42,8 +42,6 @@ pub use key::BadKey;
 pub(crate) const ACL_BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";
 /// Consul's name for the counter of certificates that the built-in authority signed.
 pub(crate) const CA_SERIAL_INDEX: &str = "connect-ca-builtin-serial";
-/// Consul's name for the index of leaf certificates.
-pub(crate) const CA_LEAF_INDEX: &str = "connect-ca-leaf-certs";
 
 /// Type of record that has a table of its own.
 pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static + sealed::Sealed {

@@ -9,7 +9,7 @@ use proconsul_structs::connect_ca::{
 use proconsul_structs::raft::RaftIndex;
 use proconsul_types::WireText;
 
-use super::{CA_LEAF_INDEX, CA_SERIAL_INDEX, Record, refused};
+use super::{CA_SERIAL_INDEX, Record, refused};
 use crate::Outcome;
 use crate::radix::Radix;
 use crate::tables::transaction::Transaction;
@@ -55,7 +55,7 @@ impl Transaction<'_> {
         if request.op != CaLeafOp::IncrementIndex {
             return Err(refused(format!("Invalid CA operation '{}'", request.op)));
         }
-        self.tables.indexes.raise(CA_LEAF_INDEX, self.index);
+        // Consul's store keeps no trace of it either: it never commits this transaction.
         Ok(Outcome::Number(self.index))
     }
 

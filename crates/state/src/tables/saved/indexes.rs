@@ -168,6 +168,14 @@ impl Tables {
         }
     }
 
+    /// Sets the indexes that Consul has no record of to the values that a restore derives, so that a snapshot need not hold them.
+    /// Snapshots of a cluster pass through Consul's servers, which would hand such a record back long outdated.
+    pub fn round_up_own_indexes(&mut self) {
+        for (_, field, derive) in DERIVED {
+            *field(&mut self.indexes) = derive(&self.indexes);
+        }
+    }
+
     /// Index of the last change of any table, for a snapshot's header.
     pub(crate) fn last_index(&self) -> u64 {
         let records = self.saved_indexes();
