@@ -332,6 +332,12 @@ fn too_many_steps_or_results_are_refused_and_said() {
 }
 
 #[test]
+fn a_cas_of_a_check_without_its_node_does_not_stop_the_other_steps() {
+    let ops = vec![on_check(RecordOp::Cas, "none", "c"), on_node(RecordOp::Set, named("n"))];
+    assert_eq!(shown(&response(World::default().outcome(&txn(ops)))), ["node n 1"]);
+}
+
+#[test]
 fn a_transaction_wakes_each_waiter_once() {
     let mut world = fixture();
     let mut watches = WatchSet::new();

@@ -21,6 +21,11 @@ fn is_current(given: u64, stored: Option<u64>) -> bool {
     given == stored.unwrap_or(0)
 }
 
+/// Result of storing a node or check. Consul drops the error of a `cas` whose index is current, and commits the other steps.
+fn reported(verb: &RecordOp, stored: Result<(), String>) -> Result<(), WireText> {
+    if *verb == RecordOp::Cas { Ok(()) } else { stored.map_err(WireText::other) }
+}
+
 impl Transaction<'_> {
     pub(super) fn node_step(&mut self, verb: &RecordOp, node: &Node, results: &mut Results) -> Result<(), Failure> {
         let text = node.node.to_str_lossy();
@@ -38,7 +43,7 @@ impl Transaction<'_> {
             }
             RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_node("set", name).into()),
             RecordOp::Set | RecordOp::Cas => {
-                self.ensure_node(node.clone()).map_err(WireText::other)?;
+                reported(verb, self.ensure_node(node.clone()))?;
                 match self.tables.named_node(node)? {
                     Some(stored) => results.push(TxnResult { node: Some(stored), ..TxnResult::default() }),
                     None => Ok(()),
@@ -98,7 +103,7 @@ impl Transaction<'_> {
             }
             RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_check("set", id, on).into()),
             RecordOp::Set | RecordOp::Cas => {
-                self.ensure_check(check.clone()).map_err(WireText::other)?;
+                reported(verb, self.ensure_check(check.clone()))?;
                 self.tables.check_on(check).map_or(Ok(()), |stored| shown_check(stored, results))
             }
             RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_check("delete", id, on).into()),
