@@ -12,7 +12,7 @@ mod records; // splits a stream of bytes into records
 mod restore; // converts records to tables
 mod save; // converts tables to records
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use records::{Item, RECORD_BYTES_MAX, Records, RecordsError};
 pub use restore::{Restore, RestoreError};

@@ -15,20 +15,20 @@ const UNKNOWN: [&[u8]; 2] = [b"IncludeAll", b"SkipLocalDatacenter"];
 /// Length in bytes of the [`UNKNOWN`] fields with their values: for each its length, its name, and a boolean.
 const UNKNOWN_BYTES: usize = 1 + 10 + 1 + 1 + 19 + 1;
 
-fn restored(bytes: &[u8]) -> Result<Snapshot, RestoreError> {
+pub(crate) fn restored(bytes: &[u8]) -> Result<Snapshot, RestoreError> {
     let mut restore = Restore::new();
     restore.feed(bytes)?;
     restore.finish()
 }
 
-fn saved(snapshot: &Snapshot) -> Vec<u8> {
+pub(crate) fn saved(snapshot: &Snapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_snapshot(snapshot, &mut bytes).expect("a vector takes all");
     bytes
 }
 
 /// Records as values with sorted maps: Go writes its own maps in any order.
-fn records(bytes: &[u8]) -> Vec<(MessageType, Value)> {
+pub(crate) fn records(bytes: &[u8]) -> Vec<(MessageType, Value)> {
     let mut records = Records::new();
     records.push(bytes);
     let mut all = Vec::new();

@@ -1,5 +1,6 @@
 //! Registrations and deregistrations as a whole.
 
+use super::same;
 use super::transaction::Transaction;
 use crate::fold;
 use crate::peer::Peer;
@@ -22,7 +23,12 @@ impl Transaction<'_> {
         if let Some(service) = &request.service {
             let imported = imported_service(service, &request.peer_name);
             let service = imported.as_ref().unwrap_or(service);
-            self.ensure_service(&request.node, service).map_err(|cause| WireText::failed_inserting_service(&cause))?;
+            // A repeated registration assigns no virtual address, even if the one that it shows was freed.
+            let stored = self.tables.services.get(peer, &request.node, &service.id);
+            if !stored.is_some_and(|stored| same::service(&stored.service, service)) {
+                self.ensure_service(&request.node, service)
+                    .map_err(|cause| WireText::failed_inserting_service(&cause))?;
+            }
         }
         let mut checks = request.check.iter().chain(request.checks.iter().flatten());
         checks.try_for_each(|check| self.register_check(request, check))

@@ -10,7 +10,7 @@ use super::keys::of_peer;
 use super::kinds::index_word;
 use super::transaction::Transaction;
 use super::usage::Counts;
-use super::virtual_ip::TAGGED_ADDRESS_VIRTUAL_IP;
+use super::virtual_ip::{Release, TAGGED_ADDRESS_VIRTUAL_IP};
 use super::{metadata, same};
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
@@ -151,16 +151,21 @@ impl Transaction<'_> {
         }
         let peer = Peer::named(&service.peer_name);
         let host = self.tables.nodes.by_name(peer, node).cloned().ok_or("Missing node registration")?;
-        let mut instance = Instance::new(node, service.clone(), &host);
+        let mut instance = Instance::new(node, self.with_service_addresses(service.clone())?, &host);
         self.add_virtual_ip(&mut instance)?;
-        self.add_service_addresses(&mut instance)?;
         let existing = self.tables.services.get(peer, node, &service.id);
-        if existing.is_some_and(|existing| same::service(&existing.service, &instance.service)) {
-            return Ok(());
+        if !existing.is_some_and(|existing| same::service(&existing.service, &instance.service)) {
+            self.put_instance(instance);
         }
+        Ok(())
+    }
+
+    /// Stores an instance, whether or not it differs from the stored one.
+    pub(super) fn put_instance(&mut self, mut instance: Instance) {
+        let existing = self.tables.services.get(peer_of(&instance.row), &instance.row.node, &instance.service.id);
         let create_index = existing.map_or(self.index, |existing| existing.row.raft_index.create_index);
         instance.set_indexes(RaftIndex { create_index, modify_index: self.index });
-        let old = self.tables.services.remove(peer, node, &service.id);
+        let old = self.tables.services.remove(peer_of(&instance.row), &instance.row.node, &instance.service.id);
         self.tables.services.insert(instance.clone());
         self.add_kind_names(&instance.row);
         self.instance_changed(&instance.row);
@@ -168,7 +173,6 @@ impl Transaction<'_> {
             self.names_removed(&old.row, Some(&instance.row));
         }
         self.update_gateways_of_instances(old.iter().chain([&instance]));
-        Ok(())
     }
 
     /// Removes an instance with its checks. Does nothing if there is none.
@@ -294,7 +298,7 @@ impl Transaction<'_> {
         self.changes.note(Change::Connect(PeeredName::new(peer, destination)));
         self.tables.indexes.forget_connect(peer, destination);
         self.pass_over(peer);
-        self.free_unused_virtual_ip(peer, destination);
+        self.release_virtual_ip(peer, destination, Release::Unreachable);
         if peer.is_local() {
             self.remove_kind_name(&ServiceKind::ConnectEnabled, destination);
         }
@@ -316,7 +320,7 @@ impl Transaction<'_> {
             self.tables.indexes.touch(peer, |own| own.service_extinction = index);
         }
         if !is_left {
-            self.free_unused_virtual_ip(peer, name);
+            self.release_virtual_ip(peer, name, if renamed { Release::Renamed } else { Release::Removed });
         }
     }
 
@@ -329,18 +333,6 @@ impl Transaction<'_> {
         let is_destination = *kind == ServiceKind::Destination && self.tables.is_destination(&old.service_name);
         if peer.is_local() && !is_left && !is_destination {
             self.remove_kind_name(kind, &old.service_name);
-        }
-    }
-
-    /// Frees a name's virtual address once it is unused: no instance or config entry has the name, no proxy stands for it, and no
-    /// terminating gateway's entry names it.
-    pub(super) fn free_unused_virtual_ip(&mut self, peer: Peer<'_>, name: &GoStr) {
-        let services = &self.tables.services;
-        let tables = &self.tables;
-        let configured =
-            peer.is_local() && (tables.has_virtual_ip_by_config(name) || tables.is_behind_terminating_gateway(name));
-        if !configured && !services.has_instance_of(peer, name) && !services.has_way_to(peer, name) {
-            self.free_virtual_ip(peer, name);
         }
     }
 }

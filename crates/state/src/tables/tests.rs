@@ -2,12 +2,14 @@
 
 mod catalog;
 mod comparison;
+mod config_graph;
 mod coordinates;
 mod gateways;
 mod histories;
 mod kv;
 mod model;
 mod records;
+mod replay;
 mod resources;
 mod sessions;
 mod txn;

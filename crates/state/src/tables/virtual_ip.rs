@@ -1,9 +1,12 @@
 //! Virtual addresses of mesh services.
 //!
-//! A service that the mesh can reach gets one address out of 240.0.0.0/4. It keeps the address as long as an instance with its
-//! name exists, or a proxy for it. Then the address goes to the next service. (Consul reassigns it after the last instance, while
-//! proxies may still show it, and never if there were only proxies.) A service with an address may also have manual ones, each of
-//! which belongs to one service only. Source: `catalog.go`; golden case `catalog/connect-proxy`.
+//! A service that the mesh can reach gets one address out of 240.0.0.0/4. Once that is freed, it goes to the next service. A
+//! service with an address may also have manual ones, each of which belongs to one service only. Source: `catalog.go`; golden case
+//! `catalog/connect-proxy`.
+
+mod release; // rules for freeing an address
+
+pub(super) use release::Release;
 
 use super::Tables;
 use super::keys::of_peer;
@@ -160,12 +163,17 @@ impl Transaction<'_> {
     }
 
     /// Frees a service's address, if it has one.
-    pub(super) fn free_virtual_ip(&mut self, peer: Peer<'_>, service: &[u8]) {
+    fn free_virtual_ip(&mut self, peer: Peer<'_>, service: &[u8]) {
+        let is_shared = self.tables.shares_virtual_ips();
         let key = of_peer(peer, [service]);
         let table = &mut self.tables.virtual_ips;
         let Some(row) = table.assigned.remove(&key) else { return };
         for address in row.manual.iter().flatten() {
             table.manual.remove(address);
+        }
+        if is_shared {
+            // Consul remembers only the address that was freed last.
+            table.freed = Radix::new();
         }
         table.freed.insert(&row.offset.to_be_bytes(), ());
         self.virtual_ip_changed(peer, &key);
@@ -185,10 +193,10 @@ impl Transaction<'_> {
             others.iter().filter_map(|holder| self.unassign_manual_ips(holder, &wanted)).collect::<Vec<_>>();
         let now: BTreeSet<&GoStr> = own.manual.iter().flatten().collect();
         if now != wanted {
-            let mut list = request.manual_ips.clone().unwrap_or_default();
-            list.sort_unstable();
+            let mut manual = request.manual_ips.clone();
+            manual.as_deref_mut().unwrap_or_default().sort_unstable();
             let raft_index = RaftIndex { modify_index: self.index, ..own.raft_index };
-            let row = VirtualIp { manual: Some(list), raft_index, ..VirtualIp::clone(&own) };
+            let row = VirtualIp { manual, raft_index, ..VirtualIp::clone(&own) };
             self.tables.virtual_ips.put(&key, row);
             self.virtual_ip_changed(peer, &key);
         }
@@ -199,10 +207,10 @@ impl Transaction<'_> {
     /// Takes these manual addresses from a service that has some of them.
     fn unassign_manual_ips(&mut self, holder: &[u8], wanted: &BTreeSet<&GoStr>) -> Option<PeeredServiceName> {
         let row = self.tables.virtual_ips.assigned.get(holder)?.clone();
-        let left = row.manual.iter().flatten().filter(|address| !wanted.contains(address)).cloned().collect();
+        let left: Vec<_> = row.manual.iter().flatten().filter(|address| !wanted.contains(address)).cloned().collect();
         let raft_index = RaftIndex { modify_index: self.index, ..row.raft_index };
         let service = row.service.clone();
-        let less = VirtualIp { manual: Some(left), raft_index, ..VirtualIp::clone(&row) };
+        let less = VirtualIp { manual: (!left.is_empty()).then_some(left), raft_index, ..VirtualIp::clone(&row) };
         self.tables.virtual_ips.put(holder, less);
         self.virtual_ip_changed(Peer::named(&service.peer), holder);
         Some(service)

@@ -8,8 +8,10 @@ use crate::tables::Tables;
 use crate::tables::records::Record;
 use crate::tables::services::Instance;
 use crate::tables::transaction::Transaction;
+use crate::tables::virtual_ip::Release;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntry, TerminatingGateway};
+use proconsul_structs::gateway::GatewayService;
 use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind};
 use std::collections::BTreeMap;
 
@@ -19,10 +21,12 @@ const PREFIX: &str = "consul-virtual:";
 type Addresses = BTreeMap<GoStr, ServiceAddress>;
 
 impl Tables {
-    /// True if the entry of a terminating gateway names the service.
-    pub(in crate::tables) fn is_behind_terminating_gateway(&self, service: &[u8]) -> bool {
-        let mut by_name = self.gateways.serving(service).filter(|row| !row.from_wildcard);
-        by_name.any(|row| row.gateway_kind == ServiceKind::TerminatingGateway)
+    /// Rows of the terminating gateways that serve a service.
+    pub(in crate::tables) fn terminating_rows(&self, service: &[u8]) -> impl Iterator<Item = &GatewayService> {
+        self.gateways
+            .serving(service)
+            .map(|row| &**row)
+            .filter(|row| row.gateway_kind == ServiceKind::TerminatingGateway)
     }
 
     fn terminating_gateway(&self, name: &[u8]) -> Option<&TerminatingGateway> {
@@ -36,20 +40,22 @@ impl Tables {
 
 impl Transaction<'_> {
     /// Adds the addresses of the services that a gateway's entry names to an instance of the gateway.
-    pub(in crate::tables) fn add_service_addresses(&mut self, instance: &mut Instance) -> Result<(), String> {
-        let row = &instance.row;
-        if row.service_kind != ServiceKind::TerminatingGateway || !row.peer_name.is_empty() {
-            return Ok(());
+    pub(in crate::tables) fn with_service_addresses(
+        &mut self,
+        mut service: NodeService,
+    ) -> Result<NodeService, String> {
+        if service.kind == ServiceKind::TerminatingGateway
+            && service.peer_name.is_empty()
+            && let Some(names) = self.tables.terminating_gateway(&service.service).map(named)
+        {
+            service.tagged_addresses.get_or_insert_default().extend(self.addresses_of(&names)?);
         }
-        let names = self.tables.terminating_gateway(&row.service_name).map(named).unwrap_or_default();
-        for (tag, address) in self.addresses_of(&names)? {
-            instance.add_tagged_address(tag, address);
-        }
-        Ok(())
+        Ok(service)
     }
 
     /// Updates addresses after the entry of a terminating gateway changed. Its instances get other addresses, and services that
-    /// it no longer names may lose theirs. (Consul changes nothing when an entry is removed.)
+    /// it no longer names may lose theirs. In a cluster Consul's rules hold: the removal of an entry changes nothing, and
+    /// every instance with the gateway's name counts, of whatever kind.
     pub(super) fn update_service_addresses(
         &mut self,
         old: Option<&ConfigEntry>,
@@ -61,28 +67,47 @@ impl Transaction<'_> {
         };
         let (old, new) = (terminating(old), terminating(new));
         let Some(any) = new.as_ref().or(old.as_ref()) else { return Ok(()) };
+        let is_shared = self.tables.shares_virtual_ips();
+        if is_shared && new.is_none() {
+            return Ok(());
+        }
         let names = new.as_deref().map(named).unwrap_or_default();
-        self.addresses_of(&names)?;
+        let addresses = self.addresses_of(&names)?;
         let instances = self.tables.services.named(Peer::LOCAL, &any.name);
-        let gateways = instances.filter(|it| it.row.service_kind == ServiceKind::TerminatingGateway);
-        for instance in gateways.cloned().collect::<Vec<_>>() {
-            self.refresh_addresses(&instance)?;
+        let gateways = instances.filter(|it| is_shared || it.row.service_kind == ServiceKind::TerminatingGateway);
+        let gateways: Vec<_> = gateways.cloned().collect();
+        gateways.iter().for_each(|instance| self.refresh_addresses(instance, &addresses));
+        if is_shared && !gateways.is_empty() {
+            // Consul still counts these instances as proxies for the services of the old entry.
+            return Ok(());
         }
         for name in old.as_deref().map(named).unwrap_or_default() {
             if !names.iter().any(|kept| fold::same(kept, &name)) {
-                self.free_unused_virtual_ip(Peer::LOCAL, &name);
+                self.release_virtual_ip(Peer::LOCAL, &name, Release::Unlisted);
             }
         }
         Ok(())
     }
 
-    /// Registers an instance again without the addresses of its old entry. The registration adds those of the new one.
-    fn refresh_addresses(&mut self, instance: &Instance) -> Result<(), String> {
+    /// Stores an instance again, with these addresses in place of those of its old entry.
+    fn refresh_addresses(&mut self, instance: &Instance, addresses: &Addresses) {
         let mut service = NodeService::clone(&instance.service);
-        if let Some(tagged) = &mut service.tagged_addresses {
-            tagged.retain(|tag, _| !tag.starts_with(PREFIX.as_bytes()));
+        let tagged = service.tagged_addresses.get_or_insert_default();
+        tagged.retain(|tag, _| !tag.starts_with(PREFIX.as_bytes()));
+        tagged.extend(addresses.clone());
+        // In a cluster an instance without any address counts as changed, and tags and metadata stop being nil, as in Consul.
+        let is_shared = self.tables.shares_virtual_ips();
+        let is_same = tagged.iter().eq(instance.service.tagged_addresses.iter().flatten());
+        if is_same && !(is_shared && tagged.is_empty()) {
+            return;
         }
-        self.ensure_service(&instance.row.node, &service)
+        if is_shared {
+            service.tags.get_or_insert_default();
+            service.meta.get_or_insert_default();
+        }
+        if let Some(host) = self.tables.nodes.by_name(Peer::LOCAL, &instance.row.node) {
+            self.put_instance(Instance::new(&instance.row.node, service, host));
+        }
     }
 
     /// Addresses of these services, by the tags that gateways show them under. Assigns one to each service without.

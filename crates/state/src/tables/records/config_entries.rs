@@ -1,6 +1,4 @@
 //! Config entries. Source: `config_entry.go`.
-//!
-//! Entries are not yet checked against the others in a discovery chain: that comes with the service that compiles chains.
 
 use proconsul_msgpack::GoStr;
 use proconsul_msgpack::Value;
@@ -10,14 +8,16 @@ use proconsul_structs::config_entry::{
 };
 use proconsul_structs::proxy::Opaque;
 use proconsul_structs::service::ServiceKind;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::WireText;
 
+use super::config_graph::{self, Proposal};
 use super::{BadKey, Record, refused};
 use crate::Outcome;
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::keys::compose;
 use crate::tables::transaction::Transaction;
+use crate::tables::virtual_ip::Release;
 use crate::watch::{RecordTable, Watch, WatchSet};
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl Transaction<'_> {
         if let ConfigEntry::ProxyDefaults(new) = &mut entry {
             Arc::make_mut(&mut new.0).protocol = protocol_in(&new.config);
         }
-        self.vet_gateway_name(&entry)?;
+        config_graph::check(&self.tables.records, &Proposal::write(&entry))?;
         self.config_entry_has_virtual_ip(&entry)?;
         let stored = self.store_record(entry.clone());
         stored.map_err(|cause| refused(format!("failed inserting config entry: {cause}")))?;
@@ -86,33 +86,15 @@ impl Transaction<'_> {
         done.map_err(|cause| refused(format!("failed to associate services to gateway: {cause}")))
     }
 
-    /// Checks that no gateway of another kind has the name.
-    fn vet_gateway_name(&self, entry: &ConfigEntry) -> Result<(), WireText> {
-        let other = match entry.kind() {
-            ConfigEntryKind::IngressGateway => "terminating-gateway",
-            ConfigEntryKind::TerminatingGateway => "ingress-gateway",
-            _ => return Ok(()),
-        };
-        let (kind, name) = (GoStr::from(&entry.kind()), entry.name());
-        let key = ConfigEntry::key_of(&[other.as_bytes(), name]);
-        if key.is_ok_and(|key| self.tables.records.config_entries.contains(&key)) {
-            let (kind, name) = (kind.to_string(), name.to_string());
-            return Err(refused(format!(
-                "cannot create a {} config entry with name {}, a {} config entry with that name already exists",
-                GoQuoted(&kind),
-                GoQuoted(&name),
-                GoQuoted(other)
-            )));
-        }
-        Ok(())
-    }
-
     pub(super) fn delete_config_entry(&mut self, like: &ConfigEntry) -> Result<(), WireText> {
         let Ok(key) = like.key() else { return Ok(()) };
+        if self.tables.records.config_entries.contains(&key) {
+            config_graph::check(&self.tables.records, &Proposal::removal(like))?;
+        }
         let Some(old) = self.remove_record::<ConfigEntry>(key) else { return Ok(()) };
         self.config_entry_changed(Some(&old), None)?;
         if let Some(service) = service_with_virtual_ip(&old) {
-            self.free_unused_virtual_ip(Peer::LOCAL, &service);
+            self.release_virtual_ip(Peer::LOCAL, &service, Release::Removed);
         }
         Ok(())
     }
@@ -153,8 +135,8 @@ impl Tables {
     }
 }
 
-/// Protocol in the opaque settings of all proxies. Go decodes it weakly: the name matches in any letter case, and numbers count
-/// as text.
+/// Protocol in the opaque settings of all proxies. Go decodes it weakly: the name matches in any letter case, and numbers and
+/// booleans count as text.
 fn protocol_in(config: &Opaque) -> GoStr {
     let config = || config.iter().flatten();
     let exact = config().find(|(name, _)| ***name == *b"protocol");
@@ -163,6 +145,8 @@ fn protocol_in(config: &Opaque) -> GoStr {
         Some(Value::Str(text)) => text.clone(),
         Some(Value::Int(number)) => GoStr::from(number.to_string()),
         Some(Value::Uint(number)) => GoStr::from(number.to_string()),
+        Some(Value::F64(number)) => GoStr::from(number.to_string()),
+        Some(Value::Bool(truth)) => GoStr::from(u8::from(*truth).to_string()),
         _ => GoStr::EMPTY,
     }
 }

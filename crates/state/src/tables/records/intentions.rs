@@ -1,11 +1,13 @@
 //! Intentions: those of the older form, and changes of one source within a config entry. Source: `intention.go`.
 
+mod hash; // hash of an entry
+mod normalize; // stored form of an entry after a mutation
+mod validate; // checks of an entry after a mutation
+
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind, ServiceIntentions};
-use proconsul_structs::intention::{
-    Intention, IntentionMutation, IntentionOp, IntentionRequest, IntentionSourceType, SourceIntention,
-};
+use proconsul_structs::intention::{Intention, IntentionMutation, IntentionOp, IntentionRequest, SourceIntention};
 use proconsul_structs::system_metadata::SystemMetadataEntry;
 use proconsul_types::{GoQuoted, WireText};
 
@@ -143,7 +145,7 @@ impl Transaction<'_> {
                 if legacy {
                     may_be_changed_by_id(held)?;
                 }
-                Ok((**held).clone())
+                Ok(normalize::working_copy(held))
             }
             _ => Ok(ServiceIntentions { kind: kind.into(), name: destination.clone(), ..ServiceIntentions::default() }),
         }
@@ -161,7 +163,7 @@ impl Transaction<'_> {
         let held = entries.find(has);
         let held = held.ok_or_else(|| refused(format!("Cannot {verb} non-existent intention: '{id}'")))?;
         may_be_changed_by_id(held)?;
-        Ok((**held).clone())
+        Ok(normalize::working_copy(held))
     }
 
     /// Removes the first matching source, and the whole entry with its last one.
@@ -180,25 +182,10 @@ impl Transaction<'_> {
         self.put_intentions(entry, legacy)
     }
 
-    /// Stores intentions in the order of their precedence.
+    /// Stores the result of a mutation, if it is valid.
     fn put_intentions(&mut self, mut entry: ServiceIntentions, legacy: bool) -> Result<(), WireText> {
-        let destination = entry.name.clone();
-        for source in entry.sources.iter_mut().flatten() {
-            if source.source_type == IntentionSourceType::Unset {
-                source.source_type = IntentionSourceType::Consul;
-            }
-            source.precedence = precedence(&destination, &source.name);
-            if legacy {
-                source.legacy_meta.get_or_insert_default();
-            } else {
-                source.legacy_id = GoStr::EMPTY;
-                source.legacy_create_time = None;
-                source.legacy_update_time = None;
-            }
-        }
-        if let Some(sources) = &mut entry.sources {
-            sources.sort_by_key(|source| std::cmp::Reverse(source.precedence));
-        }
+        normalize::normalize(&mut entry, legacy);
+        validate::check(&entry, legacy)?;
         self.set_config_entry(ConfigEntry::from(entry), false)
     }
 }

@@ -281,7 +281,11 @@ fn is_active(peering: &Peering) -> bool {
 }
 
 fn is_empty(remote: Option<&RemoteInfo>) -> bool {
-    remote.is_none_or(|remote| remote.partition.is_empty() && remote.datacenter.is_empty() && remote.locality.is_none())
+    remote.is_none_or(|remote| {
+        remote.partition.is_empty()
+            && remote.datacenter.is_empty()
+            && remote.locality.as_ref().is_none_or(|at| at.region.is_empty() && at.zone.is_empty())
+    })
 }
 
 fn with_line_end(pem: &str) -> String {

@@ -1,6 +1,6 @@
 //! Prepared queries. Source: `prepared_query.go`.
 //!
-//! Templates are not compiled here: the endpoint refuses invalid ones.
+//! Templates are not compiled here, so one with a malformed expression is stored, though Consul's state machine refuses it.
 
 use std::sync::Arc;
 
@@ -51,6 +51,9 @@ impl Transaction<'_> {
         if !query.session.is_empty() && self.tables.sessions.get(&query.session).is_none() {
             let session = query.session.to_str_lossy();
             return Err(WireText::invalid_session(GoQuoted(&session)));
+        }
+        if let QueryTemplateType::Unknown(word) = &query.template.template_type {
+            return Err(refused(format!("failed compiling template: Bad Template.Type '{word}'")));
         }
         self.store_record(query.clone()).map_err(|cause| refused(format!("failed inserting prepared query: {cause}")))
     }

@@ -26,7 +26,7 @@ pub(in crate::tables) struct Instance {
 
 impl Instance {
     /// Creates an instance. `node` is the host's name as the registration spelled it.
-    pub(super) fn new(node: &GoStr, service: NodeService, host: &Arc<Node>) -> Self {
+    pub(in crate::tables) fn new(node: &GoStr, service: NodeService, host: &Arc<Node>) -> Self {
         let service = NodeService {
             weights: Some(service.weights.filter(makes_sense).unwrap_or(DEFAULT_WEIGHTS)),
             locally_registered_as_sidecar: false,

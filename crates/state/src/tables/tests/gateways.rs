@@ -117,7 +117,7 @@ fn a_wildcard_covers_what_the_gateway_can_reach() {
 #[test]
 fn an_ingress_wildcard_shows_what_speaks_its_protocol() {
     let mut world = World::default();
-    world.done(&upsert(ingress("in", &[(1, "http", "*"), (2, "tcp", "*"), (3, "http", "own")])));
+    world.done(&upsert(ingress("in", &[(1, "http", "*"), (2, "tcp", "*"), (3, "tcp", "own")])));
     for name in ["web", "own"] {
         world.done(&native(name));
     }

@@ -220,6 +220,15 @@ fn only_servers_write_a_status() {
 }
 
 #[test]
+fn a_query_template_of_an_unknown_type_is_refused() {
+    let mut query = PreparedQuery { id: uuid(1), ..PreparedQuery::default() };
+    query.template.template_type = text("suffix").into();
+    let request = PreparedQueryRequest { op: PreparedQueryOp::Create, query: Some(query.into()), ..Default::default() };
+    let refusal = World::default().refused(&Entry::PreparedQuery(Box::new(request)));
+    assert_eq!(refusal, "failed compiling template: Bad Template.Type 'suffix'");
+}
+
+#[test]
 fn intentions_are_of_one_form_at_a_time() {
     let mut world = World::default();
     let legacy = |op, id: u8, source: &str| {
@@ -233,7 +242,8 @@ fn intentions_are_of_one_form_at_a_time() {
     };
     let mutation = |op, source: &str| {
         let name = |name: &str| proconsul_structs::catalog::ServiceName { name: text(name) };
-        let value = Some(SourceIntention { name: text(source), ..SourceIntention::default() });
+        let value =
+            Some(SourceIntention { name: text(source), action: IntentionAction::Allow, ..SourceIntention::default() });
         let (destination, source) = (name("db"), name(source));
         let mutation = Some(IntentionMutation { destination, source, value, ..IntentionMutation::default() });
         Entry::Intention(Box::new(IntentionRequest { op, mutation, ..IntentionRequest::default() }))

@@ -1,0 +1,50 @@
+//! Checks of a config entry's change against the other entries.
+//!
+//! Consul makes these checks after the change is in the log, so every server must reach the same verdict. That includes the
+//! gaps: a change that breaks a chain which Consul does not look at is accepted. Of several broken chains Consul names any; this
+//! module names the first by name.
+//!
+//! Nothing here recurses, and no collection outlives one check or holds more than the names and targets that the entries spell.
+//! Source: `config_entry.go`.
+
+mod affected; // chains, listeners and intentions that a change may break
+mod chain; // verdict on one discovery chain
+mod exports; // rules for services that peers may call
+mod references; // rules between two entries, without a chain
+mod resolution; // redirects, subsets and failover
+mod scope; // entries that count for one chain
+mod target; // ends of a chain
+mod view; // entries before and after a change
+
+use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind};
+
+use super::refusal::Verdict;
+use super::{RecordTables, refused};
+use affected::Affected;
+pub(super) use view::Proposal;
+use view::View;
+
+/// Name that stands for every service.
+const WILDCARD: &str = "*";
+/// Name of the only `proxy-defaults` that count.
+const GLOBAL: &str = "global";
+/// Name of the only namespace, of the only partition, and of its `exported-services`.
+const DEFAULT: &str = "default";
+
+/// Checks a change against the tables before it.
+pub(super) fn check(records: &RecordTables, proposal: &Proposal<'_>) -> Verdict {
+    let view = View::after(records, proposal);
+    match &proposal.kind {
+        ConfigEntryKind::Mesh | ConfigEntryKind::Unknown(_) => Ok(()),
+        ConfigEntryKind::ProxyDefaults if proposal.name != GLOBAL => Ok(()),
+        ConfigEntryKind::SamenessGroup if proposal.new.is_some() => {
+            Err(refused("sameness-groups are an enterprise-only feature"))
+        }
+        ConfigEntryKind::ExportedServices => proposal.new.map_or(Ok(()), |_| exports::check_all(view)),
+        _ => {
+            references::check(view, proposal)?;
+            let writes_ingress = matches!(proposal.new, Some(ConfigEntry::IngressGateway(_)));
+            Affected::by(view, proposal).check(view, writes_ingress)
+        }
+    }
+}

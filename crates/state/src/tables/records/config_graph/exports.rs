@@ -1,0 +1,78 @@
+//! Rules for services that peers may call.
+
+use std::collections::BTreeSet;
+
+use proconsul_msgpack::GoStr;
+use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind, ServiceResolver};
+
+use super::chain::{Chain, is_http};
+use super::scope::Scope;
+use super::target::Target;
+use super::view::{View, find};
+use super::{DEFAULT, WILDCARD};
+use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
+use crate::tables::records::refused;
+
+/// Services that are exported to any peer.
+pub(super) fn exported(view: View<'_>) -> BTreeSet<&GoStr> {
+    let Some(entry) = find!(view, ExportedServices, DEFAULT.as_bytes()) else { return BTreeSet::new() };
+    let to_peers =
+        entry.services.iter().flatten().filter(|it| it.consumers.iter().flatten().any(|by| !by.peer.is_empty()));
+    let mut names: BTreeSet<&GoStr> = to_peers.map(|service| &service.name).collect();
+    if names.iter().any(|name| *name == WILDCARD) {
+        names.retain(|name| *name != WILDCARD);
+        // The wildcard stands for all chains. Consul counts the name of a write among them and that of a removal not, whatever
+        // the kind of the entry is.
+        let proposed = view.proposal.map(|proposal| proposal.name);
+        names.extend(view.stored_chain_entries().map(ConfigEntry::name).filter(|name| Some(*name) != proposed));
+        names.extend(view.proposal.and_then(|proposal| proposal.new).map(ConfigEntry::name));
+    }
+    names
+}
+
+/// Checks a new list of exports.
+pub(super) fn check_all(view: View<'_>) -> Verdict {
+    exported(view).into_iter().try_for_each(|service| check_local(&Scope::of(view, service)))
+}
+
+/// Checks the new chain of an exported service. Without HTTP a peer verifies the certificate of the target itself, so the chain
+/// must not come to end at another identity.
+pub(super) fn check_chain<'a>(view: View<'a>, chain: &Chain<'a>) -> Verdict {
+    let new = &chain.resolution;
+    check_local(&new.scope)?;
+    if is_http(&new.protocol) {
+        return Ok(());
+    }
+    let service = quoted(new.scope.service);
+    let old = Chain::of(view.before(), new.scope.service)
+        .map_err(|cause| refused(format!("error compiling current discovery chain for {service}: {cause}")))?;
+    let known: BTreeSet<_> = old.resolution.regular_targets().map(Target::identity).collect();
+    for target in new.regular_targets() {
+        refuse_if!(
+            !known.contains(&target.identity()),
+            "peer exported service {service} uses protocol={} and cannot introduce new discovery chain targets like {}",
+            quoted(&new.protocol),
+            quoted(&target.id())
+        );
+    }
+    Ok(())
+}
+
+/// Checks that no resolver of a chain sends traffic out of this datacenter.
+fn check_local(scope: &Scope<'_>) -> Verdict {
+    let Some(exit) = scope.resolvers().find_map(exit_of) else { return Ok(()) };
+    Err(refused(format!("peer exported service {} contains {exit}", quoted(scope.service))))
+}
+
+/// Consul's words for the way in which a resolver leaves the datacenter. A failover to a peer is allowed.
+fn exit_of(resolver: &ServiceResolver) -> Option<&'static str> {
+    let fails_over = resolver.failover.iter().flatten().any(|(_, failover)| {
+        failover.datacenters.as_ref().is_some_and(|all| !all.is_empty())
+            || failover.targets.iter().flatten().any(|to| !to.datacenter.is_empty())
+    });
+    match &resolver.redirect {
+        Some(to) if !to.datacenter.is_empty() => Some("cross-datacenter resolver redirect"),
+        Some(to) if !to.peer.is_empty() => Some("cross-peer resolver redirect"),
+        _ => fails_over.then_some("cross-datacenter failover"),
+    }
+}

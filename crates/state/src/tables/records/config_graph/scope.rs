@@ -1,0 +1,99 @@
+//! Entries that count for the discovery chain of one service.
+
+use std::collections::BTreeSet;
+
+use proconsul_msgpack::GoStr;
+use proconsul_structs::config_entry::{
+    ConfigEntry, ConfigEntryKind, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter,
+};
+
+use super::target::or;
+use super::view::{View, find};
+use super::{GLOBAL, WILDCARD};
+use crate::tables::transaction::folded;
+
+/// Services whose entries a chain sees. Any other, such as the target of a failover to a peer, counts as one without entries.
+pub(super) struct Scope<'a> {
+    view: View<'a>,
+    /// Service at which the chain begins.
+    pub(super) service: &'a GoStr,
+    split: BTreeSet<&'a [u8]>,
+    resolved: BTreeSet<&'a [u8]>,
+}
+
+impl<'a> Scope<'a> {
+    pub(super) fn of(view: View<'a>, service: &'a GoStr) -> Self {
+        let routed = view.get(&ConfigEntryKind::ServiceRouter, service).map_or_else(|| vec![service], links);
+        let split =
+            reachable(view, &ConfigEntryKind::ServiceSplitter, routed.into_iter().map(GoStr::as_bytes).collect());
+        let resolved = reachable(view, &ConfigEntryKind::ServiceResolver, split.iter().copied().collect());
+        Self { view, service, split, resolved }
+    }
+
+    pub(super) fn router(&self) -> Option<&'a ServiceRouter> {
+        find!(self.view, ServiceRouter, self.service)
+    }
+
+    pub(super) fn splitter(&self, service: &[u8]) -> Option<&'a ServiceSplitter> {
+        find!(self.view, ServiceSplitter, service).filter(|_| self.split.contains(service))
+    }
+
+    pub(super) fn resolver(&self, service: &[u8]) -> Option<&'a ServiceResolver> {
+        find!(self.view, ServiceResolver, service).filter(|_| self.resolved.contains(service))
+    }
+
+    pub(super) fn resolvers(&self) -> impl Iterator<Item = &'a ServiceResolver> {
+        self.resolved.iter().filter_map(|service| self.resolver(service))
+    }
+
+    pub(super) fn defaults(&self, service: &[u8]) -> Option<&'a ServiceDefaults> {
+        find!(self.view, ServiceDefaults, service)
+            .filter(|_| service == self.service.as_bytes() || self.resolved.contains(service))
+    }
+
+    /// Protocol of a service, in lower case. Its own defaults hide those of all proxies even if they name no protocol.
+    pub(super) fn protocol(&self, service: &[u8]) -> GoStr {
+        let global = || find!(self.view, ProxyDefaults, GLOBAL.as_bytes()).map(|all| &all.protocol);
+        let named = self.defaults(service).map(|own| &own.protocol).or_else(global);
+        named.filter(|name| !name.is_empty()).map_or_else(|| GoStr::from("tcp"), |name| folded(name))
+    }
+}
+
+/// The given services, and all to which entries of one kind lead from them.
+fn reachable<'a>(view: View<'a>, kind: &ConfigEntryKind, mut pending: Vec<&'a [u8]>) -> BTreeSet<&'a [u8]> {
+    let mut seen = BTreeSet::new();
+    while let Some(service) = pending.pop() {
+        if seen.insert(service) {
+            pending.extend(view.get(kind, service).into_iter().flat_map(links).map(GoStr::as_bytes));
+        }
+    }
+    seen
+}
+
+/// Services to which an entry sends traffic. A router is among its own; a splitter or resolver is not.
+pub(super) fn links(entry: &ConfigEntry) -> Vec<&GoStr> {
+    let own = entry.name();
+    let is_another = |name: &&GoStr| !name.is_empty() && *name != own;
+    match entry {
+        ConfigEntry::ServiceRouter(router) => {
+            let destinations = router.routes.iter().flatten().filter_map(|route| route.destination.as_ref());
+            destinations.map(|to| or(&to.service, own)).chain([own]).collect()
+        }
+        ConfigEntry::ServiceSplitter(splitter) => {
+            splitter.splits.iter().flatten().map(|split| &split.service).filter(is_another).collect()
+        }
+        ConfigEntry::ServiceResolver(resolver) => {
+            let failovers = resolver.failover.iter().flatten().flat_map(|(_, failover)| {
+                let targets = failover.targets.as_deref().unwrap_or_default();
+                let local = targets.iter().filter(|to| to.peer.is_empty()).map(|to| &to.service);
+                local.chain(targets.is_empty().then_some(&failover.service))
+            });
+            resolver.redirect.iter().map(|to| &to.service).chain(failovers).filter(is_another).collect()
+        }
+        ConfigEntry::IngressGateway(gateway) => {
+            let services = gateway.listeners.iter().flatten().flat_map(|listener| listener.services.iter().flatten());
+            services.map(|service| &service.name).filter(|name| *name != WILDCARD).collect()
+        }
+        _ => Vec::new(),
+    }
+}

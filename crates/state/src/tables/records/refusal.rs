@@ -1,0 +1,34 @@
+//! Parts of the texts with which Consul refuses an entry.
+
+use proconsul_types::{GoQuoted, WireText};
+
+use super::refused;
+
+/// Acceptance, or the text of a refusal.
+pub(super) type Verdict = Result<(), WireText>;
+
+/// Quotes a name as Go's `%q` does.
+pub(super) fn quoted(name: &[u8]) -> String {
+    GoQuoted(&String::from_utf8_lossy(name)).to_string()
+}
+
+/// Refuses with a list of reasons, if there is any.
+pub(super) fn refuse_each(reasons: impl Iterator<Item = String>) -> Verdict {
+    let reasons: Vec<String> = reasons.collect();
+    let noun = match reasons.len() {
+        0 => return Ok(()),
+        1 => "error",
+        _ => "errors",
+    };
+    Err(refused(format!("{} {noun} occurred:\n\t* {}\n\n", reasons.len(), reasons.join("\n\t* "))))
+}
+
+/// Returns a refusal with the formatted text if the condition holds.
+macro_rules! refuse_if {
+    ($condition:expr, $($text:tt)+) => {
+        if $condition {
+            return Err(proconsul_types::WireText::other(format!($($text)+)));
+        }
+    };
+}
+pub(super) use refuse_if;

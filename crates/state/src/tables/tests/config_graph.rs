@@ -1,0 +1,108 @@
+//! Config entries against each other. Texts are Consul's; `replay` covers the other rules.
+
+use super::model::configured;
+use super::*;
+use crate::Snapshot;
+use crate::snapshot::tests::{restored, saved};
+use proconsul_structs::config_entry::*;
+
+fn upsert(entry: ConfigEntry) -> Entry {
+    configured(ConfigEntryOp::Upsert, entry)
+}
+
+fn remove(entry: ConfigEntry) -> Entry {
+    configured(ConfigEntryOp::Delete, entry)
+}
+
+fn all_http() -> ConfigEntry {
+    let config = Some([(text("protocol"), "http".into())].into());
+    ProxyDefaults { name: text("global"), config, ..Default::default() }.into()
+}
+
+fn speaks(name: &str, protocol: &str) -> ConfigEntry {
+    ServiceDefaults { name: text(name), protocol: text(protocol), ..Default::default() }.into()
+}
+
+fn splits(name: &str, to: &[&str]) -> ConfigEntry {
+    let splits = Some(to.iter().map(|to| ServiceSplit { service: text(to), ..Default::default() }).collect());
+    ServiceSplitter { name: text(name), splits, ..Default::default() }.into()
+}
+
+fn redirects(name: &str, to: &str) -> ConfigEntry {
+    let redirect = Some(ServiceResolverRedirect { service: text(to), ..Default::default() });
+    ServiceResolver { name: text(name), redirect, ..Default::default() }.into()
+}
+
+fn exports(name: &str) -> ConfigEntry {
+    let consumers = Some(vec![ServiceConsumer { peer: text("east"), ..Default::default() }]);
+    let services = Some(vec![ExportedService { name: text(name), consumers, ..Default::default() }]);
+    ExportedServices { name: text("default"), services, ..Default::default() }.into()
+}
+
+/// World with these entries, which are not checked.
+fn holding(entries: impl IntoIterator<Item = ConfigEntry>) -> World {
+    let mut world = World::default();
+    entries.into_iter().for_each(|entry| world.tables.restore_config_entry(entry).unwrap());
+    world
+}
+
+#[test]
+fn a_change_that_breaks_a_chain_is_refused_and_changes_nothing() {
+    let needs_http =
+        r#"discovery chain "a" uses a protocol "tcp" that does not permit advanced routing or splitting behavior"#;
+    let table = [
+        (vec![], upsert(splits("a", &["b"])), needs_http),
+        (vec![all_http(), splits("a", &["b"])], remove(all_http()), needs_http),
+        (
+            vec![all_http(), redirects("a", "b")],
+            upsert(speaks("b", "")),
+            r#"discovery chain "a" uses inconsistent protocols; service "b" has "tcp" which is not "http""#,
+        ),
+        (
+            vec![redirects("a", "b")],
+            upsert(redirects("b", "a")),
+            "detected circular resolver redirect: [a.default.default.dc1 -> b.default.default.dc1 -> a.default.default.dc1]",
+        ),
+        (
+            vec![all_http(), splits("a", &["b"])],
+            upsert(splits("b", &["a"])),
+            "detected circular reference: [splitter:a.default.default -> splitter:b.default.default -> splitter:a.default.default]",
+        ),
+        (
+            vec![exports("*")],
+            upsert(redirects("a", "b")),
+            "peer exported service \"a\" uses protocol=\"tcp\" and cannot introduce new discovery chain targets like \
+             \"b.default.default.dc1\"",
+        ),
+        (
+            vec![],
+            upsert(SamenessGroup { name: text("g"), ..Default::default() }.into()),
+            "sameness-groups are an enterprise-only feature",
+        ),
+    ];
+    for (stored, change, refusal) in table {
+        assert_eq!(holding(stored).refused(&change), refusal);
+    }
+}
+
+#[test]
+fn a_chain_two_links_away_may_break_and_is_still_restored() {
+    let mut world = holding([all_http(), splits("a", &["a", "b"]), splits("b", &["c"])]);
+    let index = world.done(&upsert(speaks("c", "grpc")));
+    world.tables = restored(&saved(&Snapshot { index, tables: world.tables })).unwrap().tables;
+    assert!(world.refused(&upsert(all_http())).starts_with("discovery chain \"a\" uses inconsistent protocols"));
+    world.done(&remove(splits("a", &[])));
+}
+
+#[test]
+fn a_deep_chain_with_countless_paths_needs_little_stack_and_time() {
+    const DEPTH: usize = 1000;
+    const STACK_BYTES: usize = 256 * 1024;
+    let link = |at: usize| {
+        let (name, next) = (at.to_string(), (at + 1).to_string());
+        if at < DEPTH { splits(&name, &[&next, &next]) } else { redirects(&name, &next) }
+    };
+    let mut world = holding((1..2 * DEPTH).map(link).chain([all_http()]));
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || world.outcome(&upsert(link(0))));
+    assert_eq!(thread.unwrap().join().unwrap(), Outcome::Bool(true));
+}

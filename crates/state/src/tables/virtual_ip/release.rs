@@ -1,0 +1,62 @@
+//! Rules for freeing a virtual address.
+//!
+//! Each server computes addresses from the log by itself, so in a cluster all must free them at the same entry: Consul's rules
+//! hold there. They may reassign an address that a proxy still shows, and never free some others. A store that no cluster's
+//! leader has marked frees an address exactly when nothing uses it.
+
+use proconsul_msgpack::GoStr;
+use proconsul_structs::system_metadata::SystemMetadataEntry;
+
+use crate::peer::Peer;
+use crate::tables::Tables;
+use crate::tables::transaction::Transaction;
+use crate::watch::WatchSet;
+
+/// System metadata with which the leader of a cluster turns virtual addresses on.
+const ENABLED_KEY: &[u8] = b"virtual-ips";
+
+/// Event after which a name may no longer need its address.
+#[derive(Clone, Copy)]
+pub(in crate::tables) enum Release {
+    /// Its last instance, or one of its config entries, was removed.
+    Removed,
+    /// Its last instance took another name.
+    Renamed,
+    /// The mesh lost its last proxy or native instance for it.
+    Unreachable,
+    /// A terminating gateway's entry no longer names it.
+    Unlisted,
+}
+
+impl Tables {
+    /// True if other servers, which may be Consul's, compute the same addresses.
+    pub(in crate::tables) fn shares_virtual_ips(&self) -> bool {
+        let (_, mark) = self.record::<SystemMetadataEntry>(&[ENABLED_KEY], &mut WatchSet::off());
+        mark.is_some_and(|mark| !mark.value.is_empty())
+    }
+
+    fn keeps_virtual_ip(&self, peer: Peer<'_>, name: &[u8], event: Release) -> bool {
+        if self.services.has_instance_of(peer, name) {
+            return true;
+        }
+        let (proxied, configured) = (self.services.has_way_to(peer, name), self.has_virtual_ip_by_config(name));
+        let mut gateways = self.terminating_rows(name);
+        if !self.shares_virtual_ips() {
+            return proxied || (peer.is_local() && (configured || gateways.any(|row| !row.from_wildcard)));
+        }
+        match event {
+            Release::Renamed | Release::Unreachable => true,
+            Release::Unlisted if proxied => true,
+            Release::Unlisted | Release::Removed => configured || gateways.next().is_some(),
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Frees a name's virtual address, unless the rules let it keep the address.
+    pub(in crate::tables) fn release_virtual_ip(&mut self, peer: Peer<'_>, name: &GoStr, event: Release) {
+        if self.tables.virtual_ip(peer, name).is_some() && !self.tables.keeps_virtual_ip(peer, name, event) {
+            self.free_virtual_ip(peer, name);
+        }
+    }
+}
