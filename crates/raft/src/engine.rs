@@ -41,7 +41,7 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
         // A restarted leader may have lost entries that it had sent, and would make others at their positions.
         enable_leader_restore: Some(false),
         removed_leader_step_down: StepDownPolicy::Never,
-        // The remedy for a damaged disk is to come back with an empty one.
+        // A follower that has lost entries gets them again, in place of a panic of its leader.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: node.options.trailing_logs,

@@ -4,7 +4,7 @@
 //! has the format.
 mod disk; // file operations, real or simulated
 mod document; // small files with a version and a checksum
-mod error; // damage, and its remedy
+pub(crate) mod error; // damage, and its remedy
 mod frame; // bytes of one append
 mod log; // changes of log and vote
 mod recovery; // the log at a start

@@ -9,6 +9,7 @@ use crate::{
     Configuration, Entry, Error, Position, Stream,
     connection::{Connection, STALL_MAX, invalid},
     engine::{Payload, Vote, log_id},
+    storage::error::REPLACE,
     wire::{AppendEntriesRequest, AppendEntriesResponse, Header, Request, VoteRequest, VoteResponse},
 };
 
@@ -119,10 +120,10 @@ impl Node {
             return Ok(());
         }
         let text = format!(
-            "this server's data, up to {}, is of another history than the leader's: of another cluster, or of a restore or recovery \
-             that the others did not take. Stop it, move {} away, and start it again",
-            state.committed,
-            self.options.directory.display()
+            "this server's data in {}, up to {}, is of another history than the leader's: of another cluster, or of a restore or recovery \
+             that the others did not take. Stop it. {REPLACE}",
+            self.options.directory.display(),
+            state.committed
         );
         if state.catch_up_to.take().is_some() {
             tracing::error!("{text}");

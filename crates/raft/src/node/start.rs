@@ -13,7 +13,7 @@ use super::{LogIo, Metrics, Node, offload, proposals, snapshots::read_image};
 use crate::{
     Configuration, Connect, Options, PROPOSALS_MAX, StateMachine, View, engine, peers_file,
     state::{Servers, State},
-    storage::{Disk, Log, Recovered, Snapshots, StorageError, read_file, remove_durably},
+    storage::{Disk, Log, Recovered, Snapshots, StorageError, error::REPLACE, read_file, remove_durably},
     tail::Tail,
     timing::Timing,
     wire::Header,
@@ -31,8 +31,7 @@ pub enum StartError {
     Io(#[from] io::Error),
     /// No snapshot holds the entries before the log's first.
     #[error(
-        "the log in {} begins after index {index}, and the snapshot up to there is missing: put it back, or move the directory \
-         away so that the server gets its data from the leader",
+        "the log in {} begins after index {index}, and the snapshot up to there is missing: put it back if you have it. {REPLACE}",
         directory.display()
     )]
     SnapshotMissing {

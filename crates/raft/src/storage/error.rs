@@ -5,7 +5,7 @@ use std::{
 };
 
 /// A server that has lost entries or its vote must not vote under its old id.
-const REPLACE: &str = "If the other servers have a leader: remove this one with `proconsul operator raft remove-peer`, move its whole \
+pub(crate) const REPLACE: &str = "If the other servers have a leader: remove this one with `proconsul operator raft remove-peer`, move its whole \
     data directory away, and start it again; it joins as a new server. If not: start a new cluster and restore a saved snapshot. \
     See docs/data-directory.md";
 

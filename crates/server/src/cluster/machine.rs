@@ -150,7 +150,7 @@ mod tests {
 
     fn stored(machine: &StoreMachine) -> Option<(usize, u64)> {
         let snapshot = machine.store.snapshot();
-        let entry = snapshot.kv_get(b"k", &mut WatchSet::off()).unwrap().entry?;
+        let entry = snapshot.kv_get(&"k".into(), &mut WatchSet::off()).unwrap().entry?;
         Some((entry.value.as_ref()?.len(), entry.raft_index.modify_index))
     }
 

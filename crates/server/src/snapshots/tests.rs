@@ -1,5 +1,5 @@
 use proconsul_services::{
-    Log, SessionClock,
+    Log,
     blocking::{Lot, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
@@ -10,14 +10,14 @@ use proconsul_structs::{
 use tokio::io::{DuplexStream, duplex};
 
 use super::{answer::GoRune, request::*, *};
-use crate::methods::Registries;
+use crate::sole_log::SoleLog;
 
 /// Serves a store that is larger than the buffers between it and a client that reads nothing.
 fn snapshots() -> Arc<Snapshots> {
     let store = Arc::new(Store::new());
     let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
-    let context = Registries::new("node", "dc1", &store, &lot, Arc::clone(&log), None, None).context;
+    let context = Arc::new(Context::new("dc1".into(), store, lot, Arc::clone(&log) as _, Arc::clone(&log) as _));
     let mut noise = 1_u64; // incompressible
     for key in 0..8 {
         let value: Vec<u8> = (0..250_000)

@@ -10,7 +10,7 @@ use proconsul_structs::operator::{
     AutopilotState, NodeStatus, SerfStatus,
 };
 
-use crate::{Appended, Consensus, ConsensusFuture, Context, autopilot::votes};
+use crate::{Consensus, ConsensusFuture, Context, autopilot::votes};
 
 fn stored(context: &Context) -> Option<AutopilotConfig> {
     context.store.snapshot().record(&[], &mut WatchSet::off()).1.map(Arc::unwrap_or_clone)
@@ -33,10 +33,7 @@ pub(super) fn set_configuration(
     request.cas &= !has_matched;
     let appended = context.log.append(Entry::Autopilot(Box::new(request)));
     Ok(Box::pin(async move {
-        let outcome = match appended {
-            Appended::Done(outcome) => outcome,
-            Appended::Pending(outcome) => outcome.await,
-        };
+        let outcome = appended.outcome().await;
         let failed = |fault: Fault| Fault::answer(format!("raft apply failed: {fault}"));
         match outcome.map_err(failed)? {
             Outcome::Error(text) => Err(failed(text.into())),

@@ -3,10 +3,7 @@ use std::sync::Arc;
 
 use proconsul_gossip::consul::wan_name;
 use proconsul_raft::{Change, Server, View};
-use proconsul_services::{
-    Appended,
-    autopilot::{Member, Observation, Presence, Step},
-};
+use proconsul_services::autopilot::{Member, Observation, Presence, Step};
 use proconsul_state::Entry;
 use proconsul_structs::{methods::status::Leader, operator::AutopilotSetConfigRequest};
 
@@ -32,10 +29,7 @@ impl Membership {
             return;
         }
         let request = AutopilotSetConfigRequest { config: self.parts.config.autopilot.clone(), ..Default::default() };
-        let outcome = match self.parts.log.append(Entry::Autopilot(Box::new(request))) {
-            Appended::Done(outcome) => outcome,
-            Appended::Pending(outcome) => outcome.await,
-        };
+        let outcome = self.parts.log.append(Entry::Autopilot(Box::new(request))).outcome().await;
         if let Err(fault) = outcome {
             tracing::debug!(%fault, "autopilot's configuration was not stored; trying again");
         }
