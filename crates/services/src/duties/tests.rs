@@ -30,7 +30,7 @@ fn service(service: Value) -> Entry {
 }
 
 fn config(entry: impl Into<ConfigEntry>) -> Entry {
-    let request = ConfigEntryRequest { op: wire(json!("upsert")), entry: entry.into().into(), ..Default::default() };
+    let request = ConfigEntryRequest { op: wire(json!("upsert")), entry: entry.into(), ..Default::default() };
     Entry::ConfigEntry(Box::new(request))
 }
 

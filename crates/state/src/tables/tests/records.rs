@@ -318,7 +318,7 @@ fn the_authority_is_set_if_it_is_as_it_was() {
     assert_eq!((serial(&mut world), serial(&mut world)), (Outcome::Number(1), Outcome::Number(2)));
     let leaf = Entry::ConnectCaLeaf(Box::new(CaLeafRequest { op: CaLeafOp::IncrementIndex, ..Default::default() }));
     assert_eq!(world.outcome(&leaf), Outcome::Number(world.index));
-    assert_eq!(crate::Tables::new().apply(9, &leaf).0, crate::Tables::new(), "Consul's snapshots have no trace of it");
+    assert_eq!(Tables::new().apply(9, &leaf).0, Tables::new(), "Consul's snapshots have no trace of it");
 }
 
 #[test]
