@@ -255,7 +255,7 @@ impl Drop for Load {
 /// Runs the Rust tests that need Go programs, with the paths of these in the environment.
 fn our_side(peers: &go::Peers) -> Result<()> {
     let started = Instant::now();
-    let status = Command::new(servers::cargo())
+    let status = servers::cargo()
         // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
         .args(["test", "--quiet", "--workspace", "--test", "interop", "--test", "interop_tls", "--", "--nocapture"])
         .env(servers::GO_SERVER_VAR, &peers.server)

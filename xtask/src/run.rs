@@ -7,7 +7,7 @@ use crate::interop::servers::{cargo, workspace_root};
 
 /// A command in the workspace's folder. `cargo` stands for the `cargo` that runs this program.
 pub(crate) fn command(program: &str, args: &[&str]) -> Command {
-    let mut command = if program == "cargo" { Command::new(cargo()) } else { Command::new(program) };
+    let mut command = if program == "cargo" { cargo() } else { Command::new(program) };
     command.args(args).current_dir(workspace_root());
     command
 }

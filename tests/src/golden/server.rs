@@ -220,7 +220,14 @@ fn built() -> Result<PathBuf> {
     let profile_dir = if dir.ends_with("deps") { dir.parent().unwrap_or(dir) } else { dir };
     let target_dir = profile_dir.parent().context("a profile's folder is in the target folder")?;
     let mut build = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    build.args(["build", "--quiet", "--package", "proconsul", "--target-dir"]).arg(target_dir);
+    // As `cargo test --workspace` has built it: with the features of tests, and without the variables that ring's build script watches.
+    build
+        .args(["build", "--quiet", "--workspace", "--bin=proconsul", "--test=released", "--target-dir"])
+        .arg(target_dir);
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        build.env_remove(name);
+    }
     if !cfg!(debug_assertions) {
         build.arg("--release");
     }

@@ -1,6 +1,6 @@
 //! Runs the crates' own criterion benches and parses their output.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
@@ -46,7 +46,7 @@ pub(crate) fn run(quick: bool) -> Outcome {
 
 /// Runs one bench of a package.
 pub(super) fn one(package: &'static str, bench: &str, quick: bool) -> Result<Vec<Micro>> {
-    let mut command = Command::new(cargo());
+    let mut command = cargo();
     command.args(["bench", "--quiet", "-p", package, "--bench", bench, "--", "--noplot"]);
     if quick {
         command.arg("--quick");

@@ -47,7 +47,7 @@ pub(super) fn run(quick: bool) -> Result<String> {
 
 /// Writes the encoded replies, counts our allocations and runs the criterion bench.
 fn ours(folder: &Path, quick: bool) -> Result<Costs> {
-    let mut example = Command::new(cargo());
+    let mut example = cargo();
     example.args(["run", "--quiet", "--release", "-p", "proconsul-structs", "--example", "codec_fixtures", "--"]);
     let counted = output(example.arg(folder).current_dir(workspace_root()))?;
     let times: BTreeMap<String, f64> = micro::one("proconsul-structs", "codec", quick)?

@@ -46,8 +46,16 @@ impl fmt::Display for Stop {
 }
 
 /// Path of the `cargo` that runs this program.
-pub(crate) fn cargo() -> String {
-    std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
+///
+/// It does not inherit this package's variables: ring's build script watches them, and all above it would be built again.
+pub(crate) fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
 }
 
 /// The folder of the workspace's `Cargo.toml`.
@@ -63,7 +71,9 @@ pub(crate) fn golden_folder() -> PathBuf {
 
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
-    build(&["-p", "proconsul", "--bin", "proconsul"], "proconsul", profile)
+    // With a test among the targets, the features are those of `cargo test --workspace`, which has built the binary.
+    let scope = if profile == Profile::Release { ["-p", "proconsul"] } else { ["--workspace", "--test=released"] };
+    build(&[scope, ["--bin", "proconsul"]].concat(), "proconsul", profile)
 }
 
 /// Builds a crate's example in the release profile and returns the path of its binary.
@@ -73,7 +83,7 @@ pub(crate) fn build_example(package: &str, example: &str) -> Result<PathBuf> {
 
 /// Runs `cargo build` with the arguments in `what`, and returns the path of the binary named `target`.
 pub(super) fn build(what: &[&str], target: &str, profile: Profile) -> Result<PathBuf> {
-    let mut command = Command::new(cargo());
+    let mut command = cargo();
     command
         .arg("build")
         .args(what)

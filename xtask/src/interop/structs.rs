@@ -27,7 +27,7 @@ pub(super) fn decoded_by_go(decoder: &Path) -> Result<()> {
 
 /// Runs an example of `proconsul-structs` and pipes its output into a program. Both have to succeed.
 fn piped(example: &str, input: Stdio, to: &mut Command) -> Result<()> {
-    let mut ours = Command::new(cargo())
+    let mut ours = cargo()
         .args(["run", "--quiet", "--example", example])
         .current_dir(workspace_root())
         .stdin(input)
