@@ -30,7 +30,7 @@ use proconsul_types::{Advice, CallInfo, Operation, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
-pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters};
+pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, servers::OtherServers};
 
 /// Time between two looks of a held call for a new leader.
 const LEADER_POLL: Duration = Duration::from_millis(20);

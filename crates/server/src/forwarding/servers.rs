@@ -1,12 +1,30 @@
 //! Other servers, by the router.
+use std::{net::SocketAddr, sync::Arc};
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::Fault;
-use proconsul_router::{Destination, Outgoing, Router};
+use proconsul_router::{Call, Destination, Outgoing, Peer, Pool, RouteError, Router};
 
 use super::{PassedOn, Servers};
 
-impl Servers for Router {
+/// Ways to other servers.
+pub(crate) struct OtherServers {
+    pub(crate) router: Router,
+    /// Sessions for writes to the leader. In the router's they would wait behind every read that is passed on.
+    pub(crate) writes: Pool,
+}
+
+impl OtherServers {
+    async fn write(&self, datacenter: &str, address: SocketAddr, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
+        let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
+        let Outgoing { method, body, timeout, repeatable, caller, .. } = call;
+        let answer = self.writes.call(&server, Call { method, body, timeout, repeatable, caller }).await;
+        answer.map_err(|cause| RouteError::Call { server, attempts: 1, cause })
+    }
+}
+
+impl Servers for OtherServers {
     fn pass_on<'a>(&'a self, to: Destination<'a>, call: &'a PassedOn) -> BoxFuture<'a, Result<Bytes, Fault>> {
         let outgoing = Outgoing {
             method: call.info.method.name,
@@ -16,6 +34,14 @@ impl Servers for Router {
             timeout: call.timeout,
             caller: Some(call.info.peer),
         };
-        Box::pin(async move { self.call(to, outgoing).await.map_err(|error| error.wire_text().into()) })
+        Box::pin(async move {
+            let answer = match to {
+                Destination::Server { datacenter, address } if !outgoing.repeatable => {
+                    self.write(datacenter, address, outgoing).await
+                }
+                _ => self.router.call(to, outgoing).await,
+            };
+            answer.map_err(|error| error.wire_text().into())
+        })
     }
 }

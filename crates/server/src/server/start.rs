@@ -8,6 +8,7 @@ use proconsul_layers::{RequestLimits, SlowCalls};
 use proconsul_msgpack::GoStr;
 use proconsul_mux::driver::{self, Listener, Settings, serve};
 use proconsul_raft::storage::FileSystem;
+use proconsul_router::{Pool, PoolOptions, TcpConnect};
 use proconsul_services::{Context, Log, SessionClock, blocking::Lot, gossip::Gossip, members::Here};
 use proconsul_state::Store;
 use proconsul_tls::watch as files;
@@ -23,7 +24,7 @@ use crate::{
     admin::{AdminSource, Bound, Facts},
     cluster::{Cluster, Replicated, node_id},
     duties::Duties,
-    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters},
+    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
     founding::{self, OwnNode},
     gossip::{AskedPools, GossipConfig, Leader, Own, PoolServices, Pools, Stock},
     grpc_ports::GrpcPorts,
@@ -171,9 +172,10 @@ impl Server {
             }
         };
 
+        let writes = Pool::new(TcpConnect::new(here.datacenter.as_str(), Some(tls.clone())), PoolOptions::default());
         let forwarder = router.clone().map(|router| {
             Arc::new(Forwarder {
-                servers: Arc::new(router),
+                servers: Arc::new(OtherServers { router, writes: writes.clone() }),
                 leadership: Arc::clone(&context.leadership),
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(&config),
@@ -233,6 +235,7 @@ impl Server {
         }));
         let background_tasks = vec![
             leading,
+            tokio::spawn(async move { writes.run().await }),
             tokio::spawn(Arc::clone(&lot).run()),
             tokio::spawn(Arc::clone(&feed).run()),
             tokio::spawn(methods::remove_expired(slow)),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     port::{connect, promptly, until},
     replication::answers_raft,
-    support::Cluster,
+    support::{Cluster, call, set},
 };
 
 #[tokio::test]
@@ -36,4 +36,16 @@ async fn an_address_at_its_limit_of_connections_still_reaches_raft() {
     }
     assert!((1..=3).contains(&held.len()), "calls get nothing of the reserve");
     assert!(answers_raft(server, &Via::Plain).await);
+}
+
+#[tokio::test]
+async fn a_follower_passes_writes_on_apart_from_reads() {
+    let cluster = Cluster::start(2, |_| ()).await;
+    let leader = cluster.leader().await;
+    let (leader, follower) = (cluster.server(leader), cluster.server(1 - leader));
+    let large = "x".repeat(100_000);
+    call(follower, "KVS.Get", json!({"Key": large})).await.unwrap();
+    set(follower, "k", &large).await;
+    let sessions = leader.registry().entries().into_iter().filter(|entry| entry.label() == "rpc_multi");
+    assert_eq!(sessions.filter(|session| session.bytes_in() > 100_000).count(), 2);
 }
