@@ -49,7 +49,7 @@ pub enum Bootstrap {
 /// Highest role that a server takes in a datacenter that has Consul servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MixedRole {
-    /// It joins without a vote. If it has one, as a founder of the cluster, it acts as [`Voter`](Self::Voter).
+    /// It joins without a vote. Once it has had one, as a founder has, it acts as [`Voter`](Self::Voter).
     #[default]
     NonVoter,
     /// It votes, and leads unless it lacks a leader's duty that the cluster uses.

@@ -62,11 +62,14 @@ pub(crate) struct Membership {
     state: watch::Sender<Arc<AutopilotState>>,
     member_changes: watch::Sender<()>,
     is_leaving: AtomicBool,
+    /// This server has had a vote with its data directory.
+    has_voted: AtomicBool,
 }
 
 impl Membership {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         Arc::new(Self {
+            has_voted: AtomicBool::new(parts.config.data_dir.join(mixed::VOTER_FILE).exists()),
             parts,
             autopilot: Mutex::default(),
             observed: watch::Sender::new(None),
@@ -82,6 +85,7 @@ impl Membership {
             let (mut looks, mut warnings) = (self.looks(), Warnings::default());
             loop {
                 self.parts.raft.set_reluctant(self.is_leaving.load(Relaxed) || !self.successors().is_empty());
+                self.remember_vote().await;
                 self.observe().await;
                 warnings.set(self.restraint());
                 looks.next().await;

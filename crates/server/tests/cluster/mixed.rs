@@ -118,3 +118,19 @@ async fn a_leader_hands_over_to_consul_once_the_cluster_uses_a_duty_that_it_lack
     use_the_mesh(&cluster).await;
     until("Consul to lead", async || consul.leads()).await;
 }
+
+#[tokio::test]
+async fn a_server_that_lost_its_vote_under_consul_asks_for_it_again_also_after_a_restart() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    let (consul, id) = (add_consul(&cluster).await, cluster.raft(0).id().to_owned());
+    until("the vote to be noted", async || cluster.setups[0].cluster.data_dir.join("voter").exists()).await;
+    cluster.raft(0).transfer(Some(consul.id())).await.unwrap();
+    until("Consul to lead", async || consul.leads()).await;
+    consul.change(Change::Demote(id.clone())).await.unwrap();
+    let demotion = consul.view().configuration_index;
+    until("the demotion to arrive", async || consul.progress().followers[0].matched >= demotion).await;
+    cluster.stop(0).await;
+    cluster.resume(0).await;
+    assert!(!cluster.raft(0).view().configuration.is_voter(&id));
+    call(cluster.server(0), "Status.RaftStats", json!({})).await.unwrap();
+}

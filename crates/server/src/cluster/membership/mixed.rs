@@ -2,17 +2,38 @@
 //!
 //! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
 //! `Status.RaftStats` is never healthy.
-use proconsul_raft::{Server, View};
+use std::sync::atomic::Ordering::Relaxed;
+
+use proconsul_raft::{
+    Server, View,
+    storage::{FileSystem, write_durably},
+};
 use proconsul_services::{
     Consensus,
     autopilot::{Member, Presence},
     duties::{self, Duty},
 };
+use tokio::task::spawn_blocking;
 
 use super::Membership;
 use crate::cluster::MixedRole;
 
+/// Empty file in the data directory of a server that has had a vote.
+pub(super) const VOTER_FILE: &str = "voter";
+
 impl Membership {
+    /// Notes on disk that this server votes. Consul removes a voter that is down for seconds, and takes it back without a vote; it
+    /// must not decline its promotion then.
+    pub(super) async fn remember_vote(&self) {
+        let raft = &self.parts.raft;
+        if raft.view().configuration.is_voter(raft.id()) && !self.has_voted.swap(true, Relaxed) {
+            let path = self.parts.config.data_dir.join(VOTER_FILE);
+            if let Ok(Err(error)) = spawn_blocking(move || write_durably(&FileSystem, &path, &[])).await {
+                tracing::warn!(%error, "this server's vote was not noted; set mixed_cluster_role to keep it among Consul servers");
+            }
+        }
+    }
+
     /// Lists the living Consul voters, the healthy ones first, if one of them must lead in this server's place.
     pub(crate) fn successors(&self) -> Vec<String> {
         let (view, mut consuls) = (self.parts.raft.view(), self.members());
@@ -31,6 +52,7 @@ impl Membership {
     pub(crate) fn withholds_stats(&self) -> Option<String> {
         let remedy = match (self.parts.config.read_replica, self.parts.config.mixed_role) {
             (true, _) => "it is a read replica",
+            (false, MixedRole::NonVoter) if self.has_voted.load(Relaxed) => return None,
             (false, MixedRole::NonVoter) => "for a vote, restart it with mixed_cluster_role = \"voter\"",
             (false, MixedRole::Voter | MixedRole::Leader) => return None,
         };
