@@ -24,6 +24,7 @@ use futures_util::future::BoxFuture;
 use proconsul_client::{Cause, Next, Options, Retries, changes_nothing, lifetime};
 use proconsul_msgpack::{GoStr, Wire};
 use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Reply};
+use proconsul_raft::Raft;
 use proconsul_router::{Destination, waits_for_news};
 use proconsul_services::{Elsewhere, Leadership};
 use proconsul_types::{Advice, CallInfo, Operation, WireText};
@@ -66,6 +67,8 @@ impl PassedOn {
 pub(crate) struct Forwarder {
     pub(crate) servers: Arc<dyn Servers>,
     pub(crate) leadership: Arc<dyn Leadership>,
+    /// `None`: the server keeps its data in memory.
+    pub(crate) raft: Option<Raft>,
     /// Datacenter of this server.
     pub(crate) datacenter: GoStr,
     /// Time limits of calls, and the time for which one waits for a leader.
@@ -152,9 +155,16 @@ impl Forwarder {
     fn leader(&self) -> Result<SocketAddr, Fault> {
         let leader = self.leadership.facts().leader;
         if leader.is_empty() {
-            return Err(WireText::NO_LEADER.into());
+            return self.relay().ok_or_else(|| WireText::NO_LEADER.into());
         }
         leader.to_str_lossy().parse().map_err(|_| WireText::LEADER_NOT_TRACKED.into())
+    }
+
+    /// A voter that finds the leader for this server, if this one was removed: it hears of no leader while its clients drain.
+    fn relay(&self) -> Option<SocketAddr> {
+        let raft = self.raft.as_ref()?;
+        let configuration = Some(raft.view().configuration).filter(|servers| servers.server(raft.id()).is_none())?;
+        configuration.voters().last()?.address.parse().ok()
     }
 
     fn passed_on(&self, Call { info, body }: Call<'_>) -> PassedOn {

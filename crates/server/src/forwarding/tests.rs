@@ -76,6 +76,7 @@ fn server(leads: bool, leader: &'static str) -> Server {
     proconsul_services::register(&mut registry, &Arc::new(context));
     let others = Arc::new(Script::default());
     let forwarder = Forwarder {
+        raft: None,
         servers: Arc::clone(&others) as _,
         leadership: Arc::clone(&role) as _,
         datacenter: "dc1".into(),

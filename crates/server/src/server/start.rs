@@ -177,6 +177,7 @@ impl Server {
             Arc::new(Forwarder {
                 servers: Arc::new(OtherServers { router, writes: writes.clone() }),
                 leadership: Arc::clone(&context.leadership),
+                raft: log.raft().cloned(),
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(&config),
             })

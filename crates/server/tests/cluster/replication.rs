@@ -145,6 +145,16 @@ async fn writes_wait_for_the_next_leader() {
 }
 
 #[tokio::test]
+async fn a_server_that_has_left_passes_calls_on_until_it_stops() {
+    let cluster = Cluster::start(3, |_| ()).await;
+    let [leader, left, _] = cluster.roles().await;
+    cluster.server(left).leave().await;
+    until("it to forget the leader", async || cluster.raft(left).view().leader.is_none()).await;
+    set(cluster.server(left), "k", "v").await;
+    assert_eq!(stale(cluster.server(leader), "k").await, "v");
+}
+
+#[tokio::test]
 async fn raft_runs_in_tls_and_for_servers_only() {
     let certs = Certs::new();
     let cluster = Cluster::start(2, |setup| setup.config.tls = certs.strict("server")).await;
