@@ -53,11 +53,11 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Returns the frame with which `bytes` begin, if it is whole.
+    /// Returns the frame with which `bytes` begin, if it is whole. No frame is written without a record, and readers count on that.
     pub(super) fn parse(bytes: &'a [u8], salt: Salt) -> Option<Self> {
         let (header, rest) = bytes.split_at_checked(HEADER_BYTES)?;
         let mut header = &header.strip_prefix(&salt)?[4..];
-        let records = rest.get(..usize::try_from(header.get_u64_le()).ok()?)?;
+        let records = rest.get(..usize::try_from(header.get_u64_le()).ok()?).filter(|records| !records.is_empty())?;
         has_checksum(&bytes[SALT_BYTES..HEADER_BYTES + records.len()])
             .then(|| Self { committed: header.get_u64_le(), records })
     }
