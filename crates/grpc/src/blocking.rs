@@ -4,13 +4,13 @@
 //! Source: Consul 1.21, blocking queries over gRPC (peerings are read so).
 use std::sync::Arc;
 
-use proconsul_services::Context;
+use proconsul_services::{Context, ReadWaiters};
 use proconsul_state::{Snapshot, WatchSet};
 use proconsul_structs::GoDuration;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Response, Status, metadata::MetadataValue};
 
-use crate::{options::Asked, read_waiters::ReadWaiters};
+use crate::options::Asked;
 
 /// Result of one read of the store.
 pub(crate) struct Found<T> {

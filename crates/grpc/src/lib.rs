@@ -15,7 +15,6 @@ mod other_datacenters; // calls for other datacenters
 mod peer_stream; // streams of peered clusters
 mod peering; // stored peerings
 mod reach; // restriction of peered clusters to one service
-mod read_waiters; // reads that wait for a change in the store
 mod reflection; // names and descriptors of the services
 mod registered; // services on their surfaces
 mod resource; // resource service of the v2 API
@@ -37,8 +36,8 @@ pub use proconsul_grpc_server::{
     KEEPALIVE_TIMEOUT, MethodFilter, PASSED_ON_BYTES_MAX, PENDING_RESETS_MAX, Peer, Refusal, Surface,
     UNFINISHED_BYTES_MAX,
 };
+pub use proconsul_services::WAITING_MAX;
 pub use reach::Reach;
-pub use read_waiters::WAITING_MAX;
 pub use registered::{Deps, Surfaces};
 pub use resource::{Reaper, SECOND_PASS_DELAY, WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, WATCHES_MAX};
 pub use server_discovery::READY_SERVERS_EVERY;

@@ -14,7 +14,7 @@ use proconsul_proto::pbpeering::{
     TrustBundleListByServiceRequest, TrustBundleListByServiceResponse, TrustBundleReadRequest, TrustBundleReadResponse,
     peering_service_server::PeeringService,
 };
-use proconsul_services::{Access, Context};
+use proconsul_services::{Access, Context, ReadWaiters};
 use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
 use proconsul_structs::{
     config_entry::{ConfigEntry, ExportedServices},
@@ -28,7 +28,6 @@ use crate::{
     append::append,
     blocking::{self, Found},
     options::{self, Asked},
-    read_waiters::ReadWaiters,
 };
 
 /// Kind of service that sees the trust bundles of all peers.

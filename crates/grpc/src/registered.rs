@@ -15,7 +15,7 @@ use proconsul_proto_public::{
     pbresource::resource_service_server::ResourceServiceServer,
     pbserverdiscovery::server_discovery_service_server::ServerDiscoveryServiceServer,
 };
-use proconsul_services::{Consensus, Context, SoleServer};
+use proconsul_services::{Consensus, Context, Features, ReadWaiters, Services, SoleServer};
 use proconsul_types::{
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
@@ -32,7 +32,6 @@ use crate::{
     operator::Operator,
     peer_stream::PeerStreams,
     peering::Peerings,
-    read_waiters::ReadWaiters,
     reflection,
     resource::{Forwarding, Reaper, Resources, Watches},
     routing::Routing,
@@ -58,6 +57,12 @@ pub struct Deps {
     pub slow: Arc<SlowCalls>,
     /// Rate limits, shared with net/rpc.
     pub limits: Arc<RequestLimits>,
+}
+
+impl Deps {
+    fn default_services(&self) -> Arc<Services> {
+        Services::new((*self.context).clone(), Features::default())
+    }
 }
 
 /// All surfaces of a server.
@@ -100,7 +105,7 @@ impl Surfaces {
     /// # Errors
     /// As [`new`](Self::new).
     pub fn with_other_datacenters(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>) -> Result<Self, Error> {
-        Self::build(deps, others, None)
+        Self::of_services(deps, &deps.default_services(), others, None)
     }
 
     /// As [`with_other_datacenters`](Self::with_other_datacenters), for a server of a cluster: it passes calls on to the leader,
@@ -109,10 +114,20 @@ impl Surfaces {
     /// # Errors
     /// As [`new`](Self::new).
     pub fn in_cluster(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>, cluster: Cluster) -> Result<Self, Error> {
-        Self::build(deps, others, Some(cluster))
+        Self::of_services(deps, &deps.default_services(), others, Some(cluster))
     }
 
-    fn build(deps: &Deps, others: Option<Arc<dyn OtherDatacenters>>, cluster: Option<Cluster>) -> Result<Self, Error> {
+    /// Surfaces with these ACLs and this service mesh, whose context must be that of `deps`. `others` and `cluster`: see
+    /// [`in_cluster`](Self::in_cluster).
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn of_services(
+        deps: &Deps,
+        services: &Arc<Services>,
+        others: Option<Arc<dyn OtherDatacenters>>,
+        cluster: Option<Cluster>,
+    ) -> Result<Self, Error> {
         let consensus: Arc<dyn Consensus> = match &cluster {
             Some(cluster) => Arc::clone(&cluster.consensus),
             None => Arc::new(SoleServer::new(&deps.context, &deps.node_id, deps.version)),

@@ -28,7 +28,7 @@ mod tree; // a file's content, in any language
 
 use std::path::{Path, PathBuf};
 
-use proconsul_server::{Config, GossipConfig};
+use proconsul_server::{Config, Features, GossipConfig};
 use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, Tls};
 
 pub(crate) use {
@@ -50,6 +50,8 @@ use settings::Settings;
 pub(crate) struct Loaded {
     /// Settings of the server.
     pub(crate) server: Config,
+    /// Settings of ACLs and of the service mesh.
+    pub(crate) features: Features,
     /// Settings of the gossip pools.
     pub(crate) gossip: GossipConfig,
     /// Settings of the cluster, in [`Mode::Clustered`].
@@ -121,10 +123,13 @@ pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });
     }
-    let Settings { server, mut gossip, log_level, admin, tls, is_server, .. } = settings;
+    let Settings { server, features, mut gossip, log_level, admin, tls, is_server, .. } = settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
     let gossip = gossip.build(cluster.as_ref().map(|cluster| cluster.config.data_dir.clone()), &mut warnings);
-    (Loaded { server, gossip, cluster, leave, log_level, admin, warnings, is_server, tls, cloud_joins }, errors)
+    (
+        Loaded { server, features, gossip, cluster, leave, log_level, admin, warnings, is_server, tls, cloud_joins },
+        errors,
+    )
 }
 
 impl Loaded {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use proconsul_server::{Config, GossipConfig, Server, StopReason};
+use proconsul_server::{Config, Server, Setup, StopReason};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -54,11 +54,16 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     let metrics = telemetry::install()?;
     let restore = arguments.restore.as_deref().map(crate::snapshot::load).transpose()?;
     let config = Config { admin: loaded.admin.listeners(), restore, ..loaded.server };
+    let mut setup = Setup::default();
+    setup.recorded = Some(Arc::new(metrics.clone()));
+    setup.gossip = Some(loaded.gossip);
+    setup.cluster = loaded.cluster.as_ref().map(|cluster| cluster.config.clone());
+    setup.features = loaded.features;
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("failed to start the runtime")?
-        .block_on(serve(config, (loaded.gossip, loaded.cluster, loaded.leave), arguments, json, metrics))
+        .block_on(serve(config, (setup, loaded.cluster, loaded.leave), arguments, json, metrics))
 }
 
 /// Reads the configuration files, with the flags on top, and checks the members and certificates that they name.
@@ -93,7 +98,7 @@ fn make(directory: &Path) -> io::Result<()> {
 
 async fn serve(
     config: Config,
-    (gossip, cluster, leave): (GossipConfig, Option<Clustered>, LeaveOn),
+    (setup, cluster, leave): (Setup, Option<Clustered>, LeaveOn),
     arguments: ServerArguments,
     json: bool,
     metrics: MemoryRecorder,
@@ -103,11 +108,7 @@ async fn serve(
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
     let mut dump = signal(SignalKind::user_defined1())?;
-    let recorded = Arc::new(metrics.clone());
-    let server = match &cluster {
-        Some(cluster) => Server::start_clustered(config, Some(recorded), gossip, cluster.config.clone()).await?,
-        None => Server::start_gossiping(config, Some(recorded), gossip).await?,
-    };
+    let server = Server::start_with_setup(config, setup).await?;
     announce::announce(&server, cluster.as_ref(), json)?;
     let arguments = Arc::new(arguments);
     let leaves = loop {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, future::BoxFuture};
 use proconsul_gossip::Event;
 use proconsul_grpc::Reaper;
-use proconsul_services::Context;
+use proconsul_services::{Context, Services};
 use tokio::{sync::mpsc::Receiver, task::JoinSet};
 use tracing::Instrument;
 
@@ -12,7 +12,7 @@ use crate::{cluster::Cluster, gossip::Leader, tombstones};
 
 /// Parts of a server that its duties work with.
 pub(crate) struct Duties {
-    pub(crate) context: Arc<Context>,
+    pub(crate) services: Arc<Services>,
     pub(crate) reaper: Reaper,
     /// `None`: the server has no gossip.
     pub(crate) members: Option<Leader>,
@@ -21,7 +21,7 @@ pub(crate) struct Duties {
 impl Duties {
     /// Starts every duty; they end with the set. `events`: those of the datacenter's pool. `cluster`: `None` in `--dev`.
     pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
-        let Context { store, log, session_clock, coordinates, .. } = &*self.context;
+        let Context { store, log, session_clock, coordinates, .. } = &*self.services.context;
         // In the order of Consul 1.21.4, `establishLeadership`. The duties that are missing here are in `duties::LACKING`.
         let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
             ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
@@ -36,6 +36,7 @@ impl Duties {
         let named = |(name, duty): (&str, Option<BoxFuture<'static, ()>>)| {
             Some(duty?.instrument(tracing::debug_span!("duty", name)))
         };
-        duties.into_iter().filter_map(named).collect()
+        let others = self.services.duties().into_iter().map(|(name, duty)| (name, Some(duty)));
+        others.chain(duties).filter_map(named).collect()
     }
 }

@@ -23,10 +23,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_client::{Cause, Next, Options, Retries, changes_nothing, lifetime};
 use proconsul_msgpack::{GoStr, Wire};
-use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Reply};
+use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Registry, Reply};
 use proconsul_raft::Raft;
 use proconsul_router::{Destination, waits_for_news};
-use proconsul_services::{Elsewhere, Leadership};
+use proconsul_services::{Elsewhere, Entrance, Leadership};
 use proconsul_types::{Advice, CallInfo, Operation, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
@@ -193,6 +193,16 @@ fn reply(body: Bytes) -> Answer {
 impl Forward {
     pub(crate) fn new(dispatch: Dispatch, forwarder: Option<Arc<Forwarder>>) -> Self {
         Self { dispatch, forwarder }
+    }
+
+    pub(crate) fn registry(&self) -> Arc<Registry> {
+        self.dispatch.registry()
+    }
+
+    /// Way of the server's own calls into these handlers.
+    pub(crate) fn entrance(&self) -> Arc<Entrance> {
+        let methods = self.clone();
+        Arc::new(move |call| methods.clone().call(call))
     }
 
     /// Passes on a call of a method that has no handler here: to its datacenter, or to a leader that may be Consul.

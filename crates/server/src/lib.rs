@@ -17,6 +17,7 @@ mod rpc_port; // connections of the server port after route detection
 mod secure; // TLS settings, certificate files, generated certificate
 mod server; // start and stop
 mod server_log; // the log of a server, in memory or replicated
+mod setup; // optional parts of a server
 mod snapshots; // type byte 5: save and restore of snapshots
 mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start
@@ -35,7 +36,9 @@ pub use gossip::{
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
 pub use methods::Handlers;
 pub use proconsul_layers::{LimitMode, RequestRates};
+pub use proconsul_services::Features;
 pub use server::{Server, StopReason};
+pub use setup::Setup;
 pub use snapshots::{
     DRAIN_TIME_MAX, REQUEST_BYTES_MAX, RESTORES_OPEN_MAX, SAVES_OPEN_MAX, SNAPSHOT_IDLE_MAX, SNAPSHOTS_AT_ONCE,
     read_snapshot,

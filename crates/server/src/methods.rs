@@ -6,16 +6,12 @@ use proconsul_netrpc::{
     Registry,
     server::{Limits, Server},
 };
-use proconsul_services::{Consensus, Context, SoleServer, gossip::Gossip};
+use proconsul_services::{Consensus, Services, SoleServer, gossip::Gossip};
 use proconsul_structs::METHODS;
 use proconsul_types::Listener;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::{
-    CONSUL_VERSION,
-    cluster::Cluster,
-    forwarding::{Forward, Forwarder},
-};
+use crate::{CONSUL_VERSION, cluster::Cluster, forwarding::Forward};
 
 /// Handlers of net/rpc behind every middleware layer.
 pub type Handlers = Stack<Forward>;
@@ -31,11 +27,12 @@ pub(crate) struct Registries {
 impl Registries {
     /// Registers the methods of the server with the node id `id`. `gossip`: for methods that reach other members.
     pub(crate) fn new(
-        context: &Arc<Context>,
+        services: &Arc<Services>,
         id: &str,
         gossip: Option<&Arc<dyn Gossip>>,
         cluster: Option<&Arc<Cluster>>,
     ) -> Self {
+        let context = &services.context;
         let mut rpc = Registry::new(&METHODS, Listener::Rpc);
         match gossip {
             Some(gossip) => proconsul_services::register_with_gossip(&mut rpc, context, gossip),
@@ -51,23 +48,20 @@ impl Registries {
         proconsul_services::register_consensus(&mut rpc, context, &consensus);
         let mut insecure = Registry::new(&METHODS, Listener::Insecure);
         proconsul_services::register_insecure(&mut insecure, context);
+        services.register(&mut rpc, &mut insecure);
         Self { rpc, insecure }
     }
 }
 
 /// Builds a server of these methods behind every middleware layer. `slow` keeps the slowest calls, and calls count against `rates`.
-/// `forwarder`: for calls that other servers answer.
 pub(crate) fn server(
-    registry: Registry,
+    methods: Forward,
     limits: &Limits,
     slow: &Arc<SlowCalls>,
     rates: &Arc<RequestLimits>,
-    forwarder: Option<Arc<Forwarder>>,
 ) -> Server<Handlers> {
-    let dispatch = registry.into_service();
-    let registry = dispatch.registry();
-    let handlers =
-        stack(Forward::new(dispatch, forwarder), METHODS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
+    let registry = methods.registry();
+    let handlers = stack(methods, METHODS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
     Server::new(handlers, registry, limits.clone())
 }
 

@@ -13,7 +13,7 @@ use proconsul_mux::{ROUTES, Row, Then, TlsPolicy, driver};
 use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
 use proconsul_services::{
-    Context,
+    Context, Entrance, Features, Services,
     blocking::{Lot, QueryTimes},
     events::Feed,
 };
@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use crate::{
-    CONSUL_VERSION, ClusterConfig, Config, StartError,
+    CONSUL_VERSION, ClusterConfig, Config, Setup, StartError,
     admin::Admins,
     cluster::Cluster,
     gossip::{GossipConfig, Pools},
@@ -57,6 +57,9 @@ pub struct Server {
     advertised: SocketAddr,
     node_name: String,
     datacenter: String,
+    services: Arc<Services>,
+    /// Keeps the way of the server's own calls open.
+    _entrance: Arc<Entrance>,
     lot: Arc<Lot>,
     feed: Arc<Feed>,
     store: Arc<Store>,
@@ -101,7 +104,7 @@ impl Server {
         recorded: Option<Arc<dyn Recorded>>,
         gossip: GossipConfig,
     ) -> Result<Self, StartError> {
-        Box::pin(Self::start_all(config, recorded, Some(gossip), None)).await
+        Self::start_with_setup(config, Setup { recorded, gossip: Some(gossip), ..Setup::default() }).await
     }
 
     /// As [`start`](Self::start), in a process that keeps its metrics in `recorded`. The admin listeners serve these metrics and the
@@ -110,7 +113,7 @@ impl Server {
     /// # Errors
     /// See [`StartError`].
     pub async fn start_with(config: Config, recorded: Option<Arc<dyn Recorded>>) -> Result<Self, StartError> {
-        Box::pin(Self::start_all(config, recorded, None, None)).await
+        Self::start_with_setup(config, Setup { recorded, ..Setup::default() }).await
     }
 
     /// As [`start_gossiping`](Self::start_gossiping), for a server that keeps its data in a directory and replicates it. It has
@@ -124,8 +127,28 @@ impl Server {
         gossip: GossipConfig,
         cluster: ClusterConfig,
     ) -> Result<Self, StartError> {
-        let gossip = GossipConfig { data_dir: Some(cluster.data_dir.clone()), ..gossip };
-        Box::pin(Self::start_all(config, recorded, Some(gossip), Some(cluster))).await
+        let setup = Setup { recorded, gossip: Some(gossip), cluster: Some(cluster), ..Setup::default() };
+        Self::start_with_setup(config, setup).await
+    }
+
+    /// Starts a server with any of its optional parts: gossip, a cluster, ACLs, settings of the service mesh.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_with_setup(config: Config, mut setup: Setup) -> Result<Self, StartError> {
+        if let (Some(gossip), Some(cluster)) = (&mut setup.gossip, &setup.cluster) {
+            gossip.data_dir = Some(cluster.data_dir.clone());
+            setup.features.acl.data_dir = Some(cluster.data_dir.clone());
+            if setup.features.primary_datacenter.is_empty() {
+                setup.features.primary_datacenter.clone_from(&cluster.primary_datacenter);
+            }
+        }
+        Box::pin(Self::start_all(config, setup)).await
+    }
+
+    /// ACLs and service mesh of this server.
+    pub fn services(&self) -> &Arc<Services> {
+        &self.services
     }
 
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
@@ -133,10 +156,11 @@ impl Server {
         let store = Arc::new(Store::new());
         let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
         let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
-        let context = Arc::new(Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log));
-        let Registries { rpc, insecure } = Registries::new(&context, "", None, None);
+        let context = Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log);
+        let services = Services::new(context, Features::default());
+        let Registries { rpc, insecure } = Registries::new(&services, "", None, None);
         let grpc = Surfaces::new(&Deps {
-            context,
+            context: Arc::clone(&services.context),
             node_id: "".into(),
             version: CONSUL_VERSION,
             dns: Arc::default(),

@@ -4,11 +4,12 @@ use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, Store};
-use proconsul_structs::{RpcInfo, coordinate::DatacenterMap, query::QueryOptions};
+use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap, query::QueryOptions};
 use proconsul_types::WireText;
 
 use crate::{
     AllowAll, Authorizers, CoordinateUpdates, Rights, SESSION_TTL_MIN, SessionClock, blocking::Lot, events::Feed,
+    is_unresolved,
 };
 
 /// State of an entry that was submitted to the log.
@@ -177,6 +178,17 @@ impl Context {
     #[must_use]
     pub fn with_authorizers(self, authorizers: Arc<dyn Authorizers>) -> Self {
         Self { authorizers, ..self }
+    }
+
+    /// Resolves a token, and waits for the leader or the primary datacenter if only they can know it.
+    ///
+    /// # Errors
+    /// There is no such token.
+    pub async fn rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
+        match self.authorizers.of(token) {
+            Err(fault) if is_unresolved(&fault) => self.authorizers.fetch(token).await,
+            resolved => resolved,
+        }
     }
 
     /// Checks that a request is for this datacenter. An empty name means this one.

@@ -3,10 +3,12 @@
 //! Services depend on narrow traits ([`Log`], [`Leadership`], [`Gossip`]) and answer from an immutable snapshot of the store.
 //! Start at [`register`]. Connections, calls and answers are `proconsul-netrpc`'s; the effect of log entries on the store is
 //! `proconsul-state`'s.
+pub mod acl; // ACL: tokens, policies and roles, and the rights that they give
 mod at_once; // methods that neither wait nor write
 mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
 pub mod autopilot; // health of servers, and the changes of membership that follow
+mod awaiting; // methods that run as a future
 pub mod blocking; // blocking queries: parked as data, evaluated once for identical requests
 mod catalog; // Catalog: nodes and services
 pub mod central; // central proxy settings from config entries
@@ -15,6 +17,7 @@ mod coordinate; // Coordinate: network coordinates of nodes
 pub mod duties; // duties of a leader that this server lacks
 mod echo; // errors that repeat the caller's input
 pub mod events; // events of state changes, by topic and subject
+mod features; // settings of ACLs and of the service mesh
 mod filter; // fields that filter expressions can select
 mod fragments; // cache of encoded list elements
 pub mod gossip; // trait for the gossip of a server
@@ -24,8 +27,11 @@ mod kvs; // KVS: the key-value store
 pub mod members; // members of the datacenter's pool as catalog entries
 mod near; // sorts answers by network distance
 mod operator; // Operator: Raft, autopilot and usage counts
+mod own_calls; // calls that a server makes itself
+mod read_waiters; // tasks that wait for a change in the store
 mod reads; // catalog reads for other parts of this process
 mod rights; // access checks
+mod services; // ACLs and the service mesh, assembled
 mod session; // Session: sessions that lock keys
 mod session_clock; // session expiry and lock delays
 mod status; // Status: leader and peers
@@ -44,13 +50,17 @@ pub use context::{
 pub use coordinate::{
     COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates, PENDING_NAME_BYTES_MAX,
 };
+pub use features::Features;
 pub use fragments::{FRAGMENT_BYTES_MAX, FRAGMENTS_BYTES_MAX};
 use gossip::Gossip;
 pub use internal::MANUAL_VIRTUAL_IPS_MAX;
 pub use operator::{Consensus, ConsensusFuture, SoleServer, register_consensus};
+pub use own_calls::{Entrance, OwnCalls};
 use proconsul_netrpc::Registry;
+pub use read_waiters::{ReadWaiters, WAITING_MAX, Waiter};
 pub use reads::{Reader, Reads};
-pub use rights::{Access, AllowAll, Authorizer, Authorizers, Rights};
+pub use rights::{Access, AllowAll, Authorizer, Authorizers, Rights, is_unresolved};
+pub use services::{Services, Task};
 pub use session_clock::{
     ENDINGS_MAX, LOCK_DELAYS_MAX, RETRY_FIRST, RETRY_MAX, SESSION_TTL_MAX, SESSION_TTL_MIN, SESSION_TTL_MULTIPLIER,
     SessionClock,

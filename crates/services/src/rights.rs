@@ -4,6 +4,7 @@
 //! it is resolved from the token once a call. With ACLs off ([`AllowAll`]) everything is allowed, and lists are not scanned.
 use std::{fmt, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::Token;
@@ -159,6 +160,14 @@ pub trait Authorizers: Send + Sync {
     /// # Errors
     /// There is no such token.
     fn of(&self, token: Option<&Token>) -> Result<Rights, Fault>;
+
+    /// Asks other servers for a token that [`of`](Self::of) refused with `WireText::ACL_UNRESOLVED`. Afterwards `of` has an answer.
+    ///
+    /// # Errors
+    /// There is no such token.
+    fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
+        Box::pin(std::future::ready(self.of(token)))
+    }
 }
 
 /// Authorizer that allows everything: ACLs are off.
@@ -210,6 +219,11 @@ impl Rights {
         self.0.as_ref().is_some_and(|authorizer| authorizer.accessor().is_none())
     }
 
+    /// Accessor id of the caller's token; `None` for the anonymous caller, and with ACLs off.
+    pub fn accessor(&self) -> Option<GoStr> {
+        self.0.as_ref()?.accessor()
+    }
+
     /// Requires an access.
     ///
     /// # Errors
@@ -236,6 +250,11 @@ impl fmt::Debug for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "Rights(..)" } else { "Rights(all)" })
     }
+}
+
+/// True if a fault says that the token must be fetched first, see [`Authorizers::fetch`]. The call has changed nothing then.
+pub fn is_unresolved(fault: &Fault) -> bool {
+    fault.text == proconsul_types::WireText::ACL_UNRESOLVED.as_str()
 }
 
 fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {

@@ -92,6 +92,40 @@ macro_rules! metrics {
 }
 
 metrics! {
+    ACL_RESOLVE_TOKEN = "acl.ResolveToken", Histogram, Milliseconds, [],
+        "from a token to its rights, for tokens whose rights were not kept";
+    ACL_AUTHMETHOD_DELETE = "acl.authmethod.delete", Histogram, Milliseconds, [],
+        "from a call of `ACL.AuthMethodDelete` to its answer";
+    ACL_AUTHMETHOD_UPSERT = "acl.authmethod.upsert", Histogram, Milliseconds, [],
+        "from a call of `ACL.AuthMethodSet` to its answer";
+    ACL_BINDINGRULE_DELETE = "acl.bindingrule.delete", Histogram, Milliseconds, [],
+        "from a call of `ACL.BindingRuleDelete` to its answer";
+    ACL_BINDINGRULE_UPSERT = "acl.bindingrule.upsert", Histogram, Milliseconds, [],
+        "from a call of `ACL.BindingRuleSet` to its answer";
+    ACL_DRY_RUN_DENIED = "acl.dry_run.denied", Counter, Count, ["permission"],
+        "accesses that `acl.dry_run` let pass, and that a default policy of `deny` would refuse";
+    ACL_LOGIN = "acl.login", Histogram, Milliseconds, [],
+        "from a call of `ACL.Login` to its answer";
+    ACL_LOGOUT = "acl.logout", Histogram, Milliseconds, [],
+        "from a call of `ACL.Logout` to its answer";
+    ACL_POLICY_DELETE = "acl.policy.delete", Histogram, Milliseconds, [],
+        "from a call of `ACL.PolicyDelete` to its answer";
+    ACL_POLICY_UPSERT = "acl.policy.upsert", Histogram, Milliseconds, [],
+        "from a call of `ACL.PolicySet` to its answer";
+    ACL_ROLE_DELETE = "acl.role.delete", Histogram, Milliseconds, [],
+        "from a call of `ACL.RoleDelete` to its answer";
+    ACL_ROLE_UPSERT = "acl.role.upsert", Histogram, Milliseconds, [],
+        "from a call of `ACL.RoleSet` to its answer";
+    ACL_TOKEN_CACHE_HIT = "acl.token.cache_hit", Counter, Count, [],
+        "tokens of another server that were taken from the cache";
+    ACL_TOKEN_CACHE_MISS = "acl.token.cache_miss", Counter, Count, [],
+        "tokens that were asked of the leader or of the primary datacenter";
+    ACL_TOKEN_CLONE = "acl.token.clone", Histogram, Milliseconds, [],
+        "from a call of `ACL.TokenClone` to its answer";
+    ACL_TOKEN_DELETE = "acl.token.delete", Histogram, Milliseconds, [],
+        "from a call of `ACL.TokenDelete` to its answer";
+    ACL_TOKEN_UPSERT = "acl.token.upsert", Histogram, Milliseconds, [],
+        "from a call of `ACL.TokenSet` to its answer";
     AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener"],
         "until the certificate that a listener shows expires, or the first of its chain; below zero once it has";
     AUTOPILOT_FAILURE_TOLERANCE = "autopilot.failure_tolerance", Gauge, Count, [],
@@ -106,6 +140,12 @@ metrics! {
         "from a call of `Catalog.Register` to its answer";
     CATALOG_SERVICE_QUERY = "catalog.service.query", Counter, Count, [],
         "calls of `Catalog.ServiceNodes` for a service or an address, other than refused ones";
+    CONFIG_ENTRY_APPLY = "config_entry.apply", Histogram, Milliseconds, [],
+        "from a call of `ConfigEntry.Apply` to its answer";
+    CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],
+        "from a call of `ConfigEntry.Delete` to its answer";
+    FEDERATION_STATE_APPLY = "federation_state.apply", Histogram, Milliseconds, [],
+        "from a call of `FederationState.Apply` to its answer";
     GRPC_SERVER_CONNECTION_COUNT = "grpc.server.connection.count", Counter, Count, ["server_type"],
         "gRPC connections opened";
     GRPC_SERVER_CONNECTIONS = "grpc.server.connections", Gauge, Count, ["server_type"],
@@ -122,12 +162,34 @@ metrics! {
         "calls of `Health.ServiceNodes` for a service's ingress gateways, other than refused ones";
     HEALTH_SERVICE_QUERY = "health.service.query", Counter, Count, [],
         "calls of `Health.ServiceNodes` for a service, other than refused ones";
+    INTENTION_APPLY = "intention.apply", Histogram, Milliseconds, [],
+        "from a call of `Intention.Apply` to its answer";
     KVS_APPLY = "kvs.apply", Histogram, Milliseconds, [],
         "from a call of `KVS.Apply` to its answer";
     LEADER_BARRIER = "leader.barrier", Histogram, Milliseconds, [],
         "from an election won to the start of the leader's duties";
     LEADER_RECONCILE = "leader.reconcile", Histogram, Milliseconds, [],
         "time to compare all gossip members with the catalog";
+    LEADER_REPLICATION_ACL_POLICIES_INDEX = "leader.replication.acl-policies.index", Gauge, Count, [],
+        "index of the primary datacenter up to which policies are replicated";
+    LEADER_REPLICATION_ACL_POLICIES_STATUS = "leader.replication.acl-policies.status", Gauge, Count, [],
+        "1 if the last round of the replication of policies succeeded, else 0";
+    LEADER_REPLICATION_ACL_ROLES_INDEX = "leader.replication.acl-roles.index", Gauge, Count, [],
+        "index of the primary datacenter up to which roles are replicated";
+    LEADER_REPLICATION_ACL_ROLES_STATUS = "leader.replication.acl-roles.status", Gauge, Count, [],
+        "1 if the last round of the replication of roles succeeded, else 0";
+    LEADER_REPLICATION_ACL_TOKENS_INDEX = "leader.replication.acl-tokens.index", Gauge, Count, [],
+        "index of the primary datacenter up to which tokens are replicated";
+    LEADER_REPLICATION_ACL_TOKENS_STATUS = "leader.replication.acl-tokens.status", Gauge, Count, [],
+        "1 if the last round of the replication of tokens succeeded, else 0";
+    LEADER_REPLICATION_CONFIG_ENTRIES_INDEX = "leader.replication.config-entries.index", Gauge, Count, [],
+        "index of the primary datacenter up to which config entries are replicated";
+    LEADER_REPLICATION_CONFIG_ENTRIES_STATUS = "leader.replication.config-entries.status", Gauge, Count, [],
+        "1 if the last round of the replication of config entries succeeded, else 0";
+    LEADER_REPLICATION_FEDERATION_STATE_INDEX = "leader.replication.federation-state.index", Gauge, Count, [],
+        "index of the primary datacenter up to which federation states are replicated";
+    LEADER_REPLICATION_FEDERATION_STATE_STATUS = "leader.replication.federation-state.status", Gauge, Count, [],
+        "1 if the last round of the replication of federation states succeeded, else 0";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
         "health score of this member: 0 is good; above it, its probes take longer";
     MEMBERLIST_MSG_ALIVE = "memberlist.msg.alive", Counter, Count, ["network"],
@@ -146,6 +208,22 @@ metrics! {
         "bytes received in gossip packets";
     MEMBERLIST_UDP_SENT = "memberlist.udp.sent", Counter, Count, ["network"],
         "bytes sent in gossip packets";
+    MESH_ACTIVE_ROOT_CA_EXPIRY = "mesh.active-root-ca.expiry", Gauge, Seconds, [],
+        "until the active root certificate expires; the leader reports it";
+    MESH_ACTIVE_SIGNING_CA_EXPIRY = "mesh.active-signing-ca.expiry", Gauge, Seconds, [],
+        "until the certificate that signs leaves expires; the leader reports it";
+    PEERING_EXPORTED_SERVICES = "peering.exported_services", Gauge, Count, ["peer_name", "peer_id"],
+        "services that are exported to a peer";
+    PEERING_HEALTHY = "peering.healthy", Gauge, Count, ["peer_name", "peer_id"],
+        "1 while the stream of a peering makes progress, else 0";
+    PREPARED_QUERY_APPLY = "prepared-query.apply", Histogram, Milliseconds, [],
+        "from a call of `PreparedQuery.Apply` to its answer";
+    PREPARED_QUERY_EXECUTE = "prepared-query.execute", Histogram, Milliseconds, [],
+        "from a call of `PreparedQuery.Execute` to its answer";
+    PREPARED_QUERY_EXECUTE_REMOTE = "prepared-query.execute_remote", Histogram, Milliseconds, [],
+        "from a call of `PreparedQuery.ExecuteRemote` to its answer";
+    PREPARED_QUERY_EXPLAIN = "prepared-query.explain", Histogram, Milliseconds, [],
+        "from a call of `PreparedQuery.Explain` to its answer";
     RAFT_APPLIED_INDEX = "raft.applied_index", Gauge, Count, [],
         "index of the last entry that the store shows";
     RAFT_APPLY = "raft.apply", Counter, Count, [],

@@ -76,6 +76,8 @@ wire_texts! {
         PERMISSION_DENIED = "Permission denied" => Report;
         /// The token is unknown.
         ACL_NOT_FOUND = "ACL not found" => Report;
+        /// The token must be asked of another server first. A server of ours does that, and begins the call again.
+        ACL_UNRESOLVED = "ACL token is not resolved yet, try again" => TryLater;
         /// The server has no access rules, and the call is about them.
         ACL_DISABLED = "ACL support disabled" => Report;
         /// The first token was made before.

@@ -42,7 +42,7 @@ impl World {
 
     /// Waits until so many reads are waiting.
     async fn until_waiting(&self, count: usize) {
-        while self.waiters.len() != count {
+        while self.waiters.waiting() != count {
             tokio::task::yield_now().await;
         }
     }

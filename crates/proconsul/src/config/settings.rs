@@ -1,7 +1,7 @@
 //! Setters for the keys in effect. Each function belongs to one row of the table in `keys`.
 use std::{path::PathBuf, time::Duration};
 
-use proconsul_server::{Config, LimitMode, PortAt};
+use proconsul_server::{Config, Features, LimitMode, PortAt};
 use proconsul_sockaddr::Machine;
 
 use super::{
@@ -24,6 +24,7 @@ pub(crate) const NO_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(365 * 24 *
 /// Configuration while it is being loaded.
 pub(super) struct Settings {
     pub(super) server: Config,
+    pub(super) features: Features,
     pub(super) gossip: Gossip,
     pub(super) cluster: Cluster,
     pub(super) log_level: String,
@@ -60,6 +61,7 @@ impl Settings {
     pub(super) fn new(base: Config) -> Self {
         Self {
             server: base,
+            features: Features::default(),
             gossip: Gossip::dev(),
             cluster: Cluster::default(),
             log_level: LOG_LEVEL_DEFAULT.to_owned(),

@@ -1,7 +1,6 @@
 //! Assembly of a server at its start.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
-use proconsul_admin::Recorded;
 use proconsul_client::Options as CallOptions;
 use proconsul_grpc::{Deps, OtherDatacenters, Surfaces};
 use proconsul_layers::{RequestLimits, SlowCalls};
@@ -9,7 +8,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_mux::driver::{self, Listener, Settings, serve};
 use proconsul_raft::storage::FileSystem;
 use proconsul_router::{Pool, PoolOptions, TcpConnect};
-use proconsul_services::{Context, Log, SessionClock, blocking::Lot, gossip::Gossip, members::Here};
+use proconsul_services::{Context, Log, Services, SessionClock, blocking::Lot, gossip::Gossip, members::Here};
 use proconsul_state::Store;
 use proconsul_tls::watch as files;
 use tokio::{
@@ -20,13 +19,13 @@ use uuid::Uuid;
 
 use super::Server;
 use crate::{
-    CONSUL_VERSION, ClusterConfig, Config, StartError,
+    CONSUL_VERSION, Config, Setup, StartError,
     admin::{AdminSource, Bound, Facts},
     cluster::{Cluster, Replicated, node_id},
     duties::Duties,
-    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
+    forwarding::{Forward, Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
     founding::{self, OwnNode},
-    gossip::{AskedPools, GossipConfig, Leader, Own, PoolServices, Pools, Stock},
+    gossip::{AskedPools, Leader, Own, PoolServices, Pools, Stock},
     grpc_ports::GrpcPorts,
     grpc_routes::GrpcRoutes,
     methods::{self, Registries},
@@ -38,12 +37,8 @@ use crate::{
 };
 
 impl Server {
-    pub(super) async fn start_all(
-        mut config: Config,
-        recorded: Option<Arc<dyn Recorded>>,
-        gossip: Option<GossipConfig>,
-        cluster: Option<ClusterConfig>,
-    ) -> Result<Self, StartError> {
+    pub(super) async fn start_all(mut config: Config, setup: Setup) -> Result<Self, StartError> {
+        let Setup { recorded, gossip, cluster, features } = setup;
         let since = Instant::now();
         let tls = secure::load(&config)?;
         let bound = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
@@ -127,13 +122,14 @@ impl Server {
         context.datacenters = pools.as_deref().map(|Pools { router, lan, wan, .. }| {
             Arc::new(KnownDatacenters { router: router.clone(), lan: lan.clone(), wan: wan.clone() }) as _
         });
-        let context = Arc::new(context);
-        let services = pools.as_deref().map(|Pools { router, lan, wan, .. }| {
+        let services = Services::new(context, features);
+        let context = Arc::clone(&services.context);
+        let of_pools = pools.as_deref().map(|Pools { router, lan, wan, .. }| {
             let datacenter = here.datacenter.clone();
             Arc::new(PoolServices { lan: lan.clone(), wan: wan.clone(), router: router.clone(), datacenter })
                 as Arc<dyn Gossip>
         });
-        let Registries { rpc, insecure } = Registries::new(&context, &id, services.as_ref(), cluster.as_ref());
+        let Registries { rpc, insecure } = Registries::new(&services, &id, of_pools.as_ref(), cluster.as_ref());
         let slow = Arc::new(SlowCalls::default());
         let leadership = Arc::clone(&log);
         let request_limits = Arc::new(RequestLimits::new(config.request_limits, move || leadership.leads()));
@@ -146,31 +142,11 @@ impl Server {
             slow: Arc::clone(&slow),
             limits: Arc::clone(&request_limits),
         };
-        let grpc = match &cluster {
-            Some(cluster) => Surfaces::in_cluster(&deps, others, cluster.for_grpc(config.rpc_hold_timeout)),
-            None => Surfaces::with_other_datacenters(&deps, others),
-        };
+        let for_grpc = cluster.as_ref().map(|cluster| cluster.for_grpc(config.rpc_hold_timeout));
+        let grpc = Surfaces::of_services(&deps, &services, others, for_grpc);
         let grpc = grpc.map_err(|source| StartError::Reflection { source })?;
         grpc.health.tell(cluster.is_none(), cluster.is_none()).await;
         let (health, feed) = (grpc.health.clone(), Arc::clone(&context.feed));
-
-        let members = pools.as_ref().map(|pools| Leader {
-            pool: pools.lan.clone(),
-            store: Arc::clone(&store),
-            log: Arc::clone(&context.log),
-            here: here.clone(),
-            stock,
-        });
-        let duties = Duties { context: Arc::clone(&context), reaper: grpc.reaper.clone(), members };
-        let leading = match (&cluster, events) {
-            (Some(cluster), Some(events)) => {
-                tokio::spawn(Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node)))
-            }
-            (_, events) => {
-                let mut running = duties.start(events, None);
-                tokio::spawn(async move { while running.join_next().await.is_some() {} })
-            }
-        };
 
         let writes = Pool::new(TcpConnect::new(here.datacenter.as_str(), Some(tls.clone())), PoolOptions::default());
         let forwarder = router.clone().map(|router| {
@@ -182,10 +158,32 @@ impl Server {
                 options: call_options(&config),
             })
         });
-        let snapshots = Snapshots::new(context, log, id, router.clone());
+        let snapshots = Snapshots::new(Arc::clone(&context), log, id.clone(), router.clone());
         let served = rpc.served().chain(insecure.served()).collect();
-        let [rpc, insecure] = [rpc, insecure]
-            .map(|methods| methods::server(methods, &config.connection, &slow, &request_limits, forwarder.clone()));
+        let [rpc, insecure] = [rpc, insecure].map(|methods| Forward::new(methods.into_service(), forwarder.clone()));
+        let entrance = rpc.entrance();
+        services.calls.connect(&entrance);
+        let [rpc, insecure] =
+            [rpc, insecure].map(|methods| methods::server(methods, &config.connection, &slow, &request_limits));
+
+        let members = pools.as_ref().map(|pools| Leader {
+            pool: pools.lan.clone(),
+            store: Arc::clone(&store),
+            log: Arc::clone(&context.log),
+            here: here.clone(),
+            stock,
+        });
+        let duties = Duties { services: Arc::clone(&services), reaper: grpc.reaper.clone(), members };
+        let leading = match (&cluster, events) {
+            (Some(cluster), Some(events)) => {
+                tokio::spawn(Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node)))
+            }
+            (_, events) => {
+                let mut running = duties.start(events, None);
+                tokio::spawn(async move { while running.join_next().await.is_some() {} })
+            }
+        };
+
         let grpc = GrpcRoutes::new(grpc, &config.datacenter);
         let wan_pool = pools.as_ref().and_then(|pools| pools.wan.clone());
         let port = Arc::new(
@@ -249,6 +247,8 @@ impl Server {
             advertised,
             node_name: config.node_name,
             datacenter: config.datacenter,
+            services,
+            _entrance: entrance,
             lot,
             feed,
             store,

@@ -15,12 +15,12 @@ use proconsul_state::{Applied, Follower, WatchIndex, WatchSet};
 use slab::Slab;
 use tokio::sync::Notify;
 
-/// Reads of gRPC that wait at once in a server. One more is answered without a wait.
+/// Reads that wait at once in one [`ReadWaiters`]. One more is answered without a wait.
 pub const WAITING_MAX: usize = 65_536;
 
 /// Waiting reads of a server, woken by the changes they depend on.
 #[derive(Default)]
-pub(crate) struct ReadWaiters(Mutex<State>);
+pub struct ReadWaiters(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -40,7 +40,7 @@ struct Signal {
 
 impl ReadWaiters {
     /// Registers a read whose answer depends on `watches`. `None`: [`WAITING_MAX`] reads wait, or the server stops.
-    pub(crate) fn register(self: &Arc<Self>, watches: WatchSet) -> Option<Waiter> {
+    pub fn register(self: &Arc<Self>, watches: WatchSet) -> Option<Waiter> {
         let mut state = self.0.lock();
         if state.has_ended || state.waiters.len() >= WAITING_MAX {
             return None;
@@ -54,15 +54,14 @@ impl ReadWaiters {
     }
 
     /// Ends all waits and accepts no more.
-    pub(crate) fn end_all(&self) {
+    pub fn end_all(&self) {
         let mut state = self.0.lock();
         state.has_ended = true;
         state.end_waits();
     }
 
     /// Returns the number of waiting reads.
-    #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
+    pub fn waiting(&self) -> usize {
         self.0.lock().waiters.len()
     }
 }
@@ -100,7 +99,7 @@ impl fmt::Debug for ReadWaiters {
 }
 
 /// Registration of one read. Its drop removes it.
-pub(crate) struct Waiter {
+pub struct Waiter {
     all: Arc<ReadWaiters>,
     watches: WatchSet,
     signal: Arc<Signal>,
@@ -109,12 +108,12 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// Waits for a change.
-    pub(crate) async fn changed(&self) {
+    pub async fn changed(&self) {
         self.signal.changed.notified().await;
     }
 
     /// Returns true when the wait has ended without a change: the store's state was replaced, or the server stops.
-    pub(crate) fn has_ended(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         self.signal.has_ended.load(Relaxed)
     }
 }

@@ -1,0 +1,1 @@
+//! Consul's ACL rule language, and the decisions that follow from it.

@@ -1,0 +1,1 @@
+//! Certificates of the service mesh: roots, intermediates and leaves with SPIFFE names.

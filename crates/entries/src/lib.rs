@@ -1,0 +1,1 @@
+//! Config entries: defaults, validation and hashes.

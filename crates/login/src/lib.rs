@@ -1,0 +1,1 @@
+//! Auth methods: bearer tokens in, verified identities out.

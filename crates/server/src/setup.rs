@@ -1,0 +1,21 @@
+//! Optional parts of a server.
+use std::sync::Arc;
+
+use proconsul_admin::Recorded;
+use proconsul_services::Features;
+
+use crate::{ClusterConfig, GossipConfig};
+
+/// Parts of a server beyond its [`Config`](crate::Config). The default is a single server in memory, without gossip and ACLs.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Setup {
+    /// Metrics of the process, which the admin listeners serve.
+    pub recorded: Option<Arc<dyn Recorded>>,
+    /// Gossip pools; `None`: agents cannot join.
+    pub gossip: Option<GossipConfig>,
+    /// Data directory and replication, which need gossip; `None`: the data is kept in memory.
+    pub cluster: Option<ClusterConfig>,
+    /// ACLs and the service mesh.
+    pub features: Features,
+}

@@ -1,0 +1,25 @@
+//! Settings of ACLs and of the service mesh.
+use crate::acl::AclSettings;
+
+/// Settings of the services beyond keys and catalog. The default is that of Consul's `-dev`.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Features {
+    /// `primary_datacenter`; empty: the server's own.
+    pub primary_datacenter: String,
+    /// The `acl` block.
+    pub acl: AclSettings,
+    /// `connect.enabled = false`: there is no service mesh.
+    pub connect_disabled: bool,
+    /// `peering.enabled = false`.
+    pub peering_disabled: bool,
+    /// `default_intention_policy`: true for `allow`; `None`: as `acl.default_policy`.
+    pub default_intention_allow: Option<bool>,
+}
+
+impl Features {
+    /// True if a connection that no intention covers is allowed.
+    pub fn intentions_allow_by_default(&self) -> bool {
+        self.default_intention_allow.unwrap_or(!self.acl.enabled || self.acl.default_allow)
+    }
+}

@@ -1,0 +1,97 @@
+//! ACLs and the service mesh: the services that have settings, state of their own and duties.
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::{Fault, Registry};
+use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
+
+use crate::{Context, Features, OwnCalls, ReadWaiters, acl};
+
+/// Time after which a duty looks at the store again when no more waits can be registered.
+const UNWATCHED_PAUSE: Duration = Duration::from_secs(1);
+
+/// Time after which a duty looks at the store again when that changed during its last look.
+const MISSED_PAUSE: Duration = Duration::from_millis(50);
+
+/// Background work with its name. It runs until it is done or dropped.
+pub type Task = (&'static str, BoxFuture<'static, ()>);
+
+/// ACLs and the service mesh of one server.
+pub struct Services {
+    /// Store, log and rights.
+    pub context: Arc<Context>,
+    /// Settings.
+    pub features: Features,
+    /// Name of the primary datacenter, never empty.
+    pub primary: GoStr,
+    /// Way of the server's own calls. Its owner connects it before any duty starts.
+    pub calls: OwnCalls,
+    /// Resolver of tokens.
+    pub acl: Arc<acl::Resolver>,
+    waiters: Arc<ReadWaiters>,
+}
+
+impl Services {
+    /// Creates the services. With ACLs on, their resolver replaces the context's authorizers.
+    pub fn new(context: Context, features: Features) -> Arc<Self> {
+        let primary = match features.primary_datacenter.as_str() {
+            "" => context.datacenter.clone(),
+            name => name.into(),
+        };
+        let calls = OwnCalls::default();
+        let acl = acl::Resolver::new(&features.acl);
+        let waiters = Arc::new(ReadWaiters::default());
+        context.store.follow(&waiters);
+        Arc::new(Self {
+            // The shared parts, then those of one service each.
+            context: Arc::new(context),
+            primary,
+            calls,
+            waiters,
+            acl,
+            features,
+        })
+    }
+
+    /// Registers the methods: those of bytes 0 and 4 in `rpc`, those of byte 7 in `insecure`.
+    pub fn register(self: &Arc<Self>, rpc: &mut Registry, insecure: &mut Registry) {
+        let _ = (rpc, insecure);
+    }
+
+    /// Work of the leader, in the order in which Consul starts it.
+    pub fn duties(self: &Arc<Self>) -> Vec<Task> {
+        let mut duties = Vec::new();
+        duties.extend([]);
+        duties
+    }
+
+    /// True in the primary datacenter.
+    pub fn is_primary(&self) -> bool {
+        self.primary == self.context.datacenter
+    }
+
+    /// Appends an entry, and waits until it is applied.
+    ///
+    /// # Errors
+    /// The log did not take the entry, or the store refused it.
+    pub async fn apply(&self, entry: Entry) -> Result<Outcome, Fault> {
+        match self.context.log.append(entry).outcome().await? {
+            Outcome::Error(text) => Err(text.into()),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Waits until something in `watches` may differ from `seen`, the snapshot in which they were collected. May end early.
+    pub async fn changed(&self, seen: Arc<Snapshot>, watches: WatchSet) {
+        let waiter = self.waiters.register(watches);
+        let is_current = Arc::ptr_eq(&seen, &self.context.store.snapshot());
+        drop(seen);
+        match waiter {
+            Some(waiter) if is_current => waiter.changed().await,
+            // A change before the registration woke nobody. The pause keeps other writes from making a busy loop of that.
+            Some(_) => tokio::time::sleep(MISSED_PAUSE).await,
+            None => tokio::time::sleep(UNWATCHED_PAUSE).await,
+        }
+    }
+}
