@@ -1,0 +1,93 @@
+//! The `${…}` language (HIL) of bind names, claim assertions and query templates.
+//!
+//! An expression has variables, calls, quoted texts, numbers, arithmetic, comparisons, logic and `a ? b : c`. `$$` is a dollar
+//! sign. All operands are evaluated, so a template compiles to a flat program for a stack machine.
+mod machine; // runs a program
+mod parser; // from a text to a program
+#[cfg(test)]
+mod tests;
+mod token; // words of an expression
+mod value; // values and their conversions
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use value::Value;
+
+/// Deepest nesting of expressions. It bounds the parser's stack.
+pub const NESTING_MAX: usize = 64;
+
+/// Most bytes that variables and functions may contribute to one rendering.
+pub const INSERTED_BYTES_MAX: usize = 1 << 20;
+
+/// Variables and functions of a rendering.
+pub trait Scope {
+    /// Value of a variable; `None` if there is no such variable.
+    fn variable(&self, name: &str) -> Option<Cow<'_, str>>;
+
+    /// Result of a function of one integer; `None`, for every argument, if there is no such function.
+    fn call(&self, _function: &str, _argument: i64) -> Option<Cow<'_, str>> {
+        None
+    }
+}
+
+impl Scope for BTreeMap<String, String> {
+    fn variable(&self, name: &str) -> Option<Cow<'_, str>> {
+        self.get(name).map(Cow::from)
+    }
+}
+
+/// Fault in a template, in HIL's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TemplateError(String);
+
+/// Parsed text with `${…}` in it.
+#[derive(Clone, Debug)]
+pub struct Template {
+    source: Box<str>,
+    /// Steps in postfix order, each with the offset in `source` at which its expression begins.
+    program: Vec<(usize, Step)>,
+}
+
+impl Template {
+    /// Parses a text.
+    ///
+    /// # Errors
+    /// The syntax is wrong, or the nesting exceeds [`NESTING_MAX`].
+    pub fn parse(text: &str) -> Result<Self, TemplateError> {
+        Ok(Self { program: parser::parse(text)?, source: text.into() })
+    }
+
+    /// Replaces every expression by its value.
+    ///
+    /// # Errors
+    /// A name is unknown, an operand is unfit, or the values exceed [`INSERTED_BYTES_MAX`].
+    pub fn render(&self, scope: &impl Scope) -> Result<String, TemplateError> {
+        machine::run(self, scope).map_err(TemplateError)
+    }
+}
+
+/// Parses and renders a text. One without `${` stays as it is, `$$` included.
+///
+/// # Errors
+/// Those of [`Template::parse`] and [`Template::render`].
+pub fn interpolate(text: &str, scope: &impl Scope) -> Result<String, TemplateError> {
+    if text.contains("${") { Template::parse(text)?.render(scope) } else { Ok(text.into()) }
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Constant(Value),
+    Variable(Box<str>),
+    Call { function: Box<str>, arguments: usize },
+    Index,
+    Operator(&'static str),
+    Choose,
+    Concatenate(usize),
+}
+
+/// Line and column of an offset, both from 1.
+fn place(source: &str, offset: usize) -> (usize, usize) {
+    let before = source.get(..offset).unwrap_or(source);
+    before.chars().fold((1, 1), |(line, column), c| if c == '\n' { (line + 1, 1) } else { (line, column + 1) })
+}
