@@ -5,12 +5,16 @@
 #![doc = include_str!("../README.md")]
 
 mod error; // syntax errors, each with its remedy
+mod go_wording; // syntax errors in the words of hashicorp/hcl
 mod lexer; // tokens from text
 mod merge; // repeated keys
-mod parser; // objects from tokens
+mod parser; // items from tokens
 mod quoted; // quoted strings and heredocs
 mod tree; // parsed objects and values, with their positions
+mod written; // a text as it is written
 
 pub use error::Error;
-pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, parse};
+pub use go_wording::GoError;
+pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, is_json, items, parse};
 pub use tree::{Entry, Node, Object, Position, Value};
+pub use written::{Form, Item, Name, Written};

@@ -4,32 +4,58 @@ use std::collections::HashMap;
 use crate::{
     error::Error,
     tree::{Entry, Node, Object, Position, Value},
+    written::{Form, Item, Name, Written},
 };
 
-/// A key or a label.
-pub(crate) struct Name {
-    pub(crate) at: Position,
-    pub(crate) text: String,
+/// Makes an object of items. `at`: see [`Object::at`].
+pub(crate) fn merged(at: Position, items: Vec<Item>) -> Result<Object, Error> {
+    let mut object = Merged::new(at);
+    for Item { name, labels, value, .. } in items {
+        let labelled = !labels.is_empty();
+        let node = match value.form {
+            Form::Items(items) => {
+                let body = merged(labels.last().unwrap_or(&name).at, items)?;
+                Node { at: value.at, value: under(labels, body) }
+            }
+            _ => element(value)?,
+        };
+        object.set(name, node, labelled)?;
+    }
+    Ok(object.object)
+}
+
+fn element(Written { at, form }: Written) -> Result<Node, Error> {
+    let value = match form {
+        Form::Scalar(value) => value,
+        Form::List(elements) => Value::List(elements.into_iter().map(element).collect::<Result<_, _>>()?),
+        Form::Items(items) => Value::Object(merged(at, items)?),
+    };
+    Ok(Node { at, value })
+}
+
+/// A block's content as the value of its name: each label is an object with one key.
+fn under(labels: Vec<Name>, body: Object) -> Value {
+    let object = labels.into_iter().rev().fold(body, |inner, Name { at, text, .. }| {
+        let node = Node { at, value: Value::Blocks(vec![inner]) };
+        Object { at, entries: vec![Entry { key: text, at, node }] }
+    });
+    Value::Blocks(vec![object])
 }
 
 /// Builder of an object, which merges repeated keys.
-pub(crate) struct Merged {
+struct Merged {
     object: Object,
     /// Known keys: the index of the key's entry, and true if its blocks have labels.
     known: HashMap<String, (usize, bool)>,
 }
 
 impl Merged {
-    pub(crate) fn new(at: Position) -> Self {
+    fn new(at: Position) -> Self {
         Self { object: Object { at, entries: Vec::new() }, known: HashMap::new() }
     }
 
-    pub(crate) fn into_object(self) -> Object {
-        self.object
-    }
-
     /// Adds a key's value, or merges it with the one that the key has.
-    pub(crate) fn set(&mut self, Name { at, text: key }: Name, node: Node, labelled: bool) -> Result<(), Error> {
+    fn set(&mut self, Name { at, text: key, .. }: Name, node: Node, labelled: bool) -> Result<(), Error> {
         let Some(&(index, was_labelled)) = self.known.get(&key) else {
             self.known.insert(key.clone(), (self.object.entries.len(), labelled));
             self.object.entries.push(Entry { key, at, node });

@@ -1,11 +1,13 @@
-//! Parses tokens into objects.
+//! Parses tokens into items.
 use std::borrow::Cow;
 
 use crate::{
     error::{Error, Expected},
+    go_wording::GoError,
     lexer::{Lexer, Token},
-    merge::{Merged, Name},
-    tree::{Entry, Node, Object, Position, Value},
+    merge::merged,
+    tree::{Object, Position, Value},
+    written::{Form, Item, Name, Written},
 };
 
 /// Deepest nesting of objects and lists; a label counts as a level.
@@ -25,53 +27,72 @@ pub fn parse(text: &str) -> Result<Object, Error> {
         let cause = format!("The text is longer than {TEXT_BYTES_MAX} bytes");
         return Err(Error::new(Position::START, cause, "See whether it is the right file"));
     }
+    let (at, items) = read(text, false).map_err(|refused| refused.error)?;
+    merged(at, items)
+}
+
+/// Reads HCL 1 or JSON without merging, for texts that hashicorp/hcl may have accepted. As there, a last `name =` without its value
+/// is dropped, and so is text after the end of JSON. The caller bounds the length.
+///
+/// # Errors
+/// The first syntax error.
+pub fn items(text: &str) -> Result<Vec<Item>, GoError> {
+    read(text, true).map(|(_, items)| items)
+}
+
+/// True if a text is read as JSON.
+pub fn is_json(text: &str) -> bool {
+    text.trim_start().starts_with('{')
+}
+
+fn read(text: &str, is_lenient: bool) -> Result<(Position, Vec<Item>), GoError> {
     let text = if text.contains("\r\n") { Cow::Owned(text.replace("\r\n", "\n")) } else { Cow::Borrowed(text) };
-    let json = text.trim_start().starts_with('{');
-    let mut parser = Parser { lexer: Lexer::new(&text, json), depth: 0 };
-    if !json {
-        return parser.object(Position::START, None);
+    let mut parser = Parser { lexer: Lexer::new(&text, is_json(&text)), depth: 0, is_lenient };
+    if !parser.lexer.json {
+        return Ok((Position::START, parser.items(None)?));
     }
     let brace = parser.next()?.at;
-    let object = parser.nested(brace, 1, |parser| parser.object(brace, Some(brace)))?;
-    let next = parser.next()?;
-    if next.token != Token::End {
-        let remedy = "Remove what follows; without braces around the whole, the text is HCL and not JSON";
-        return Err(Error::new(next.at, "The JSON object has ended before this", remedy));
+    let items = parser.nested(brace, 1, |parser| parser.items(Some(brace)))?;
+    if !is_lenient {
+        let next = parser.next()?;
+        if next.token != Token::End {
+            let remedy = "Remove what follows; without braces around the whole, the text is HCL and not JSON";
+            return Err(Error::new(next.at, "The JSON object has ended before this", remedy).into());
+        }
     }
-    Ok(object)
+    Ok((brace, items))
 }
 
 /// Parser state: the lexer, and the current nesting depth.
 struct Parser<'a> {
     lexer: Lexer<'a>,
     depth: usize,
+    /// See [`items`].
+    is_lenient: bool,
 }
 
 /// A token and its position.
-struct Next<'a> {
-    at: Position,
-    token: Token<'a>,
+pub(crate) struct Next<'a> {
+    pub(crate) at: Position,
+    pub(crate) token: Token<'a>,
     /// The text from there on.
-    rest: &'a str,
+    pub(crate) rest: &'a str,
 }
 
 impl Next<'_> {
-    /// Error for this token in the place of `expected`.
-    fn instead_of(&self, expected: Expected) -> Error {
-        Error::unexpected(self.at, self.rest, expected)
-    }
-
     /// Returns the token as a name. `expected` selects the error's text if it is none.
-    fn name(self, expected: Expected) -> Result<Name, Error> {
+    fn name(self, expected: Expected) -> Result<Name, GoError> {
         match self.token {
-            Token::Text(text) => Ok(Name { at: self.at, text }),
-            Token::Word(word) if !matches!(word, "true" | "false") => Ok(Name { at: self.at, text: word.to_owned() }),
-            _ => Err(self.instead_of(expected)),
+            Token::Text(text) => Ok(Name { at: self.at, text, is_quoted: true }),
+            Token::Word(word) if !matches!(word, "true" | "false") => {
+                Ok(Name { at: self.at, text: word.to_owned(), is_quoted: false })
+            }
+            _ => Err(GoError::unexpected(&self, expected)),
         }
     }
 
     /// Returns the token as a value that is neither a list nor an object.
-    fn scalar(self) -> Result<Value, Error> {
+    fn scalar(self) -> Result<Value, GoError> {
         Ok(match self.token {
             Token::Text(text) | Token::Heredoc(text) => Value::Text(text),
             Token::Null => Value::Text(String::new()),
@@ -79,16 +100,17 @@ impl Next<'_> {
             Token::Float(number) => Value::Float(number),
             Token::Word("true") => Value::Bool(true),
             Token::Word("false") => Value::Bool(false),
-            _ => return Err(self.instead_of(Expected::Value)),
+            _ => return Err(GoError::unexpected(&self, Expected::Value)),
         })
     }
 }
 
 impl<'a> Parser<'a> {
-    fn next(&mut self) -> Result<Next<'a>, Error> {
+    fn next(&mut self) -> Result<Next<'a>, GoError> {
         self.lexer.skip()?;
         let (at, rest) = (self.lexer.at(), self.lexer.rest());
-        Ok(Next { at, token: self.lexer.token()?, rest })
+        let token = self.lexer.token().map_err(|error| GoError::in_token(error, at, rest))?;
+        Ok(Next { at, token, rest })
     }
 
     /// Calls `read` for content that is `levels` deeper. Refuses it, at `at`, beyond [`NESTING_MAX`].
@@ -96,11 +118,11 @@ impl<'a> Parser<'a> {
         &mut self,
         at: Position,
         levels: usize,
-        read: impl FnOnce(&mut Self) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        read: impl FnOnce(&mut Self) -> Result<T, GoError>,
+    ) -> Result<T, GoError> {
         if self.depth + levels > NESTING_MAX {
             let cause = format!("More than {NESTING_MAX} levels stand in each other here");
-            return Err(Error::new(at, cause, "See whether a bracket before it is not closed"));
+            return Err(Error::new(at, cause, "See whether a bracket before it is not closed").into());
         }
         self.depth += levels;
         let read = read(self);
@@ -109,98 +131,87 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the content of the braces that opened at `brace`; the whole text if there is none.
-    fn object(&mut self, at: Position, brace: Option<Position>) -> Result<Object, Error> {
-        let mut object = Merged::new(at);
+    fn items(&mut self, brace: Option<Position>) -> Result<Vec<Item>, GoError> {
+        let mut items = Vec::new();
         loop {
             let next = self.next()?;
             match (&next.token, brace) {
-                (Token::End, Some(brace)) => return Err(Error::unclosed(brace, "{", "}")),
-                (Token::End, None) | (Token::Mark('}'), Some(_)) => return Ok(object.into_object()),
-                _ => self.item(next, &mut object)?,
+                (Token::End, Some(brace)) if !(self.is_lenient && self.lexer.json) => {
+                    return Err(GoError::unclosed(brace, next.at));
+                }
+                (Token::End, _) | (Token::Mark('}'), Some(_)) => return Ok(items),
+                _ if self.lexer.json => items.push(self.member(next)?),
+                _ => items.extend(self.item(next)?),
             }
             self.lexer.skip()?;
             self.lexer.pass(usize::from(self.lexer.rest().starts_with(',')));
         }
     }
 
-    /// Reads `name = value`, `name { … }` or `name "label" { … }`, in JSON `"name": value`, of which the first token is read.
-    fn item(&mut self, first: Next<'a>, object: &mut Merged) -> Result<(), Error> {
-        let key = first.name(if self.lexer.json { Expected::Key } else { Expected::Name })?;
-        if self.lexer.json {
-            let colon = self.next()?;
-            if colon.token != Token::Mark(':') {
-                return Err(colon.instead_of(Expected::Colon));
-            }
-            let value = self.next()?;
-            let node = self.value(value, key.at)?;
-            return object.set(key, node, false);
+    /// Reads JSON's `"name": value`, of which the first token is read.
+    fn member(&mut self, first: Next<'a>) -> Result<Item, GoError> {
+        let name = first.name(Expected::Key)?;
+        let colon = self.next()?;
+        if colon.token != Token::Mark(':') {
+            return Err(GoError::unexpected(&colon, Expected::Colon));
         }
+        let value = self.next()?;
+        Ok(Item { name, labels: Vec::new(), is_assigned: false, value: self.value(value)? })
+    }
+
+    /// Reads `name = value`, `name { … }` or `name "label" { … }`, of which the first token is read. `None`: it is dropped.
+    fn item(&mut self, first: Next<'a>) -> Result<Option<Item>, GoError> {
+        let name = first.name(Expected::Name)?;
         let mut labels: Vec<Name> = Vec::new();
         loop {
             let next = self.next()?;
             match next.token {
                 Token::Mark('=') if labels.is_empty() => {
                     let value = self.next()?;
-                    let node = self.value(value, key.at)?;
-                    return object.set(key, node, false);
+                    if self.is_lenient && value.token == Token::End {
+                        return Ok(None);
+                    }
+                    return Ok(Some(Item { name, labels, is_assigned: true, value: self.value(value)? }));
                 }
                 Token::Mark('{') => {
-                    let at = labels.last().unwrap_or(&key).at;
-                    let body = self.nested(next.at, labels.len() + 1, |parser| parser.object(at, Some(next.at)))?;
-                    let labelled = !labels.is_empty();
-                    return object.set(key, Node { at: next.at, value: under(labels, body) }, labelled);
+                    let value = self.nested(next.at, labels.len(), |parser| parser.value(next))?;
+                    return Ok(Some(Item { name, labels, is_assigned: false, value }));
                 }
                 Token::Word(_) | Token::Text(_) => labels.push(next.name(Expected::Name)?),
-                _ => {
-                    let Some(label) = labels.first() else { return Err(next.instead_of(Expected::Assignment)) };
-                    let remedy = "Write `name = value`, `name { … }` or `name \"label\" { … }`";
-                    return Err(Error::new(label.at, "Before this, `=` or `{` is missing", remedy));
-                }
+                _ => return Err(GoError::without_value(&name, &labels, &next)),
             }
         }
     }
 
-    /// Reads a value, of which the first token is read. `name_at`: where its key stands.
-    fn value(&mut self, first: Next<'a>, name_at: Position) -> Result<Node, Error> {
+    /// Reads a value, of which the first token is read.
+    fn value(&mut self, first: Next<'a>) -> Result<Written, GoError> {
         let at = first.at;
-        let value = match first.token {
-            Token::Mark('{') => Value::Blocks(vec![self.nested(at, 1, |parser| parser.object(name_at, Some(at)))?]),
-            Token::Mark('[') => Value::List(self.nested(at, 1, |parser| parser.list(at))?),
-            _ => first.scalar()?,
+        let form = match first.token {
+            Token::Mark('{') => Form::Items(self.nested(at, 1, |parser| parser.items(Some(at)))?),
+            Token::Mark('[') => Form::List(self.nested(at, 1, |parser| parser.list(at))?),
+            _ => Form::Scalar(first.scalar()?),
         };
-        Ok(Node { at, value })
+        Ok(Written { at, form })
     }
 
     /// Reads the elements of a list whose bracket opened at `bracket`.
-    fn list(&mut self, bracket: Position) -> Result<Vec<Node>, Error> {
-        let mut items = Vec::new();
+    fn list(&mut self, bracket: Position) -> Result<Vec<Written>, GoError> {
+        let mut elements = Vec::new();
         let mut complete = false;
         loop {
             let next = self.next()?;
-            let at = next.at;
-            let value = match next.token {
-                Token::Mark(']') => return Ok(items),
-                Token::End => return Err(Error::unclosed(bracket, "[", "]")),
-                Token::Mark(',') => {
-                    complete = false;
-                    continue;
+            match next.token {
+                Token::Mark(']') => return Ok(elements),
+                Token::End => return Err(Error::unclosed(bracket, "[", "]").into()),
+                Token::Mark(',') => complete = false,
+                _ if complete => return Err(GoError::unexpected(&next, Expected::Comma)),
+                _ => {
+                    let element = self.value(next)?;
+                    // hashicorp/hcl requires no comma after a list in a list.
+                    complete = !matches!(element.form, Form::List(_));
+                    elements.push(element);
                 }
-                _ if complete => return Err(next.instead_of(Expected::Comma)),
-                Token::Mark('{') => Value::Object(self.nested(at, 1, |parser| parser.object(at, Some(at)))?),
-                _ => self.value(next, at)?.value,
-            };
-            // hashicorp/hcl requires no comma after a list in a list.
-            complete = !matches!(value, Value::List(_));
-            items.push(Node { at, value });
+            }
         }
     }
-}
-
-/// A block's content as the value of its name: each label is an object with one key.
-fn under(labels: Vec<Name>, body: Object) -> Value {
-    let object = labels.into_iter().rev().fold(body, |inner, Name { at, text }| {
-        let node = Node { at, value: Value::Blocks(vec![inner]) };
-        Object { at, entries: vec![Entry { key: text, at, node }] }
-    });
-    Value::Blocks(vec![object])
 }
