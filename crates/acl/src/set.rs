@@ -1,0 +1,127 @@
+//! Decisions of several policies. Source: Consul 1.21.4, `acl`.
+use std::sync::Arc;
+
+use crate::{
+    Level, Policy, Resource, Rule,
+    index::{Index, Key, key},
+};
+
+/// Most policies that are searched one by one. A set of more has an index of its own.
+const SEARCHED_MAX: usize = 8;
+
+/// Access that a caller wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Question<'a> {
+    /// Kind of thing.
+    pub resource: Resource,
+    /// Level that is needed.
+    pub level: Level,
+    /// Names that it is needed on. A resource without names ignores it.
+    pub scope: Scope<'a>,
+}
+
+/// Names that a question is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope<'a> {
+    /// This one. For intentions, `*` means any to read and all to write.
+    Name(&'a [u8]),
+    /// All that begin so.
+    Prefix(&'a [u8]),
+    /// At least one, whichever.
+    Any,
+}
+
+/// Answer of the rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision<'a> {
+    /// This rule grants the access.
+    Allow(&'a Rule),
+    /// This rule grants less.
+    Deny(&'a Rule),
+    /// No rule covers the access: the default policy decides, see [`Question::follows_default`].
+    Default,
+}
+
+impl Question<'_> {
+    /// True if a default policy of `allow` grants the access. ACLs are managed only by a rule.
+    pub fn follows_default(&self) -> bool {
+        self.resource != Resource::Acl
+    }
+}
+
+/// Policies of a token. They are shared with other sets, so that a change of one policy compiles only that.
+#[derive(Debug, Default)]
+pub struct PolicySet {
+    policies: Box<[Arc<Policy>]>,
+    /// All rules in one index, if the policies are more than [`SEARCHED_MAX`].
+    merged: Option<[Arc<Policy>; 1]>,
+}
+
+impl PolicySet {
+    /// Combines policies.
+    pub fn new(policies: Vec<Arc<Policy>>) -> Self {
+        let all = || policies.iter().flat_map(|policy| policy.0.rules()).cloned().collect();
+        let merged = (policies.len() > SEARCHED_MAX).then(|| [Arc::new(Policy(Index::new(all())))]);
+        Self { policies: policies.into(), merged }
+    }
+
+    /// Decides without an allocation. A rule for the exact name counts before the longest prefix. Among rules for the same name or
+    /// prefix `deny` wins, then the highest level.
+    pub fn decide(&self, Question { resource, level, scope }: Question<'_>) -> Decision<'_> {
+        let whole = |resource| self.at((resource, false, b""));
+        let any =
+            || self.find_below(resource, b"", |rule| rule.level >= level).or_else(|| self.at((resource, true, b"")));
+        let all = |prefix| {
+            self.find_below(resource, prefix, |rule| rule.level < level)
+                .or_else(|| self.longest_prefix(resource, prefix))
+        };
+        let rule = match (resource, scope) {
+            (Resource::Mesh | Resource::Peering, _) => whole(resource).or_else(|| whole(Resource::Operator)),
+            _ if !resource.has_names() => whole(resource),
+            (Resource::Intention, Scope::Name(b"*")) if level == Level::Write => all(b""),
+            (Resource::Intention, Scope::Name(b"*")) | (_, Scope::Any) => any(),
+            (_, Scope::Prefix(prefix)) => all(prefix),
+            (_, Scope::Name(name)) => self.at((resource, false, name)).or_else(|| self.longest_prefix(resource, name)),
+        };
+        match rule {
+            Some(rule) if rule.level >= level => Decision::Allow(rule),
+            Some(rule) => Decision::Deny(rule),
+            None => Decision::Default,
+        }
+    }
+
+    /// True if the rules grant everything, whatever the default policy.
+    pub fn is_management(&self) -> bool {
+        let everything = |resource| Question { resource, level: Level::Write, scope: Scope::Prefix(b"") };
+        Resource::ALL.iter().all(|resource| matches!(self.decide(everything(*resource)), Decision::Allow(_)))
+    }
+
+    /// Position of the policy that has a rule of this set's decisions.
+    pub fn policy_of(&self, rule: &Rule) -> Option<usize> {
+        self.policies.iter().position(|policy| policy.0.get(key(rule)).is_some_and(|own| std::ptr::eq(own, rule)))
+    }
+
+    fn indexes(&self) -> impl Iterator<Item = &Index> {
+        self.merged.as_ref().map_or(&*self.policies, |merged| merged).iter().map(|policy| &policy.0)
+    }
+
+    fn at(&self, key: Key<'_>) -> Option<&Rule> {
+        self.indexes().filter_map(|index| index.get(key)).reduce(stronger)
+    }
+
+    fn longest_prefix(&self, resource: Resource, name: &[u8]) -> Option<&Rule> {
+        self.indexes().filter_map(|index| index.longest_prefix(resource, name)).reduce(stronger)
+    }
+
+    /// Finds a rule for names that begin with `prefix`, among those that no other policy overrules.
+    fn find_below(&self, resource: Resource, prefix: &[u8], is_wanted: impl Fn(&Rule) -> bool) -> Option<&Rule> {
+        let wanted = self.indexes().flat_map(|index| index.below(resource, prefix)).filter(|rule| is_wanted(rule));
+        wanted.filter_map(|rule| self.at(key(rule))).find(|rule| is_wanted(rule))
+    }
+}
+
+/// Chooses between two rules that cover one name.
+fn stronger<'a>(earlier: &'a Rule, later: &'a Rule) -> &'a Rule {
+    let (had, has) = (earlier.name.len(), later.name.len());
+    if has > had || has == had && later.rank.beats(earlier.rank) { later } else { earlier }
+}

@@ -1,0 +1,137 @@
+//! Decisions: as recorded from Consul, their properties, and their cost.
+use std::{alloc::System, sync::Arc};
+
+use proconsul_acl::{
+    Decision, Level, Policy, PolicySet, Question, RULES_BYTES_MAX, Resource, Scope, TEMPLATES, Template,
+};
+use proptest::{collection::vec, prelude::*, sample::select};
+use serde_json::Value;
+use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+const NAMES: [&str; 8] = ["", "a", "ab", "abc", "ac", "b", "*", "policy"];
+
+/// Every kind of question that a server asks, on each of [`NAMES`].
+fn questions() -> Vec<Question<'static>> {
+    let mut all = Vec::new();
+    for &resource in Resource::ALL {
+        for name in if resource.has_names() { &NAMES[..] } else { &[""] } {
+            all.extend(resource.levels().iter().map(|&level| Question {
+                resource,
+                level,
+                scope: Scope::Name(name.as_bytes()),
+            }));
+        }
+    }
+    for scope in NAMES.map(|name| Scope::Prefix(name.as_bytes())) {
+        all.push(Question { resource: Resource::Key, level: Level::Write, scope });
+        all.push(Question { resource: Resource::Service, level: Level::Read, scope });
+    }
+    all.push(Question { resource: Resource::Node, level: Level::Read, scope: Scope::Prefix(b"") });
+    all.push(Question { resource: Resource::Service, level: Level::Write, scope: Scope::Any });
+    all
+}
+
+fn set<'a>(policies: impl IntoIterator<Item = &'a str>) -> Result<PolicySet, String> {
+    let parsed = policies.into_iter().map(|rules| Policy::parse(rules.as_bytes()).map(Arc::new));
+    parsed.collect::<Result<_, _>>().map(PolicySet::new).map_err(|error| error.to_string())
+}
+
+/// One character for each question: `+` allowed, `-` denied, `.` default.
+fn decisions(set: &PolicySet) -> String {
+    let sign = |question| match set.decide(question) {
+        Decision::Allow(_) => '+',
+        Decision::Deny(_) => '-',
+        Decision::Default => '.',
+    };
+    questions().into_iter().map(sign).collect()
+}
+
+#[test]
+fn decisions_and_errors_are_consuls() {
+    let differs = |line| {
+        let case: Value = serde_json::from_str(line).unwrap();
+        let policies = case["policies"].as_array().unwrap().iter().map(|rules| rules.as_str().unwrap());
+        let ours = set(policies).map_or_else(|error| error, |set| decisions(&set));
+        (case["answer"] != ours).then(|| format!("{}\n  ours {ours:?}\nConsul {}", case["policies"], case["answer"]))
+    };
+    let differing: Vec<_> = include_str!("recorded.jsonl").lines().filter_map(differs).collect();
+    assert!(differing.is_empty(), "{} differ:\n{}", differing.len(), differing.join("\n"));
+}
+
+#[test]
+fn huge_and_nested_rules_are_refused() {
+    assert!(set([&*" ".repeat(RULES_BYTES_MAX + 1)]).unwrap_err().contains("use prefixes, or several policies"));
+    assert!(set([&*"key \"a\" {".repeat(100_000)]).unwrap_err().contains("levels stand in each other"));
+    assert!(Policy::parse(b"key \"\xff\" { policy = \"read\" }").is_err());
+}
+
+#[test]
+fn a_stored_policy_may_set_a_key_twice() {
+    let rules = b"operator = \"write\"\noperator = \"read\"";
+    assert!(Policy::parse(rules).is_err());
+    let stored: Vec<_> = Policy::parse_stored(rules).unwrap().rules().map(ToString::to_string).collect();
+    assert_eq!(stored, ["operator = \"read\""]);
+}
+
+#[test]
+fn a_template_decides_as_its_text() {
+    for template in TEMPLATES {
+        let direct = PolicySet::new(vec![Arc::new(template.policy("ab"))]);
+        assert_eq!(decisions(&direct), decisions(&set([&*template.text("ab")]).unwrap()), "{}", template.name);
+    }
+}
+
+#[test]
+fn a_name_adds_no_rule_to_a_template() {
+    let policy = Template::NODE.policy("a\" { policy = \"read\" } acl = \"write\" node \"b");
+    assert!(policy.rules().all(|rule| rule.resource != Resource::Acl));
+}
+
+#[test]
+fn a_decision_allocates_nothing() {
+    let set = PolicySet::new(TEMPLATES.iter().map(|template| Arc::new(template.policy("ab"))).collect());
+    for question in questions() {
+        let is_free = |_| {
+            let region = Region::new(ALLOCATOR);
+            std::hint::black_box(set.decide(question));
+            region.change().allocations == 0
+        };
+        // Other tests allocate at the same time, so that one quiet try is the proof.
+        assert!((0..10_000_000).any(is_free), "{question:?}");
+    }
+}
+
+fn rule(levels: &'static [&'static str]) -> impl Strategy<Value = String> {
+    let blocks = &["key", "key_prefix", "service", "service_prefix", "node", "node_prefix"][..];
+    prop_oneof![
+        4 => (select(blocks), select(&NAMES[..]), select(levels))
+            .prop_map(|(block, name, level)| format!("{block} {name:?} {{ policy = {level:?} }}")),
+        1 => (select(&blocks[2..4]), select(&NAMES[..]), select(levels), select(levels))
+            .prop_map(|(block, name, level, other)| format!("{block} {name:?} {{ policy = {level:?} intentions = {other:?} }}")),
+        1 => (select(&["acl", "operator", "mesh"][..]), select(levels)).prop_map(|(key, level)| format!("{key} = {level:?}")),
+    ]
+}
+
+fn decided(policies: &[String]) -> String {
+    decisions(&set(policies.iter().map(String::as_str)).unwrap())
+}
+
+proptest! {
+    #[test]
+    fn a_deny_never_widens_rights(mut policies in vec(rule(&["deny", "read", "write"]), 0..14), deny in rule(&["deny"])) {
+        let before = decided(&policies);
+        policies.push(deny);
+        for (before, after) in before.chars().zip(decided(&policies).chars()) {
+            prop_assert!("-.+".find(after) <= "-.+".find(before));
+        }
+    }
+
+    #[test]
+    fn order_and_repetition_of_policies_do_not_matter(policies in vec(rule(&["deny", "read", "write"]), 0..9)) {
+        let mirrored: Vec<_> = policies.iter().rev().chain(&policies).cloned().collect();
+        prop_assert_eq!(decided(&policies), decided(&mirrored));
+    }
+}
