@@ -30,6 +30,7 @@ mod operator; // Operator: Raft, autopilot and usage counts
 mod own_calls; // calls that a server makes itself
 mod read_waiters; // tasks that wait for a change in the store
 mod reads; // catalog reads for other parts of this process
+mod replication; // rounds that copy records from the primary datacenter
 mod rights; // access checks
 mod services; // ACLs and the service mesh, assembled
 mod session; // Session: sessions that lock keys
