@@ -54,9 +54,9 @@ pub struct FederationStateRequest {
 /// `FederationState.Get`: the state of one datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationStateQuery {
-    /// Datacenter that answers.
-    pub datacenter: GoStr,
     /// Datacenter that the question is about.
+    pub datacenter: GoStr,
+    /// Datacenter that answers.
     pub target_datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -93,6 +93,6 @@ pub struct DatacenterIndexedCheckServiceNodes {
     pub query_meta: QueryMeta,
 }
 
-rpc_info!(query: FederationStateQuery);
+rpc_info!(query in target_datacenter: FederationStateQuery);
 rpc_info!(write: FederationStateRequest);
 has_query_meta!(FederationStateResponse, IndexedFederationStates, DatacenterIndexedCheckServiceNodes);

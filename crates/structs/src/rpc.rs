@@ -55,8 +55,11 @@ pub(crate) static NO_TEXT: GoStr = GoStr::EMPTY;
 /// `query_options`, `write` ones a `write_request`, `dc` ones a `dc_specific` that has options.
 macro_rules! rpc_info {
     (query: $($query:ty),* $(,)?) => {
+        $crate::rpc::rpc_info!(query in datacenter: $($query),*);
+    };
+    (query in $datacenter:ident: $($query:ty),*) => {
         $(impl $crate::RpcInfo for $query {
-            fn datacenter(&self) -> &proconsul_msgpack::GoStr { &self.datacenter }
+            fn datacenter(&self) -> &proconsul_msgpack::GoStr { &self.$datacenter }
             fn token(&self) -> Option<&$crate::Token> { Some(&self.query_options.token) }
             fn query_options(&self) -> Option<&$crate::query::QueryOptions> { Some(&self.query_options) }
         }
@@ -65,7 +68,7 @@ macro_rules! rpc_info {
             fn options_mut(&mut self) -> &mut $crate::query::QueryOptions { &mut self.query_options }
         }
         impl $crate::HasCaller for $query {
-            fn datacenter_mut(&mut self) -> &mut proconsul_msgpack::GoStr { &mut self.datacenter }
+            fn datacenter_mut(&mut self) -> &mut proconsul_msgpack::GoStr { &mut self.$datacenter }
             fn token_mut(&mut self) -> &mut $crate::Token { &mut self.query_options.token }
         })*
     };
