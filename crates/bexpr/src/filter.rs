@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use crate::error::{EvalError, FilterError};
-use crate::goregex::{self, Pattern};
+use crate::goregex::{self, GoRegex};
 use crate::gotext;
 use crate::limits::EXPRESSION_BYTES_MAX;
 use crate::number::{self, Literal};
@@ -38,7 +38,7 @@ enum Predicate {
     Empty,
     Equals(Literal),
     Contains(Literal),
-    Matches(Pattern),
+    Matches(GoRegex),
 }
 
 /// Checks the syntax of an expression, without a type. Consul does so for a filter that it only stores.

@@ -11,3 +11,6 @@ pub const REGEX_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Most errors that are kept for one text. Only bytes that are not UTF-8 cause more than a handful.
 pub const SYNTAX_ERRORS_MAX: usize = 64;
+
+/// Most groups of a regular expression that capture. The memory of a search grows with groups times size.
+pub const REGEX_GROUPS_MAX: usize = 64;

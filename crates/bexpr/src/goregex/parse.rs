@@ -32,12 +32,13 @@ impl fmt::Display for Error {
     }
 }
 
-/// The flags in force. Greed is not among them: it only shows in captures.
+/// The flags in force.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Flags {
     pub(super) fold: bool,
     lines: bool,
     dot_newline: bool,
+    ungreedy: bool,
 }
 
 /// A translated expression that a repetition can apply to.
@@ -64,6 +65,8 @@ struct Group {
     /// Flags to restore at the group's end, and true if the group captures (which makes a node of Go's tree).
     outer: Flags,
     captures: bool,
+    /// True if the translated group captures too.
+    is_numbered: bool,
 }
 
 impl Group {
@@ -77,7 +80,7 @@ impl Group {
         self.bar();
         let captures = self.captures;
         let mut item = joined(self.done, "|");
-        item.text = format!("(?:{})", item.text);
+        item.text = format!("({}{})", if self.is_numbered { "" } else { "?:" }, item.text);
         item.height += usize::from(captures);
         item.is_repeat = false;
         item
@@ -103,15 +106,23 @@ struct Parser<'a> {
     flags: Flags,
     groups: Vec<Group>,
     group: Group,
+    /// Number of further groups that may capture.
+    numbers_left: usize,
 }
 
-/// Translates `pattern` for the `regex` crate.
+/// Translates `pattern` for the `regex` crate. Only the first `capturing` groups capture.
 ///
 /// # Errors
 /// Go's.
-pub(super) fn translate(pattern: &[u8]) -> Result<String, Error> {
-    let mut parser =
-        Parser { whole: pattern, rest: pattern, flags: Flags::default(), groups: Vec::new(), group: Group::default() };
+pub(super) fn translate(pattern: &[u8], capturing: usize) -> Result<String, Error> {
+    let mut parser = Parser {
+        whole: pattern,
+        rest: pattern,
+        flags: Flags::default(),
+        groups: Vec::new(),
+        group: Group::default(),
+        numbers_left: capturing,
+    };
     let mut last_repeat = None;
     while !parser.rest.is_empty() {
         last_repeat = parser.step(last_repeat)?;
@@ -194,7 +205,9 @@ impl<'a> Parser<'a> {
     }
 
     fn open(&mut self, captures: bool) {
-        let group = Group { outer: self.flags, captures, ..Group::default() };
+        let is_numbered = captures && self.numbers_left > 0;
+        self.numbers_left -= usize::from(is_numbered);
+        let group = Group { outer: self.flags, captures, is_numbered, ..Group::default() };
         self.groups.push(std::mem::replace(&mut self.group, group));
     }
 
@@ -224,6 +237,7 @@ impl<'a> Parser<'a> {
         most: Option<u32>,
         counted: bool,
     ) -> Result<(), Error> {
+        let is_lazy = after.starts_with(b"?") != self.flags.ungreedy;
         let after = after.strip_prefix(b"?").unwrap_or(after);
         if let Some(last) = last {
             return Err(Error::new("invalid nested repetition operator", &last[..last.len() - after.len()]));
@@ -248,6 +262,7 @@ impl<'a> Parser<'a> {
             Some(most) => write!(text, "{{{least},{most}}}"),
             None => write!(text, "{{{least},}}"),
         };
+        text.extend(is_lazy.then_some('?'));
         self.rest = after;
         self.push(Item { text, repeats, height: item.height + 1, is_repeat: true })
     }
@@ -331,7 +346,7 @@ impl<'a> Parser<'a> {
                 'i' => flags.fold = value,
                 'm' => flags.lines = value,
                 's' => flags.dot_newline = value,
-                'U' => {}
+                'U' => flags.ungreedy = value,
                 '-' if value => value = false,
                 ':' | ')' if value || flag_seen => {
                     if char == ':' {

@@ -48,3 +48,14 @@ fn a_surrogate_is_read_and_found_nowhere() {
     assert!(compile(br"[\x{d800}-\x{e000}]").unwrap().is_match("\u{e000}"));
     assert!(compile(br"^[^\x{d800}]$").unwrap().is_match("x"));
 }
+
+#[test]
+fn groups_keep_their_numbers_and_their_greed() {
+    let groups = |pattern: &str| super::GoRegex::new(pattern.as_bytes()).unwrap().submatches("a-b-c");
+    assert_eq!(groups("(.*)-(?P<last>.*)"), ["a-b-c", "a-b", "c"]);
+    assert_eq!(groups("(.*?)(?:-)(.*)"), ["a-b-c", "a", "b-c"]);
+    assert_eq!(groups("(?U)(.*)-(.*?)"), ["a-b-c", "a", "b-c"]);
+    assert_eq!(groups("(x)?(y){0}(b)"), ["b", "", "", "b"]);
+    assert_eq!(groups(&"(a?)".repeat(100)).len(), 1 + crate::REGEX_GROUPS_MAX);
+    assert!(groups("(x)").is_empty());
+}
