@@ -1,3 +1,4 @@
 //! Auth methods: bearer tokens in, verified identities out.
 mod gotext; // numbers and values in Go's notation
-pub mod interpolation; // the `${…}` language
+
+pub use proconsul_hil as interpolation;

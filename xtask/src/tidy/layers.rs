@@ -35,6 +35,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-structs", Some(1)),
     ("proconsul-proto", Some(1)),
     ("proconsul-proto-public", Some(1)),
+    ("proconsul-hil", Some(1)),
     ("proconsul-bexpr", Some(0)),
     ("proconsul-hcl", Some(0)),
     ("proconsul-sockaddr", Some(0)),

@@ -10,7 +10,7 @@ const SIGNS: &[&str] = &[
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     Sign(&'static str),
     Name(&'a str),
     Integer(&'a str),
@@ -21,7 +21,7 @@ pub(super) enum Token<'a> {
 
 impl<'a> Token<'a> {
     /// Token with which `text` begins.
-    pub(super) fn first_of(text: &'a str) -> Self {
+    pub(crate) fn first_of(text: &'a str) -> Self {
         match text.chars().next() {
             None => Self::End,
             Some('0'..='9') => number(text),
@@ -33,7 +33,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    pub(super) fn text(self) -> &'a str {
+    pub(crate) fn text(self) -> &'a str {
         match self {
             Self::Sign(text) => text,
             Self::Name(text) | Self::Integer(text) | Self::Float(text) | Self::Invalid(text) => text,

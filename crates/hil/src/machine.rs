@@ -4,12 +4,12 @@
 //! value is noted while the run goes on with a zero of the same type.
 use std::borrow::Cow;
 
-use super::{
-    INSERTED_BYTES_MAX, Scope, Step, Template, place,
+use crate::{
+    INSERTED_BYTES_MAX, Scope, Step, Template, place, too_long,
     value::{Type, Value},
 };
 
-pub(super) fn run(template: &Template, scope: &dyn Scope) -> Result<String, String> {
+pub(crate) fn run(template: &Template, scope: &dyn Scope) -> Result<String, String> {
     for (at, step) in &template.program {
         if let Some(fault) = unresolved(step, scope) {
             let (line, column) = place(&template.source, *at);
@@ -74,7 +74,7 @@ impl Machine<'_> {
         let text = text.unwrap_or_default();
         self.inserted += text.len();
         if self.inserted > INSERTED_BYTES_MAX {
-            return Err(format!("inserted values are longer than {INSERTED_BYTES_MAX} bytes"));
+            return Err(too_long());
         }
         Ok(Value::Text(text.into_owned()))
     }

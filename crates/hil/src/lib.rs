@@ -2,6 +2,7 @@
 //!
 //! An expression has variables, calls, quoted texts, numbers, arithmetic, comparisons, logic and `a ? b : c`. `$$` is a dollar
 //! sign. All operands are evaluated, so a template compiles to a flat program for a stack machine.
+pub mod go_number; // numbers in Go's notation
 mod machine; // runs a program
 mod parser; // from a text to a program
 #[cfg(test)]
@@ -40,6 +41,21 @@ impl Scope for BTreeMap<String, String> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TemplateError(String);
+
+impl TemplateError {
+    /// True if the template exceeds [`NESTING_MAX`] or [`INSERTED_BYTES_MAX`]. HIL has no such limits, and may accept it.
+    pub fn exceeds_limit(&self) -> bool {
+        self.0.ends_with(&too_deep()) || self.0.ends_with(&too_long())
+    }
+}
+
+fn too_deep() -> String {
+    format!("expression is nested deeper than {NESTING_MAX} levels")
+}
+
+fn too_long() -> String {
+    format!("inserted values are longer than {INSERTED_BYTES_MAX} bytes")
+}
 
 /// Parsed text with `${…}` in it.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Values and their conversions.
 use proconsul_types::GoQuoted;
 
-use crate::gotext;
+use crate::go_number;
 
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Text(String),
     Int(i64),
     Float(f64),
@@ -12,7 +12,7 @@ pub(super) enum Value {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Type {
+pub(crate) enum Type {
     Text,
     Int,
     Float,
@@ -21,7 +21,7 @@ pub(super) enum Type {
 
 impl Type {
     /// Name in error texts.
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Text => "String",
             Self::Int => "Int",
@@ -30,11 +30,11 @@ impl Type {
         }
     }
 
-    pub(super) fn lowercase(self) -> String {
+    pub(crate) fn lowercase(self) -> String {
         self.name().to_ascii_lowercase()
     }
 
-    pub(super) fn zero(self) -> Value {
+    pub(crate) fn zero(self) -> Value {
         match self {
             Self::Text => Value::Text(String::new()),
             Self::Int => Value::Int(0),
@@ -44,10 +44,10 @@ impl Type {
     }
 
     /// Reads a value of this type. The error is that of Go's `strconv`.
-    pub(super) fn parse(self, text: String) -> Result<Value, String> {
+    pub(crate) fn parse(self, text: String) -> Result<Value, String> {
         match self {
             Self::Text => Ok(Value::Text(text)),
-            Self::Int => gotext::parse_int(&text).map(Value::Int),
+            Self::Int => go_number::parse_int(&text).map(Value::Int),
             Self::Bool => proconsul_bexpr::go_bool(text.as_bytes()).map(Value::Bool),
             Self::Float => text
                 .parse()
@@ -58,7 +58,7 @@ impl Type {
 }
 
 impl Value {
-    pub(super) fn kind(&self) -> Type {
+    pub(crate) fn kind(&self) -> Type {
         match self {
             Self::Text(_) => Type::Text,
             Self::Int(_) => Type::Int,
@@ -67,11 +67,11 @@ impl Value {
         }
     }
 
-    pub(super) fn into_text(self) -> String {
+    pub(crate) fn into_text(self) -> String {
         match self {
             Self::Text(text) => text,
             Self::Int(number) => number.to_string(),
-            Self::Float(number) => gotext::float(number),
+            Self::Float(number) => go_number::float(number),
             Self::Bool(truth) => truth.to_string(),
         }
     }

@@ -1,5 +1,5 @@
 //! From a text to a program, by precedence climbing.
-use super::{NESTING_MAX, Step, TemplateError, Value, place, token::Token};
+use crate::{NESTING_MAX, Step, TemplateError, Value, place, token::Token, too_deep};
 
 /// Binary operators, the loosest first.
 const PRECEDENCE: [&[&str]; 6] =
@@ -7,7 +7,7 @@ const PRECEDENCE: [&[&str]; 6] =
 
 type Parsed<T = ()> = Result<T, TemplateError>;
 
-pub(super) fn parse(source: &str) -> Parsed<Vec<(usize, Step)>> {
+pub(crate) fn parse(source: &str) -> Parsed<Vec<(usize, Step)>> {
     let mut parser = Parser { source, at: 0, depth: 0, program: Vec::new() };
     parser.text(false)?;
     Ok(parser.program)
@@ -151,7 +151,7 @@ impl<'a> Parser<'a> {
 
     fn nested(&mut self, parse: fn(&mut Self) -> Parsed) -> Parsed {
         if self.depth == NESTING_MAX {
-            return Err(self.error(self.at, &format!("expression is nested deeper than {NESTING_MAX} levels")));
+            return Err(self.error(self.at, &too_deep()));
         }
         self.depth += 1;
         parse(self)?;
