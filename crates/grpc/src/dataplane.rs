@@ -40,7 +40,7 @@ impl DataplaneService for Dataplane {
         &self,
         request: Request<GetSupportedDataplaneFeaturesRequest>,
     ) -> Result<Response<GetSupportedDataplaneFeaturesResponse>, Status> {
-        options::any_token(&self.context, request.metadata())?;
+        options::any_token(&self.context, request.metadata()).await?;
         let supported_dataplane_features = FEATURES
             .iter()
             .map(|(feature, supported)| DataplaneFeatureSupport {
@@ -57,6 +57,7 @@ impl DataplaneService for Dataplane {
     ) -> Result<Response<GetEnvoyBootstrapParamsResponse>, Status> {
         options::asked(request.metadata())?;
         let rights = options::rights(&self.context, request.metadata())
+            .await
             .map_err(|fault| Status::unauthenticated(options::text(&fault)))?;
         bootstrap::params(&self.context, &rights, request.get_ref()).map(Response::new)
     }

@@ -46,7 +46,7 @@ impl Dns {
 impl DnsService for Dns {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         // An unknown token is not refused here: queries that need no rights are answered.
-        let rights = options::rights(&self.context, request.metadata());
+        let rights = options::rights(&self.context, request.metadata()).await;
         let QueryRequest { msg, protocol } = request.into_inner();
         let transport = transport(protocol)?;
         let query = proconsul_dns::Request::read(&msg)

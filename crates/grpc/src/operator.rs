@@ -29,7 +29,7 @@ impl OperatorService for Operator {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        options::demand(&self.context, request.metadata(), Access::OperatorWrite)?;
+        options::demand(&self.context, request.metadata(), Access::OperatorWrite).await?;
         let id = request.into_inner().id;
         let to = Some(&*id).filter(|id| !id.is_empty());
         if to == Some(&*self.node_id) {

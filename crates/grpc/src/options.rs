@@ -67,22 +67,26 @@ fn value<'m>(metadata: &'m MetadataMap, key: &str) -> Option<&'m [u8]> {
     metadata.get(key).map(|value| value.as_bytes())
 }
 
+/// Token in the metadata.
+pub(crate) fn token(metadata: &MetadataMap) -> Option<Token> {
+    value(metadata, TOKEN_KEY).map(Token::new)
+}
+
 /// Returns the rights of the token in the metadata.
 ///
 /// # Errors
 /// The authorizer does not know the token.
-pub(crate) fn rights(context: &Context, metadata: &MetadataMap) -> Result<Rights, Fault> {
-    let token = metadata.get(TOKEN_KEY).map(|value| Token::new(value.as_bytes()));
-    context.authorizers.of(token.as_ref())
+pub(crate) async fn rights(context: &Context, metadata: &MetadataMap) -> Result<Rights, Fault> {
+    context.rights(token(metadata).as_ref()).await
 }
 
 /// Checks a right of the caller and returns its query options.
 ///
 /// # Errors
 /// The options are malformed, the token is unknown, or it lacks the right.
-pub(crate) fn demand(context: &Context, metadata: &MetadataMap, access: Access<'_>) -> Result<Asked, Status> {
+pub(crate) async fn demand(context: &Context, metadata: &MetadataMap, access: Access<'_>) -> Result<Asked, Status> {
     let asked = asked(metadata)?;
-    rights(context, metadata).and_then(|rights| rights.demand(access)).map_err(|fault| unknown(&fault))?;
+    rights(context, metadata).await.and_then(|rights| rights.demand(access)).map_err(|fault| unknown(&fault))?;
     Ok(asked)
 }
 
@@ -90,9 +94,9 @@ pub(crate) fn demand(context: &Context, metadata: &MetadataMap, access: Access<'
 ///
 /// # Errors
 /// There is no token in the metadata, or it is unknown.
-pub(crate) fn any_token(context: &Context, metadata: &MetadataMap) -> Result<Rights, Status> {
+pub(crate) async fn any_token(context: &Context, metadata: &MetadataMap) -> Result<Rights, Status> {
     asked(metadata)?;
-    let rights = rights(context, metadata).map_err(|fault| Status::unauthenticated(text(&fault)))?;
+    let rights = rights(context, metadata).await.map_err(|fault| Status::unauthenticated(text(&fault)))?;
     if rights.is_anonymous() {
         return Err(Status::unauthenticated(
             "An ACL token must be provided (via the `x-consul-token` metadata field) to call this endpoint",

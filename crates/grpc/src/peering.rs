@@ -45,8 +45,8 @@ impl Peerings {
     }
 
     /// Checks a right of the caller and returns its query options.
-    fn demand(&self, metadata: &MetadataMap, access: Access<'_>) -> Result<Asked, Status> {
-        options::demand(&self.context, metadata, access)
+    async fn demand(&self, metadata: &MetadataMap, access: Access<'_>) -> Result<Asked, Status> {
+        options::demand(&self.context, metadata, access).await
     }
 
     /// Answers a blocking query.
@@ -92,7 +92,7 @@ impl PeeringService for Peerings {
         validate::partition(&asked.partition)?;
         validate::name(&asked.peer_name).map_err(Status::unknown)?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
-        self.demand(request.metadata(), Access::PeeringWrite)?;
+        self.demand(request.metadata(), Access::PeeringWrite).await?;
         Err(not_implemented("GenerateToken"))
     }
 
@@ -101,7 +101,7 @@ impl PeeringService for Peerings {
         validate::name(&asked.peer_name).map_err(Status::unknown)?;
         validate::token(&asked.peering_token).map_err(Status::unknown)?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
-        self.demand(request.metadata(), Access::PeeringWrite)?;
+        self.demand(request.metadata(), Access::PeeringWrite).await?;
         Err(not_implemented("Establish"))
     }
 
@@ -110,7 +110,7 @@ impl PeeringService for Peerings {
         request: Request<PeeringReadRequest>,
     ) -> Result<Response<PeeringReadResponse>, Status> {
         validate::partition(&request.get_ref().partition)?;
-        let asked = self.demand(request.metadata(), Access::PeeringRead)?;
+        let asked = self.demand(request.metadata(), Access::PeeringRead).await?;
         let name = &request.get_ref().name;
         self.read(&asked, |snapshot, watches| {
             let (index, peering) = stored(snapshot, name, watches);
@@ -125,7 +125,7 @@ impl PeeringService for Peerings {
         request: Request<PeeringListRequest>,
     ) -> Result<Response<PeeringListResponse>, Status> {
         validate::partition(&request.get_ref().partition)?;
-        let asked = self.demand(request.metadata(), Access::PeeringRead)?;
+        let asked = self.demand(request.metadata(), Access::PeeringRead).await?;
         self.read(&asked, |snapshot, watches| {
             let (index, all) = snapshot.records::<Peering>(watches);
             let peerings = all.iter().map(|peering| shown(peering)).collect();
@@ -140,7 +140,7 @@ impl PeeringService for Peerings {
     ) -> Result<Response<PeeringDeleteResponse>, Status> {
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
-        self.demand(request.metadata(), Access::PeeringWrite)?;
+        self.demand(request.metadata(), Access::PeeringWrite).await?;
         let Some(held) = self.stored(&asked.name) else { return Ok(Response::new(PeeringDeleteResponse {})) };
         if held.state() != PeeringState::Deleting {
             // The peering is only marked. The leader deletes it later, with all that was imported from it.
@@ -164,7 +164,7 @@ impl PeeringService for Peerings {
     ) -> Result<Response<PeeringWriteResponse>, Status> {
         let missing = || Status::unknown("missing required peering body");
         validate::partition(&request.get_ref().peering.as_ref().ok_or_else(missing)?.partition)?;
-        self.demand(request.metadata(), Access::PeeringWrite)?;
+        self.demand(request.metadata(), Access::PeeringWrite).await?;
         let mut write = request.into_inner();
         let peering = write.peering.as_mut().ok_or_else(missing)?;
         let held = self.stored(&peering.name);
@@ -183,7 +183,8 @@ impl PeeringService for Peerings {
         if asked.service_name.is_empty() {
             return Err(Status::unknown("missing service name"));
         }
-        let options = self.demand(request.metadata(), Access::ServiceWrite(&asked.service_name.as_str().into()))?;
+        let options =
+            self.demand(request.metadata(), Access::ServiceWrite(&asked.service_name.as_str().into())).await?;
         self.read(&options, |snapshot, watches| {
             let (mut index, mut bundles) = snapshot.records::<PeeringTrustBundle>(watches);
             if asked.kind != MESH_GATEWAY {
@@ -209,7 +210,7 @@ impl PeeringService for Peerings {
     ) -> Result<Response<TrustBundleReadResponse>, Status> {
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
-        let options = self.demand(request.metadata(), Access::ServiceWriteAny)?;
+        let options = self.demand(request.metadata(), Access::ServiceWriteAny).await?;
         self.read(&options, |snapshot, watches| {
             let (index, bundle) = snapshot.record::<PeeringTrustBundle>(&[asked.name.as_bytes()], watches);
             let is_missing = bundle.is_none();

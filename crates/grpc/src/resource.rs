@@ -102,7 +102,7 @@ impl ResourceService for Resources {
         &self,
         request: Request<ListByOwnerRequest>,
     ) -> Result<Response<ListByOwnerResponse>, Status> {
-        self.list_owned(request).map(Response::new)
+        self.list_owned(request).await.map(Response::new)
     }
 
     async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {
@@ -110,7 +110,7 @@ impl ResourceService for Resources {
     }
 
     async fn watch_list(&self, request: Request<WatchListRequest>) -> Result<Response<Events>, Status> {
-        self.subscribe(request).map(Response::new)
+        self.subscribe(request).await.map(Response::new)
     }
 
     async fn mutate_and_validate(
@@ -118,7 +118,7 @@ impl ResourceService for Resources {
         request: Request<MutateAndValidateRequest>,
     ) -> Result<Response<MutateAndValidateResponse>, Status> {
         let (metadata, _, MutateAndValidateRequest { resource }) = request.into_parts();
-        let resource = Some(self.mutated_and_valid(&metadata, resource)?);
+        let resource = Some(self.mutated_and_valid(&metadata, resource).await?);
         Ok(Response::new(MutateAndValidateResponse { resource }))
     }
 }

@@ -14,12 +14,14 @@ use proconsul_proto_public::pbserverdiscovery::{
 };
 use proconsul_services::{Consensus, ConsensusFuture, Context, autopilot::ready_servers};
 use proconsul_state::{Peer, WatchSet};
+use proconsul_structs::Token;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::options;
 
-/// Interval between two checks of the ready servers' addresses in the catalog. Changes that autopilot sees are sent at once.
+/// Interval between two checks of the client's token, and of the ready servers' addresses in the catalog.
+/// Changes that autopilot sees are sent at once.
 pub const READY_SERVERS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
@@ -65,17 +67,19 @@ impl ServerDiscoveryService for ServerDiscovery {
     type WatchServersStream = Watch;
 
     async fn watch_servers(&self, request: Request<WatchServersRequest>) -> Result<Response<Watch>, Status> {
-        options::any_token(&self.context, request.metadata())?;
+        options::any_token(&self.context, request.metadata()).await?;
         let mut ticks = interval(READY_SERVERS_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let changed = self.consensus.ready_changed();
-        Ok(Response::new(Watch { from: self.clone(), wan: request.get_ref().wan, sent: None, ticks, changed }))
+        let token = options::token(request.metadata());
+        Ok(Response::new(Watch { from: self.clone(), token, wan: request.get_ref().wan, sent: None, ticks, changed }))
     }
 }
 
 /// Stream to one client: the whole list, at once and after every change.
 pub(crate) struct Watch {
     from: ServerDiscovery,
+    token: Option<Token>,
     wan: bool,
     /// List that the client has.
     sent: Option<Vec<Server>>,
@@ -89,6 +93,9 @@ impl Stream for Watch {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Poller<'_>) -> Poll<Option<Self::Item>> {
         while self.ticks.poll_tick(cx).is_ready() || self.changed.as_mut().poll(cx).is_ready() {
             self.changed = self.from.consensus.ready_changed();
+            if let Err(fault) = self.from.context.current_rights(self.token.as_ref()) {
+                return Poll::Ready(Some(Err(Status::unauthenticated(options::text(&fault)))));
+            }
             let mut servers = self.from.ready(self.wan);
             if !servers.is_empty() && self.sent.as_ref() != Some(&servers) {
                 self.sent = Some(servers.clone());

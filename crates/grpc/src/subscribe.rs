@@ -57,7 +57,7 @@ impl Handler for Subscribe {
                         let datacenter = request.datacenter.clone();
                         return others.call(&datacenter, Request::from_parts(head, one_message(request))).await;
                     }
-                    None => service.caught_up(request.index).await.and_then(|()| service.subscribe(request)),
+                    None => service.subscribe(request).await,
                 },
                 Err(status) => Err(status),
             };
@@ -85,10 +85,14 @@ impl Subscribe {
         !request.datacenter.is_empty() && request.datacenter.as_bytes() != self.context.datacenter.as_bytes()
     }
 
-    fn subscribe(&self, request: SubscribeRequest) -> Result<Events, Status> {
+    async fn subscribe(&self, request: SubscribeRequest) -> Result<Events, Status> {
+        self.caught_up(request.index).await?;
         if self.is_for_another(&request) {
             return Err(options::unknown(&Fault::from(WireText::NO_PATH_TO_DATACENTER)));
         }
+        // Another server may have to be asked for the token first.
+        let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
+        self.context.rights(token.as_ref()).await.map_err(|fault| options::unknown(&fault))?;
         let subscription = self.context.feed.serve(&request, &*self.context.authorizers).map_err(refused)?;
         Ok(Events { service: self.clone(), subscription, has_ended: false })
     }
@@ -98,7 +102,7 @@ impl Subscribe {
         match why {
             Ended::Ended(End::Stopped) => Status::unknown(WireText::SUBSCRIPTION_STOPPED.to_string()),
             // A client without rights gets the reason, and does not come back.
-            Ended::Ended(End::RightsChanged) => match self.context.authorizers.of(token) {
+            Ended::Ended(End::RightsChanged) => match self.context.current_rights(token) {
                 Err(fault) => options::unknown(&fault),
                 Ok(_) => Status::aborted(WireText::SUBSCRIPTION_RIGHTS_CHANGED.to_string()),
             },

@@ -3,6 +3,7 @@
 //! One table of keys ([`keys`]) defines loading, errors, warnings and the tables of `docs/configuration.md`. A key in effect sets its
 //! value; a key of Consul's without an effect here gives a warning; an unknown key is an error that names the nearest known one.
 //! Flags are read by the same table ([`flags`]).
+mod acl; // setters of the `acl` block
 mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
 mod check; // checks a file's content by the table of keys

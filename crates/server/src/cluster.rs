@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
     here: Here,
     store: Arc<Store>,
     pools: Arc<Pools>,
+    /// ACLs are on.
+    acls: bool,
     /// Way of the pool's events to the leader's duties.
     to_duties: Mutex<Option<mpsc::Sender<Event>>>,
     /// Reason why this server must not be part of its cluster.
@@ -69,6 +71,7 @@ impl Cluster {
         here: Here,
         store: Arc<Store>,
         pools: Arc<Pools>,
+        acls: bool,
     ) -> Arc<Self> {
         let membership = Membership::new(Parts {
             raft: replicated.raft().clone(),
@@ -82,7 +85,7 @@ impl Cluster {
             datacenter: here.datacenter.clone(),
         });
         let (to_duties, refusal) = Default::default();
-        Arc::new(Self { replicated, membership, config, here, store, pools, to_duties, refusal })
+        Arc::new(Self { replicated, membership, config, here, store, pools, acls, to_duties, refusal })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -102,7 +105,7 @@ impl Cluster {
             self.follow_pool(events),
             Box::pin(Arc::clone(&self.membership).run()),
             Box::pin(self.lead(&duties)),
-            Box::pin(self.keep_own_node(&own)),
+            Box::pin(self.keep_own_node(&own, &duties.services)),
             self.replicated.machine.checkpoints.expire(),
         );
     }
@@ -142,10 +145,11 @@ impl Cluster {
             Some(leader) => leader.id == server.tag("id"),
             None => view.configuration.servers.is_empty(),
         };
-        if let Some(server) = servers.iter().find(|server| server.tag("acls") == "1" && is_source(server)) {
+        if let Some(server) = servers.iter().find(|server| !self.acls && server.tag("acls") == "1" && is_source(server))
+        {
             self.refusal.send_replace(Some(format!(
-                "server {} of this datacenter has ACLs enabled, and proconsul does not enforce them yet: it would give the \
-                 cluster's data to everybody. Keep this datacenter on Consul",
+                "server {} of this datacenter has ACLs enabled, and this one has not: it would give the \
+                 cluster's data to everybody. Give it the acl block of the others",
                 server.name
             )));
             self.raft().shutdown().await;

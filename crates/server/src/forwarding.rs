@@ -6,6 +6,7 @@
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
 //!
 //! [`Context::check_destination`]: proconsul_services::Context::check_destination
+mod addressed; // datacenter and token of any request
 mod datacenters; // datacenters that this server reaches
 mod grpc; // gRPC calls for other datacenters
 mod servers; // other servers, by the router
@@ -22,15 +23,16 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_client::{Cause, Next, Options, Retries, changes_nothing, lifetime};
-use proconsul_msgpack::{GoStr, Wire};
+use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Registry, Reply};
 use proconsul_raft::Raft;
 use proconsul_router::{Destination, waits_for_news};
-use proconsul_services::{Elsewhere, Entrance, Leadership};
+use proconsul_services::{Authorizers, Elsewhere, Entrance, Leadership, acl::Resolver, is_unresolved};
 use proconsul_types::{Advice, CallInfo, Operation, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
+use self::addressed::{Addressed, without_token};
 pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, servers::OtherServers};
 
 /// Time between two looks of a held call for a new leader.
@@ -69,6 +71,8 @@ pub(crate) struct Forwarder {
     pub(crate) leadership: Arc<dyn Leadership>,
     /// `None`: the server keeps its data in memory.
     pub(crate) raft: Option<Raft>,
+    /// `None`: ACLs are off.
+    pub(crate) acl: Option<Arc<Resolver>>,
     /// Datacenter of this server.
     pub(crate) datacenter: GoStr,
     /// Time limits of calls, and the time for which one waits for a leader.
@@ -83,18 +87,12 @@ pub struct Forward {
     forwarder: Option<Arc<Forwarder>>,
 }
 
-/// Datacenter in a request's body; all other fields are skipped.
-#[derive(Wire, Clone, Debug, Default)]
-struct Named {
-    datacenter: GoStr,
-}
-
-fn datacenter_of(body: &[u8]) -> GoStr {
-    proconsul_msgpack::from_slice::<Named>(body).unwrap_or_default().datacenter
-}
-
 impl Forwarder {
-    fn to_datacenter(self: &Arc<Self>, datacenter: GoStr, call: Call<'_>) -> HandlerFuture {
+    fn to_datacenter(self: &Arc<Self>, call: Call<'_>) -> HandlerFuture {
+        let Addressed { datacenter, token } = Addressed::of(call.body);
+        // The secret of a local token does not leave its datacenter.
+        let anonymous = self.acl.as_ref().filter(|acl| acl.is_local(&token)).and_then(|_| without_token(call.body));
+        let call = Call { body: anonymous.as_deref().unwrap_or(call.body), ..call };
         let (forwarder, call) = (Arc::clone(self), self.passed_on(call));
         HandlerFuture::pending(async move {
             // A name that is no text is the name of no datacenter.
@@ -115,7 +113,10 @@ impl Forwarder {
         loop {
             let leader = self.leader();
             let answer = match &leader {
-                _ if self.leadership.leads() => dispatch.call(Call { info: call.info, body: &call.body }).await,
+                _ if self.leadership.leads() => {
+                    let call = Call { info: call.info, body: &call.body };
+                    self.with_token(dispatch.call(call), &mut dispatch, call).await
+                }
                 Ok(address) => {
                     let to = Destination::Server { datacenter: &datacenter, address: *address };
                     self.servers.pass_on(to, &call).await.map(reply)
@@ -141,15 +142,35 @@ impl Forwarder {
     }
 
     /// Waits for this server's answer, and asks the next leader if this one lost leadership before it did anything.
-    fn here_or_to_leader(self: &Arc<Self>, answer: HandlerFuture, dispatch: Dispatch, call: Call<'_>) -> HandlerFuture {
+    fn here_or_to_leader(
+        self: &Arc<Self>,
+        answer: HandlerFuture,
+        mut dispatch: Dispatch,
+        call: Call<'_>,
+    ) -> HandlerFuture {
         let (forwarder, info, body) = (Arc::clone(self), call.info, call.body.to_vec());
         HandlerFuture::pending(async move {
-            match answer.await {
+            match forwarder.with_token(answer, &mut dispatch, Call { info, body: &body }).await {
                 Err(fault) if Elsewhere::of(&fault) == Some(Elsewhere::Leader) => {}
                 answered => return answered,
             }
             forwarder.to_leader(dispatch, Call { info, body: &body }).await
         })
+    }
+
+    /// Waits for this server's answer. If that lacks the caller's token, fetches it and begins the call again.
+    async fn with_token(
+        &self,
+        answer: HandlerFuture,
+        dispatch: &mut Dispatch,
+        call: Call<'_>,
+    ) -> Result<Answer, Fault> {
+        let acl = match (answer.await, &self.acl) {
+            (Err(fault), Some(acl)) if is_unresolved(&fault) => acl,
+            (answered, _) => return answered,
+        };
+        acl.fetch(Some(&Addressed::of(call.body).token)).await?;
+        dispatch.call(call).await
     }
 
     fn leader(&self) -> Result<SocketAddr, Fault> {
@@ -208,12 +229,12 @@ impl Forward {
     /// Passes on a call of a method that has no handler here: to its datacenter, or to a leader that may be Consul.
     fn without_handler(&self, forwarder: &Arc<Forwarder>, call: Call<'_>) -> Option<HandlerFuture> {
         call.info.method.forwarded_as?;
-        let datacenter = datacenter_of(call.body);
+        let datacenter = Addressed::of(call.body).datacenter;
         let is_here = datacenter.is_empty() || datacenter == forwarder.datacenter;
         if is_here {
             (!forwarder.leadership.leads()).then(|| forwarder.to_leader(self.dispatch.clone(), call))
         } else {
-            Some(forwarder.to_datacenter(datacenter, call))
+            Some(forwarder.to_datacenter(call))
         }
     }
 }
@@ -237,8 +258,9 @@ impl<'b> Service<Call<'b>> for Forward {
             _ => return answer,
         };
         match Elsewhere::of(fault) {
-            Some(Elsewhere::Datacenter) => forwarder.to_datacenter(datacenter_of(call.body), call),
+            Some(Elsewhere::Datacenter) => forwarder.to_datacenter(call),
             Some(Elsewhere::Leader) => forwarder.to_leader(self.dispatch.clone(), call),
+            None if is_unresolved(fault) => forwarder.here_or_to_leader(answer, self.dispatch.clone(), call),
             None if !self.dispatch.serves(call.info.method_index) => {
                 self.without_handler(forwarder, call).unwrap_or(answer)
             }

@@ -178,7 +178,7 @@ impl Snapshots {
         {
             return self.refuse(&mut io, fault.text).await;
         }
-        match answer::check(&request, &self.context) {
+        match answer::check(&request, &self.context).await {
             Err(text) => self.refuse(&mut io, text).await,
             Ok(Operation::Save) => self.save(&mut io).await,
             Ok(Operation::Restore) => match self.restore(&mut io, rest).await? {

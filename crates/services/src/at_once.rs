@@ -14,10 +14,7 @@ where
     M: Method<Request: DeserializeOwned + RpcInfo, Reply: Serialize + Send + 'static>,
     F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
-    in_any_datacenter::<M, _>(context, move |caller, request| {
-        caller.context.check_destination(&request)?;
-        answer(caller, request)
-    })
+    AtOnce { context: Arc::clone(context), answer: Arc::new(answer), is_local: true, method: PhantomData::<fn(M)> }
 }
 
 /// Like [`at_once`], for requests that may name any datacenter.
@@ -26,12 +23,14 @@ where
     M: Method<Request: DeserializeOwned + RpcInfo, Reply: Serialize + Send + 'static>,
     F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
-    AtOnce { context: Arc::clone(context), answer: Arc::new(answer), method: PhantomData::<fn(M)> }
+    AtOnce { context: Arc::clone(context), answer: Arc::new(answer), is_local: false, method: PhantomData::<fn(M)> }
 }
 
 struct AtOnce<M, F> {
     context: Arc<Context>,
     answer: Arc<F>,
+    /// A request for another server is refused, before its token is resolved.
+    is_local: bool,
     method: PhantomData<fn(M)>,
 }
 
@@ -41,7 +40,11 @@ where
     F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let run = |context: &Context, answer: &F, request: M::Request| {
+        let is_local = self.is_local;
+        let run = move |context: &Context, answer: &F, request: M::Request| {
+            if is_local {
+                context.check_destination(&request)?;
+            }
             let rights = context.authorizers.of(request.token())?;
             answer(Caller { context, rights: &rights }, request).map(|reply| Answer::Now(Reply::value(reply)))
         };

@@ -3,7 +3,7 @@ use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Entry, Outcome, Snapshot, Store};
+use proconsul_state::{Entry, Outcome, Snapshot, Store, WatchSet};
 use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap, query::QueryOptions};
 use proconsul_types::WireText;
 
@@ -187,6 +187,19 @@ impl Context {
     pub async fn rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
         match self.authorizers.of(token) {
             Err(fault) if is_unresolved(&fault) => self.authorizers.fetch(token).await,
+            resolved => resolved,
+        }
+    }
+
+    /// Resolves the token of a running stream again.
+    ///
+    /// # Errors
+    /// There is no such token any more.
+    pub fn current_rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
+        match self.authorizers.of(token) {
+            Err(fault) if is_unresolved(&fault) => {
+                self.authorizers.watching(token, &self.store.snapshot(), &mut WatchSet::off())
+            }
             resolved => resolved,
         }
     }

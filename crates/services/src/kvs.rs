@@ -110,10 +110,11 @@ impl Query for ListEntries {
 
     fn evaluate(
         &self,
-        View { at, rights, .. }: View<'_>,
+        View { context, at, rights }: View<'_>,
         request: &KeyRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedDirEntries>, Fault> {
+        may_list(context, rights, &request.key)?;
         let (index, mut entries) = at.kv_list(&request.key, watches);
         let filtered = readable(rights, &mut entries);
         let entries: Vec<DirEntry> = entries.iter().map(|entry| DirEntry::clone(entry)).collect();
@@ -130,10 +131,11 @@ impl Query for ListNames {
 
     fn evaluate(
         &self,
-        View { at, rights, .. }: View<'_>,
+        View { context, at, rights }: View<'_>,
         request: &KeyListRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedKeyList>, Fault> {
+        may_list(context, rights, &request.prefix)?;
         let (index, mut entries) = at.kv_list(&request.prefix, watches);
         let filtered = readable(rights, &mut entries);
         let (prefix, separator) = (request.prefix.as_bytes().len(), request.separator.as_bytes());
@@ -146,6 +148,10 @@ impl Query for ListNames {
         let reply = IndexedKeyList { keys: some(names.collect()), query_meta };
         Ok(Found { something: true, also: None, reply })
     }
+}
+
+fn may_list(context: &Context, rights: &Rights, prefix: &GoStr) -> Result<(), Fault> {
+    if context.authorizers.demands_key_list() { rights.demand(Access::KeyList(prefix)) } else { Ok(()) }
 }
 
 /// Keeps the entries that the caller may read. True if any were removed.

@@ -7,6 +7,7 @@ use std::{fmt, sync::Arc};
 use futures_util::future::BoxFuture;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
+use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::Token;
 
 /// Access that a caller needs. Names are those of the resource, as stored.
@@ -151,6 +152,21 @@ pub trait Authorizer: Send + Sync {
 
     /// The accessor id of the caller's token; `None` for the anonymous caller.
     fn accessor(&self) -> Option<GoStr>;
+
+    /// True if the caller sees every service whose name begins so.
+    fn allows_service_prefix(&self, _prefix: &GoStr) -> bool {
+        self.allows(Access::ServiceReadAll)
+    }
+
+    /// True if the caller sees nodes or services of peers: it may change some service, or has the access `read_all`.
+    fn allows_imported(&self, read_all: Access<'_>) -> bool {
+        self.allows(Access::ServiceWriteAny) || self.allows(read_all)
+    }
+
+    /// Number that differs whenever the rights of the caller's token do. `None`: unknown, so that no answer is cached.
+    fn version(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// Resolver of tokens to rights.
@@ -167,6 +183,19 @@ pub trait Authorizers: Send + Sync {
     /// There is no such token.
     fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
         Box::pin(std::future::ready(self.of(token)))
+    }
+
+    /// Resolves the token of a call that waits, in one snapshot, and adds the records that its rights depend on to `watches`.
+    ///
+    /// # Errors
+    /// There is no such token any more.
+    fn watching(&self, token: Option<&Token>, _at: &Tables, _watches: &mut WatchSet) -> Result<Rights, Fault> {
+        self.of(token)
+    }
+
+    /// True if a list of keys needs [`Access::KeyList`]: `acl.enable_key_list_policy`.
+    fn demands_key_list(&self) -> bool {
+        false
     }
 }
 
@@ -191,6 +220,18 @@ impl Authorizer for AllowAll {
 impl Authorizers for AllowAll {
     fn of(&self, _: Option<&Token>) -> Result<Rights, Fault> {
         Ok(Rights::default())
+    }
+}
+
+struct DenyAll;
+
+impl Authorizer for DenyAll {
+    fn allows(&self, _: Access<'_>) -> bool {
+        false
+    }
+
+    fn accessor(&self) -> Option<GoStr> {
+        None
     }
 }
 
@@ -235,6 +276,38 @@ impl Rights {
         }
     }
 
+    /// Requires that the caller sees every service whose name begins so.
+    ///
+    /// # Errors
+    /// As [`demand`](Self::demand).
+    pub fn demand_service_prefix(&self, prefix: &GoStr) -> Result<(), Fault> {
+        let allows = self.0.as_ref().is_none_or(|authorizer| authorizer.allows_service_prefix(prefix));
+        if allows { Ok(()) } else { Err(self.refusal(Access::ServiceRead(prefix))) }
+    }
+
+    /// Rights of a caller whose token was not resolved: none.
+    pub(crate) fn none() -> Self {
+        Self::new(Arc::new(DenyAll))
+    }
+
+    /// See [`Authorizer::allows_imported`].
+    pub(crate) fn allows_imported(&self, read_all: Access<'_>) -> bool {
+        self.0.as_ref().is_none_or(|authorizer| authorizer.allows_imported(read_all))
+    }
+
+    /// See [`Authorizer::version`].
+    pub(crate) fn version(&self) -> Option<u64> {
+        self.0
+            .as_ref()
+            .filter(|authorizer| !authorizer.allows_all())
+            .map_or(Some(u64::MAX), |authorizer| authorizer.version())
+    }
+
+    /// Error for an access that the caller lacks.
+    pub(crate) fn refusal(&self, access: Access<'_>) -> Fault {
+        denied(self.accessor().as_ref(), access)
+    }
+
     /// Removes items that the caller may not see. True if any were removed.
     pub fn filter<T>(&self, list: &mut Vec<T>, may_see: impl Fn(&Self, &T) -> bool) -> bool {
         if self.allows_all() {
@@ -258,6 +331,8 @@ pub fn is_unresolved(fault: &Fault) -> bool {
 }
 
 fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
+    let accessor_id = accessor.map_or("anonymous".into(), GoStr::to_str_lossy);
+    tracing::debug!(%accessor_id, permission = access.permission(), "an access is refused");
     let anonymous = accessor.is_none();
     let who = accessor.map_or_else(
         || "anonymous token".to_owned(),
@@ -266,7 +341,9 @@ fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
     let mut text = format!("Permission denied: {who} lacks permission '{}'", access.permission());
     let subject = match access {
         Access::ServiceWriteAny => Some("any service".into()),
-        _ => access.subject().map(|subject| subject.to_str_lossy()),
+        Access::ServiceReadAll => Some("all services".into()),
+        Access::NodeReadAll => Some("all nodes".into()),
+        _ => access.subject().filter(|subject| !subject.is_empty()).map(|subject| subject.to_str_lossy()),
     };
     if let Some(subject) = subject {
         text.push_str(&format!(" on {}", proconsul_types::GoQuoted(&subject)));

@@ -34,13 +34,17 @@ pub struct Services {
 
 impl Services {
     /// Creates the services. With ACLs on, their resolver replaces the context's authorizers.
-    pub fn new(context: Context, features: Features) -> Arc<Self> {
+    pub fn new(mut context: Context, mut features: Features) -> Arc<Self> {
         let primary = match features.primary_datacenter.as_str() {
             "" => context.datacenter.clone(),
             name => name.into(),
         };
         let calls = OwnCalls::default();
-        let acl = acl::Resolver::new(&features.acl);
+        features.acl.default_allow |= features.acl.dry_run;
+        let acl = acl::Resolver::new(&context, &features.acl, primary.clone(), calls.clone());
+        if features.acl.enabled {
+            context.authorizers = Arc::clone(&acl) as _;
+        }
         let waiters = Arc::new(ReadWaiters::default());
         context.store.follow(&waiters);
         Arc::new(Self {

@@ -16,11 +16,7 @@ use crate::{Access, Rights};
 
 /// True if the caller may see a node.
 pub(crate) fn node(rights: &Rights, peer: &GoStr, name: &GoStr) -> bool {
-    if peer.is_empty() {
-        rights.allows(Access::NodeRead(name))
-    } else {
-        rights.allows(Access::ServiceWriteAny) || rights.allows(Access::NodeReadAll)
-    }
+    if peer.is_empty() { rights.allows(Access::NodeRead(name)) } else { rights.allows_imported(Access::NodeReadAll) }
 }
 
 /// True if the caller may see a service.
@@ -28,7 +24,7 @@ pub(crate) fn service(rights: &Rights, peer: &GoStr, name: &GoStr) -> bool {
     if peer.is_empty() {
         rights.allows(Access::ServiceRead(name))
     } else {
-        rights.allows(Access::ServiceWriteAny) || rights.allows(Access::ServiceReadAll)
+        rights.allows_imported(Access::ServiceReadAll)
     }
 }
 
@@ -37,10 +33,7 @@ pub(crate) fn service(rights: &Rights, peer: &GoStr, name: &GoStr) -> bool {
 /// # Errors
 /// The caller may not. Consul's text names the missing permission.
 pub(crate) fn demand_service(rights: &Rights, peer: &GoStr, name: &GoStr) -> Result<(), Fault> {
-    if !peer.is_empty() && service(rights, peer, name) {
-        return Ok(());
-    }
-    rights.demand(Access::ServiceRead(name))
+    if service(rights, peer, name) { Ok(()) } else { Err(rights.refusal(Access::ServiceRead(name))) }
 }
 
 /// Like [`service`], for an item that may have no service: it is then visible.

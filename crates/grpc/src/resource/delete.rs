@@ -24,7 +24,7 @@ impl Resources {
         let kind = resolve(validate::id(&mut id, "id")?)?;
         let tenancy = id.tenancy.get_or_insert_default();
         validate::scoped_tenancy(kind.scope, &kind.r#type(), tenancy, false)?;
-        let rights = rights_of(&self.backend.context, &token_of(&metadata))?;
+        let rights = rights_of(&self.backend.context, &token_of(&metadata)).await?;
         validate::fill_in(kind.scope, tenancy);
         // Without uid or version, the caller means the current resource.
         let is_exact = !version.is_empty() && !id.uid.is_empty();

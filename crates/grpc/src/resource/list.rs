@@ -31,7 +31,7 @@ impl Resources {
         if kind.scope == Scope::Partition && !matches!(&*tenancy.namespace, "" | WILDCARD) {
             return Err(validate::namespace_in_partition("type", &full_name(&r#type), &tenancy));
         }
-        let rights = rights_of(&self.backend.context, &token_of(&metadata))?;
+        let rights = rights_of(&self.backend.context, &token_of(&metadata)).await?;
         kind.may_list(&rights)?;
         validate::fill_in(kind.scope, &mut tenancy);
 

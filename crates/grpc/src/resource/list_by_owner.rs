@@ -13,7 +13,7 @@ use super::{
 };
 
 impl Resources {
-    pub(super) fn list_owned(&self, request: Request<ListByOwnerRequest>) -> Result<ListByOwnerResponse, Status> {
+    pub(super) async fn list_owned(&self, request: Request<ListByOwnerRequest>) -> Result<ListByOwnerResponse, Status> {
         let (metadata, _, ListByOwnerRequest { owner }) = request.into_parts();
         let mut owner = owner.ok_or_else(|| required("owner"))?;
         validate::id(&mut owner, "owner")?;
@@ -23,7 +23,7 @@ impl Resources {
         let kind = resolve(owner.r#type.as_ref().unwrap_or(&Type::default()))?;
         let tenancy = owner.tenancy.get_or_insert_default();
         validate::scoped_tenancy(kind.scope, &kind.r#type(), tenancy, true)?;
-        let rights = rights_of(&self.backend.context, &token_of(&metadata))?;
+        let rights = rights_of(&self.backend.context, &token_of(&metadata)).await?;
         validate::fill_in(kind.scope, tenancy);
         kind.may_list(&rights)?;
 

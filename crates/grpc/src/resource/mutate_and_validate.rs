@@ -16,7 +16,7 @@ use crate::details::TYPE_URL_PREFIX;
 impl Resources {
     /// Returns the resource as it would be written. Consul also refuses one whose partition or namespace is being deleted, which cannot
     /// happen here.
-    pub(super) fn mutated_and_valid(
+    pub(super) async fn mutated_and_valid(
         &self,
         metadata: &MetadataMap,
         resource: Option<Resource>,
@@ -34,7 +34,7 @@ impl Resources {
         if kind.scope == Scope::Partition && !tenancy.namespace.is_empty() {
             return Err(validate::namespace_in_partition("resource", &full_name(r#type), tenancy));
         }
-        let rights = rights_of(&self.backend.context, &token_of(metadata))?;
+        let rights = rights_of(&self.backend.context, &token_of(metadata)).await?;
         validate::fill_in(kind.scope, tenancy);
         let tenancy = tenancy.clone();
 

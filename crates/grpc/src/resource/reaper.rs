@@ -53,7 +53,7 @@ impl Reaper {
     pub async fn run(self) {
         loop {
             let request = WatchListRequest { r#type: Some(TOMBSTONE.r#type()), ..Default::default() };
-            match self.resources.subscribe(Request::new(request)) {
+            match self.resources.subscribe(Request::new(request)).await {
                 Ok(events) => self.process(events).await,
                 Err(status) => {
                     tracing::warn!(text = status.message(), "tombstones of resources cannot be followed; trying again");

@@ -26,8 +26,13 @@ pub(super) fn token_of(metadata: &MetadataMap) -> Token {
 }
 
 /// Returns the rights of a token.
-pub(super) fn rights_of(context: &Context, token: &Token) -> Result<Rights, Status> {
-    context.authorizers.of(Some(token)).map_err(|fault| internal("failed getting authorizer", options::text(&fault)))
+pub(super) async fn rights_of(context: &Context, token: &Token) -> Result<Rights, Status> {
+    context.rights(Some(token)).await.map_err(|fault| unresolved(&fault))
+}
+
+/// Status for a token that is not resolved.
+pub(super) fn unresolved(fault: &Fault) -> Status {
+    internal("failed getting authorizer", options::text(fault))
 }
 
 /// Access rule of a type's resources.

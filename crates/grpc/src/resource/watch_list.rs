@@ -22,7 +22,7 @@ use super::{
     errors::{required, status},
     list::is_of_version,
     registry::{Registration, Scope, resolve},
-    rights::{rights_of, token_of},
+    rights::{rights_of, token_of, unresolved},
     validate,
     watches::{Subscriber, WATCHES_MAX},
 };
@@ -35,7 +35,7 @@ const CLOSED: &str = "watch closed by the storage backend (possibly due to snaps
 
 impl Resources {
     /// Subscribes a client to a list.
-    pub(super) fn subscribe(&self, request: Request<WatchListRequest>) -> Result<Events, Status> {
+    pub(super) async fn subscribe(&self, request: Request<WatchListRequest>) -> Result<Events, Status> {
         let (metadata, _, WatchListRequest { r#type, tenancy, name_prefix }) = request.into_parts();
         let r#type = r#type.ok_or_else(|| required("type"))?;
         let kind = resolve(&r#type)?;
@@ -43,7 +43,7 @@ impl Resources {
         validate::wildcard_tenancy(&tenancy, &name_prefix)?;
         validate::scoped_tenancy(kind.scope, &r#type, &tenancy, true)?;
         let token = token_of(&metadata);
-        kind.may_list(&rights_of(&self.backend.context, &token)?)?;
+        kind.may_list(&rights_of(&self.backend.context, &token).await?)?;
         validate::fill_in(kind.scope, &mut tenancy);
 
         let subscriber = self.watches.subscribe(ResourceQuery::new(&r#type, &tenancy, &name_prefix));
@@ -114,7 +114,8 @@ impl Events {
         if !is_of_version(resource, self.kind) {
             return Ok(false);
         }
-        let rights: Rights = rights_of(&self.resources.backend.context, &self.token)?;
+        let rights: Rights =
+            self.resources.backend.context.current_rights(Some(&self.token)).map_err(|fault| unresolved(&fault))?;
         self.kind.is_visible(&rights, resource)
     }
 

@@ -20,7 +20,7 @@ impl Resources {
         metadata: &MetadataMap,
         resource: Option<Resource>,
     ) -> Result<Resource, Status> {
-        let resource = self.mutated_and_valid(metadata, resource)?;
+        let resource = self.mutated_and_valid(metadata, resource).await?;
         let written = retry_cas(&resource.version, || self.try_write(resource.clone())).await;
         written.map(Arc::unwrap_or_clone).map_err(|failed| match failed {
             Failed::Status(status) => status,

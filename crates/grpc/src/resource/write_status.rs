@@ -24,7 +24,7 @@ impl Resources {
     ) -> Result<WriteStatusResponse, Status> {
         let (metadata, _, mut request) = request.into_parts();
         let kind = validate_request(&mut request)?;
-        let rights = rights_of(&self.backend.context, &token_of(&metadata))?;
+        let rights = rights_of(&self.backend.context, &token_of(&metadata)).await?;
         let mut id = request.id.unwrap_or_default();
         let tenancy = id.tenancy.get_or_insert_default();
         validate::fill_in(kind.scope, tenancy);

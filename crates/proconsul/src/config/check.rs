@@ -142,6 +142,7 @@ impl Checker<'_> {
             if let Err(text) = set(self.settings, &node.value) {
                 self.problem(node.line, path, text);
             }
+            self.settings.set.push((self.settings.place.clone(), path.to_owned()));
             for Note { text, harmful } in std::mem::take(&mut self.settings.notes) {
                 self.warning(node.line, path, text, harmful);
             }

@@ -151,7 +151,7 @@ impl Settings {
     }
 
     /// Reads a time that must not be negative.
-    fn time(&mut self, value: &Value) -> Result<Duration, String> {
+    pub(super) fn time(&mut self, value: &Value) -> Result<Duration, String> {
         let time = duration::parse(text(value));
         if let Err(error @ DurationError::Go(_)) = time {
             return Err(error.to_string());
@@ -276,17 +276,6 @@ pub(super) fn raft_protocol(to: &mut Settings, value: &Value) -> Result<(), Stri
 
 pub(super) fn store_check_interval(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.cluster_config().store_check_interval = to.time(value)?;
-    Ok(())
-}
-
-/// Check of the keys that turn ACLs on.
-pub(super) fn acl(to: &mut Settings, value: &Value) -> Result<(), String> {
-    let reason = "turns ACLs on, which this server does not enforce yet: whoever reaches it could read and write everything, tokens \
-                  included. Keep Consul's servers in a datacenter that needs ACLs; in any other, remove the key";
-    to.dev_only(value.is_on().then_some(reason));
-    if value.is_on() {
-        to.note("without --dev, a server does not start with it".to_owned());
-    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Source: Consul 1.21.4, names and types of `agent/config/config.go` and `deprecated.go`, defaults of `default.go`; the default of a key
 //! in effect is ours.
+mod acl; // the `acl` block
 mod agent; // keys of the top level
 mod blocks; // keys of the blocks below it
 #[cfg(test)]

@@ -45,6 +45,8 @@ pub(super) struct Settings {
     pub(super) place: Place,
     /// Key whose value is being set, as written in the file.
     pub(super) key: String,
+    /// Keys that have been set, each with its place.
+    pub(super) set: Vec<(Place, String)>,
     /// The value comes from a flag.
     pub(super) by_flag: bool,
     /// Notes about the value that was set last.
@@ -74,6 +76,7 @@ impl Settings {
             current_file: CurrentFile::default(),
             place: Place { file: PathBuf::new().into(), line: 0 },
             key: String::new(),
+            set: Vec::new(),
             by_flag: false,
             notes: Vec::new(),
         }
@@ -124,6 +127,11 @@ impl Settings {
             text: text.to_owned(),
             harmful: true,
         }));
+    }
+
+    /// True if the file that is being read has set this key.
+    pub(super) fn file_has_set(&self, key: &str) -> bool {
+        self.set.iter().any(|(place, set)| place.file == self.place.file && set.eq_ignore_ascii_case(key))
     }
 
     pub(super) fn note(&mut self, text: String) {

@@ -1,5 +1,5 @@
-//! Reload on SIGHUP: the configuration files are read again, and the `tls` stanza, the certificates that it names, and
-//! `limits.request_limits` take effect.
+//! Reload on SIGHUP: the configuration files are read again, and the `tls` stanza, the certificates that it names,
+//! `acl.tokens` and `limits.request_limits` take effect.
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -12,7 +12,7 @@ use crate::cli::ServerArguments;
 pub(super) async fn reload(server: &Server, arguments: &Arc<ServerArguments>) {
     match take(server, Arc::clone(arguments)).await {
         Ok(()) => tracing::info!(
-            "SIGHUP: the tls stanza, certificates and limits.request_limits are read again; new handshakes and calls take them"
+            "SIGHUP: the tls stanza, certificates, acl.tokens and limits.request_limits are read again; new handshakes and calls take them"
         ),
         Err(error) => tracing::error!("SIGHUP: nothing is changed: {error:#}"),
     }
@@ -24,5 +24,7 @@ async fn take(server: &Server, arguments: Arc<ServerArguments>) -> Result<()> {
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    Ok(server.reconfigure(loaded.server).await?)
+    server.reconfigure(loaded.server).await?;
+    server.services().acl.set_tokens(loaded.features.acl.tokens);
+    Ok(())
 }

@@ -77,6 +77,7 @@ fn server(leads: bool, leader: &'static str) -> Server {
     let others = Arc::new(Script::default());
     let forwarder = Forwarder {
         raft: None,
+        acl: None,
         servers: Arc::clone(&others) as _,
         leadership: Arc::clone(&role) as _,
         datacenter: "dc1".into(),

@@ -36,6 +36,8 @@ pub(crate) struct Own<'s> {
     pub(crate) grpc_ports: [Option<u16>; 2],
     /// The server port has a CA.
     pub(crate) use_tls: bool,
+    /// ACLs are on.
+    pub(crate) acls: bool,
     /// `None`: the server keeps its data in memory.
     pub(crate) cluster: Option<&'s ClusterConfig>,
 }
@@ -210,6 +212,7 @@ fn serf_config(
         bootstrap_expect,
         read_replica: own.cluster.is_some_and(|cluster| cluster.read_replica),
         use_tls: own.use_tls,
+        acls: own.acls,
         ..ServerTags::default()
     };
     let mut tags = tags.tags();

@@ -39,6 +39,7 @@ use crate::{
 impl Server {
     pub(super) async fn start_all(mut config: Config, setup: Setup) -> Result<Self, StartError> {
         let Setup { recorded, gossip, cluster, features } = setup;
+        let acls = features.acl.enabled;
         let since = Instant::now();
         let tls = secure::load(&config)?;
         let bound = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
@@ -99,6 +100,7 @@ impl Server {
             server_port: rpc_address.port(),
             grpc_ports: own_node.grpc,
             use_tls: config.tls.internal_rpc.ca_file.is_some() || config.tls.internal_rpc.ca_path.is_some(),
+            acls,
             cluster: cluster.as_ref(),
         };
         let started = match &gossip {
@@ -109,7 +111,7 @@ impl Server {
         let router = pools.as_ref().map(|pools| pools.router.clone());
         let cluster = match (replicated.zip(cluster), &pools) {
             (Some((replicated, cluster)), Some(pools)) => {
-                Some(Cluster::new(replicated, cluster, here.clone(), Arc::clone(&store), Arc::clone(pools)))
+                Some(Cluster::new(replicated, cluster, here.clone(), Arc::clone(&store), Arc::clone(pools), acls))
             }
             (Some(_), None) => return Err(StartError::NoGossip),
             (None, _) => None,
@@ -154,6 +156,7 @@ impl Server {
                 servers: Arc::new(OtherServers { router, writes: writes.clone() }),
                 leadership: Arc::clone(&context.leadership),
                 raft: log.raft().cloned(),
+                acl: acls.then(|| Arc::clone(&services.acl)),
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(&config),
             })
@@ -234,6 +237,7 @@ impl Server {
         }));
         let background_tasks = vec![
             leading,
+            tokio::spawn(Arc::clone(&services.acl).run(Arc::clone(&context))),
             tokio::spawn(async move { writes.run().await }),
             tokio::spawn(Arc::clone(&lot).run()),
             tokio::spawn(Arc::clone(&feed).run()),

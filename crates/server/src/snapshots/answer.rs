@@ -20,11 +20,11 @@ pub(super) fn is_for_another(request: &SnapshotRequest, context: &Context) -> bo
 
 /// Checks the datacenter and the token's rights, and returns the operation, or the error text for the client. An empty datacenter
 /// is an error.
-pub(super) fn check(request: &SnapshotRequest, context: &Context) -> Result<Operation, GoStr> {
+pub(super) async fn check(request: &SnapshotRequest, context: &Context) -> Result<Operation, GoStr> {
     if request.datacenter != context.datacenter {
         return Err(text(WireText::NO_PATH_TO_DATACENTER));
     }
-    let rights = context.authorizers.of(Some(&request.token)).map_err(|fault| GoStr::from(fault.to_string()))?;
+    let rights = context.rights(Some(&request.token)).await.map_err(|fault| GoStr::from(fault.to_string()))?;
     rights.demand(Access::Snapshot).map_err(|fault| GoStr::from(fault.to_string()))?;
     match request.op {
         SnapshotOp::SAVE => Ok(Operation::Save),

@@ -1,22 +1,357 @@
-//! From a token to its rights.
-use std::sync::Arc;
+//! From a token to its rights. Source: Consul 1.21.4, `ACLResolver`.
+mod asking; // tokens that this server lacks
+mod cache; // answers of the primary datacenter
+mod compiled; // compiled policies, shared between tokens
+mod dry_run; // reports of what a default of `deny` would refuse
+mod kept; // rights by token
+mod secrets; // secrets as keys of maps
+mod shared; // values that all users of one key share
+mod token_rights; // rules, then the default policy
+mod upkeep; // background work
+
+use std::{
+    cell::RefCell,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use metrics::{Counter, Histogram};
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::{Applied, Change, Follower, Record, RecordTable, Store, Tables, WatchSet};
+use proconsul_structs::{
+    Token,
+    acl::{AclPolicy, AclToken},
+    system_metadata::SystemMetadataEntry,
+};
+use proconsul_types::{GoQuoted, WireText, metric};
+use tokio::sync::OnceCell;
 
-use super::{AclSettings, AclTokens};
+use self::{
+    cache::{Cache, Fetched, Told},
+    compiled::Compiler,
+    kept::{Kept, KeptRights, is_past},
+    secrets::{Guess, Secret},
+    shared::InUse,
+    token_rights::{Fallback, TokenRights},
+};
+use super::{AclSettings, AclTokens, DownPolicy, Identity, Source};
+use crate::{Authorizers, Context, Leadership, OwnCalls, Rights, is_unresolved};
+
+/// Secret and accessor id of the token that stands for callers without one.
+const ANONYMOUS: (&str, &str) = ("anonymous", "00000000-0000-0000-0000-000000000002");
+
+/// Key of the servers' own token in the system metadata, and its accessor id.
+const SERVER_TOKEN: &str = "server-management-token";
+
+/// Longest secret that another server is asked for, in bytes. Consul makes UUIDs; its oldest versions took any text.
+const ASKED_BYTES_MAX: usize = 1024;
 
 /// Resolver of tokens.
 pub struct Resolver {
+    settings: AclSettings,
     tokens: ArcSwap<AclTokens>,
+    store: Arc<Store>,
+    leadership: Arc<dyn Leadership>,
+    calls: OwnCalls,
+    node: GoStr,
+    datacenter: GoStr,
+    primary: GoStr,
+    /// The store's tokens count: this is the primary datacenter, or it replicates them.
+    has_tokens: bool,
+    /// Time within which a parked query is evaluated again.
+    wait_max: Duration,
+    default: Fallback,
+    compiler: Compiler,
+    kept: KeptRights,
+    cache: Cache,
+    /// A cached token has changed since waiting calls were last reviewed.
+    cache_changed: AtomicBool,
+    flights: InUse<Secret, OnceCell<Result<(), Fault>>>,
+    /// The log has told of a primary datacenter that is down.
+    warned: AtomicBool,
+    resolving: Histogram,
+    hits: Counter,
+    misses: Counter,
+}
+
+/// Moment of a call at which its token is resolved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moment {
+    /// Other servers can still be asked.
+    Begin,
+    /// Other servers were asked just now.
+    Asked,
+    /// The call waits for changes.
+    Waiting,
+}
+
+/// Holder of a secret.
+enum Holder {
+    Stored(Identity),
+    Cached(Identity),
+    /// No record: a token of the servers, or one that the primary datacenter does not tell of.
+    Unknown,
 }
 
 impl Resolver {
-    pub(crate) fn new(settings: &AclSettings) -> Arc<Self> {
-        Arc::new(Self { tokens: ArcSwap::from_pointee(settings.tokens.clone()) })
+    pub(crate) fn new(context: &Context, settings: &AclSettings, primary: GoStr, calls: OwnCalls) -> Arc<Self> {
+        let resolver = Arc::new(Self {
+            settings: settings.clone(),
+            tokens: ArcSwap::from_pointee(settings.tokens.clone()),
+            store: Arc::clone(&context.store),
+            leadership: Arc::clone(&context.leadership),
+            calls,
+            node: context.node.clone(),
+            datacenter: context.datacenter.clone(),
+            has_tokens: primary == context.datacenter || settings.enable_token_replication,
+            primary,
+            wait_max: 2 * context.lot.times().max,
+            default: match (settings.dry_run, settings.default_allow) {
+                (true, _) => Fallback::DryRun(Arc::default()),
+                (false, true) => Fallback::Allow,
+                (false, false) => Fallback::Deny,
+            },
+            compiler: Compiler::default(),
+            kept: KeptRights::default(),
+            cache: Cache::default(),
+            cache_changed: AtomicBool::new(false),
+            flights: InUse::default(),
+            warned: AtomicBool::new(false),
+            resolving: metrics::histogram!(metric::ACL_RESOLVE_TOKEN.name),
+            hits: metrics::counter!(metric::ACL_TOKEN_CACHE_HIT.name),
+            misses: metrics::counter!(metric::ACL_TOKEN_CACHE_MISS.name),
+        });
+        if settings.enabled {
+            context.store.follow(&resolver);
+        }
+        resolver
     }
 
     /// Current `acl.tokens`.
     pub fn tokens(&self) -> Arc<AclTokens> {
         self.tokens.load_full()
     }
+
+    /// Replaces `acl.tokens`, as on SIGHUP.
+    pub fn set_tokens(&self, tokens: AclTokens) {
+        self.tokens.store(Arc::new(tokens));
+        self.kept.outdate();
+    }
+
+    /// Management token of this datacenter's servers; empty until a leader has made it.
+    pub fn server_token(&self) -> Token {
+        server_token(&self.store.snapshot())
+    }
+
+    /// Drops a cached token of the primary datacenter, which has changed there.
+    pub fn forget(&self, token: &Token) {
+        self.cache.remove(secret_of(Some(token)));
+        self.cache_changed.store(true, Relaxed);
+    }
+
+    /// True if a token holds only in this datacenter.
+    pub fn is_local(&self, token: &Token) -> bool {
+        self.settings.enabled
+            && self.stored(secret_of(Some(token)), &self.store.snapshot()).is_some_and(|token| token.local)
+    }
+
+    /// Finds a token with its roles and policies, and asks other servers if only they can know it.
+    ///
+    /// # Errors
+    /// There is no such token, or the primary datacenter does not answer.
+    pub async fn identity(&self, token: Option<&Token>) -> Result<Identity, Fault> {
+        let secret = secret_of(token);
+        let find = |moment| self.holder(secret, &self.store.snapshot(), &mut WatchSet::off(), moment);
+        let holder = match find(Moment::Begin) {
+            Err(fault) if is_unresolved(&fault) => Box::pin(self.ask(secret)).await.and_then(|()| find(Moment::Asked)),
+            found => found,
+        };
+        match holder? {
+            Holder::Stored(identity) | Holder::Cached(identity) => Ok(identity),
+            Holder::Unknown => Err(Fault::answer(format!(
+                "Error communicating with the ACL Datacenter: {}",
+                WireText::DATACENTER_NOT_AVAILABLE
+            ))),
+        }
+    }
+
+    fn is_primary(&self) -> bool {
+        self.primary == self.datacenter
+    }
+
+    /// Resolves a token in the current store, and keeps its rights.
+    fn resolve_and_keep(&self, secret: Guess<'_>, moment: Moment) -> Result<Rights, Fault> {
+        let (epoch, began) = (self.kept.epoch(), Instant::now());
+        let (rights, holder) = self.resolve(secret, &self.store.snapshot(), &mut WatchSet::off(), moment)?;
+        if let Holder::Stored(identity) | Holder::Cached(identity) = &holder {
+            let (is_reusable, expires) = (matches!(holder, Holder::Stored(_)), identity.token.expiration_time);
+            self.kept.keep(secret, Kept { rights: rights.clone(), epoch, is_reusable, expires });
+        }
+        self.resolving.record(began.elapsed().as_secs_f64() * 1000.0);
+        Ok(rights)
+    }
+
+    fn resolve(
+        &self,
+        secret: Guess<'_>,
+        at: &Tables,
+        watches: &mut WatchSet,
+        moment: Moment,
+    ) -> Result<(Rights, Holder), Fault> {
+        let rights = |accessor, rules, fallback| Rights::new(Arc::new(TokenRights { accessor, rules, fallback }));
+        if matches!(secret.0, b"allow" | b"deny" | b"manage") {
+            return Err(Fault::answer("Cannot resolve root ACL"));
+        }
+        if secret.is(self.tokens.load().agent_recovery.reveal()) {
+            let rules = self.compiler.rules(vec![recovery_policy(&self.node)])?;
+            return Ok((
+                rights(Some(format!("agent-recovery:{}", self.node).into()), rules, Fallback::Deny),
+                Holder::Unknown,
+            ));
+        }
+        if secret.is(server_token(at).reveal()) {
+            return Ok((rights(Some(SERVER_TOKEN.into()), Arc::default(), Fallback::Manage), Holder::Unknown));
+        }
+        let holder = self.holder(secret, at, watches, moment)?;
+        let rights = match &holder {
+            Holder::Stored(identity) | Holder::Cached(identity) => {
+                let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS.1);
+                rights(accessor, self.compiler.rules(identity.sources(&self.datacenter))?, self.default.clone())
+            }
+            Holder::Unknown => {
+                let fallback = match self.settings.down_policy {
+                    DownPolicy::Allow => Fallback::Allow,
+                    DownPolicy::Deny => Fallback::Deny,
+                    DownPolicy::ExtendCache | DownPolicy::AsyncCache => self.default.clone(),
+                };
+                rights(Some("primary-dc-down".into()), Arc::default(), fallback)
+            }
+        };
+        Ok((rights, holder))
+    }
+
+    fn holder(&self, secret: Guess<'_>, at: &Tables, watches: &mut WatchSet, moment: Moment) -> Result<Holder, Fault> {
+        if let Some(token) = self.stored(secret, at) {
+            let alone = Fetched { token, roles: Vec::new(), policies: Vec::new() };
+            return self.gather(&alone, at, watches).map(Holder::Stored);
+        }
+        let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leadership.leads());
+        match (self.cached(secret, moment), moment) {
+            (Some(Told::Token(fetched)), _) => self.gather(&fetched, at, watches).map(Holder::Cached),
+            (Some(Told::Down), _) => Ok(Holder::Unknown),
+            (_, Moment::Begin) if may_ask => Err(WireText::ACL_UNRESOLVED.into()),
+            (None, Moment::Waiting) if !self.has_tokens => Err(WireText::ACL_UNRESOLVED.into()),
+            _ => Err(self.not_found(at)),
+        }
+    }
+
+    fn stored(&self, secret: Guess<'_>, at: &Tables) -> Option<Arc<AclToken>> {
+        let stored = at.token_by_secret(secret.0, &mut WatchSet::off()).1.filter(|_| self.has_tokens);
+        // Calls come before the first leader has stored the anonymous token.
+        let is_anonymous = self.is_primary() && secret.is(ANONYMOUS.0.as_bytes());
+        stored.or_else(|| {
+            is_anonymous.then(|| Arc::new(AclToken { accessor_id: ANONYMOUS.1.into(), ..AclToken::default() }))
+        })
+    }
+
+    fn cached(&self, secret: Guess<'_>, moment: Moment) -> Option<Told> {
+        let is_async = self.settings.down_policy == DownPolicy::AsyncCache && !self.has_tokens;
+        match moment {
+            Moment::Asked => self.cache.latest(secret, Duration::ZERO),
+            Moment::Waiting => self.cache.latest(secret, self.wait_max),
+            Moment::Begin => {
+                let outdated =
+                    || self.cache.latest(secret, self.wait_max).filter(|told| matches!(told, Told::Token(_)));
+                let fresh = self.cache.fresh(secret).inspect(|_| self.hits.increment(1));
+                fresh.or_else(|| is_async.then(outdated).flatten())
+            }
+        }
+    }
+
+    /// Follows a token's links in the store, else among the records that were fetched with it.
+    fn gather(&self, fetched: &Fetched, at: &Tables, watches: &mut WatchSet) -> Result<Identity, Fault> {
+        fn find<R: Record>(at: &Tables, id: &GoStr, watches: &RefCell<&mut WatchSet>) -> Option<Arc<R>> {
+            at.record(&[id], &mut watches.borrow_mut()).1
+        }
+        let Fetched { token, roles, policies } = fetched;
+        if is_past(token.expiration_time) {
+            return Err(self.not_found(at));
+        }
+        let watches = RefCell::new(watches);
+        let _watched = find::<AclToken>(at, &token.accessor_id, &watches);
+        Ok(Identity::gather(
+            Arc::clone(token),
+            &self.datacenter,
+            |id| find(at, id, &watches).or_else(|| roles.iter().find(|role| role.id == *id).cloned()),
+            |id| find(at, id, &watches).or_else(|| policies.iter().find(|policy| policy.id == *id).cloned()),
+        ))
+    }
+
+    fn not_found(&self, at: &Tables) -> Fault {
+        if self.has_tokens && at.acl_bootstrap_index() == 0 {
+            let advice = "ACL system must be bootstrapped before making any requests that require authorization";
+            return Fault::answer(format!("{advice}: {}", WireText::ACL_NOT_FOUND));
+        }
+        WireText::ACL_NOT_FOUND.into()
+    }
+}
+
+impl Authorizers for Resolver {
+    fn of(&self, token: Option<&Token>) -> Result<Rights, Fault> {
+        let secret = secret_of(token);
+        self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok)
+    }
+
+    fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
+        let secret = secret_of(token);
+        Box::pin(async move { self.ask(secret).await.and_then(|()| self.resolve_and_keep(secret, Moment::Asked)) })
+    }
+
+    fn watching(&self, token: Option<&Token>, at: &Tables, watches: &mut WatchSet) -> Result<Rights, Fault> {
+        self.resolve(secret_of(token), at, watches, Moment::Waiting).map(|(rights, _)| rights)
+    }
+
+    fn demands_key_list(&self) -> bool {
+        self.settings.enable_key_list_policy
+    }
+}
+
+impl Follower for Resolver {
+    fn applied(&self, applied: &Applied) {
+        use RecordTable::{AclPolicies, AclRoles, AclTokens};
+        if applied.changes.iter().any(|change| matches!(change, Change::Record(AclTokens | AclRoles | AclPolicies, _)))
+        {
+            self.replaced();
+        }
+    }
+
+    fn replaced(&self) {
+        self.kept.outdate();
+        if self.has_tokens {
+            self.cache.drop_replicated(&self.store.snapshot());
+        }
+    }
+}
+
+/// Secret of a token, never empty.
+fn secret_of(token: Option<&Token>) -> Guess<'_> {
+    Guess(token.filter(|token| !token.is_anonymous()).map_or(ANONYMOUS.0.as_bytes(), |token| token.reveal()))
+}
+
+fn server_token(at: &Tables) -> Token {
+    let entry = at.record::<SystemMetadataEntry>(&[SERVER_TOKEN.as_bytes()], &mut WatchSet::off()).1;
+    entry.map(|entry| Token::new(entry.value.clone())).unwrap_or_default()
+}
+
+/// Policy of `acl.tokens.agent_recovery`.
+fn recovery_policy(node: &GoStr) -> Source {
+    let node = node.to_str_lossy();
+    let rules = format!(r#"agent {} {{ policy = "write" }} node_prefix "" {{ policy = "read" }}"#, GoQuoted(&node));
+    Source::Stored(Arc::new(AclPolicy { rules: rules.into(), ..AclPolicy::default() }))
 }

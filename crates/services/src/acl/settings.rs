@@ -3,7 +3,7 @@ use std::{path::PathBuf, time::Duration};
 
 use proconsul_structs::Token;
 
-/// Default of the times for which records of the primary datacenter are cached.
+/// Default of the times for which tokens and policies of the primary datacenter are cached.
 const TTL_DEFAULT: Duration = Duration::from_secs(30);
 
 /// Settings of ACLs. Fields are named after Consul's keys.
@@ -14,7 +14,7 @@ pub struct AclSettings {
     pub enabled: bool,
     /// `default_policy` is `allow`.
     pub default_allow: bool,
-    /// Accesses that no rule covers are allowed, counted and logged. Needs `default_allow`.
+    /// Accesses that no rule covers are allowed, counted and logged, whatever `default_allow` says.
     pub dry_run: bool,
     /// Rights of a token that the primary datacenter cannot be asked for.
     pub down_policy: DownPolicy,
@@ -43,7 +43,7 @@ impl Default for AclSettings {
             down_policy: DownPolicy::ExtendCache,
             token_ttl: TTL_DEFAULT,
             policy_ttl: TTL_DEFAULT,
-            role_ttl: TTL_DEFAULT,
+            role_ttl: Duration::ZERO,
             enable_token_replication: false,
             enable_key_list_policy: false,
             tokens: AclTokens::default(),

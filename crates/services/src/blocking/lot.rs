@@ -183,10 +183,19 @@ impl Lot {
         self.end_all(&mut state);
     }
 
+    /// Evaluates every parked query again, since rights have changed outside the store.
+    pub(crate) fn evaluate_all(&self) {
+        self.mark_all(&mut self.state.lock());
+    }
+
     fn end_all(&self, state: &mut State) {
+        state.entries.iter_mut().for_each(|(_, entry)| entry.over = true);
+        self.mark_all(state);
+    }
+
+    fn mark_all(&self, state: &mut State) {
         let all: Vec<u32> = state.entries.iter().map(|(key, _)| key as u32).collect();
         for key in all {
-            state.entries[key as usize].over = true;
             state.mark(key);
         }
         self.work.notify_one();

@@ -48,6 +48,11 @@ pub trait Query: Send + Sync + 'static {
         None
     }
 
+    /// False if the token is not resolved, so that an unknown one is no error. The view's rights allow nothing then.
+    fn needs_rights(&self, _: &<Self::Method as Method>::Request) -> bool {
+        true
+    }
+
     /// Counts a call that is answered or parked.
     fn count(&self, _: &<Self::Method as Method>::Request) {}
 
@@ -119,7 +124,11 @@ impl<Q: Query> QueryHandler<Q> {
     ) -> Result<Answer, Fault> {
         let bound = &*self.0;
         let lot = &bound.context.lot;
-        let rights = bound.context.authorizers.of(request.token())?;
+        let rights = if bound.query.needs_rights(request) {
+            bound.context.authorizers.of(request.token())?
+        } else {
+            Rights::none()
+        };
         if let Some(reply) = bound.query.instead(&rights, request) {
             return Ok(Answer::Now(Reply::value(reply)));
         }
@@ -135,6 +144,7 @@ impl<Q: Query> QueryHandler<Q> {
         }
         let mut watches = WatchSet::new();
         let snapshot = bound.context.store.snapshot();
+        let rights = bound.watch_rights(request, &snapshot, &mut watches)?;
         let found = bound.look(request, &rights, &snapshot, &mut watches)?;
         if found.reply.meta().index > past {
             return Ok(Answer::Now(Reply::Value(bound.query.encodable(request, found.reply))));
@@ -167,10 +177,10 @@ impl<Q: Query> BoundQuery<Q> {
         let cache = self.context.lot.cache();
         let snapshot = self.context.store.snapshot();
         let view = View { context: &self.context, at: &snapshot, rights };
-        // A change of rights fires no watch, so only callers with all rights use the cache. A follower's answers tell their
-        // age, which changes all the time.
-        let is_cached = rights.allows_all() && self.context.leadership.leads();
-        let index = is_cached.then(|| self.query.index(view, request)).flatten();
+        // A follower's answers tell their age, which changes all the time.
+        let version = rights.version().filter(|_| self.context.leadership.leads());
+        // The token is part of the request, and the version of its rights part of the index that a cached answer must have.
+        let index = version.and_then(|version| Some(self.query.index(view, request)? ^ version));
         if let Some(answer) = index.and_then(|index| cache.find(method, body, index)) {
             return Ok(Reply::Encoded(answer));
         }
@@ -184,6 +194,20 @@ impl<Q: Query> BoundQuery<Q> {
         let encoded = Bytes::from(encoded);
         cache.keep((method, body), (snapshot.index, index), &watches, &encoded);
         Ok(Reply::Encoded(encoded))
+    }
+
+    /// Rights of a query that may wait. A change of them has it evaluated again.
+    fn watch_rights(
+        &self,
+        request: &<Q::Method as Method>::Request,
+        at: &Snapshot,
+        watches: &mut WatchSet,
+    ) -> Result<Rights, Fault> {
+        if self.query.needs_rights(request) {
+            self.context.authorizers.watching(request.token(), at, watches)
+        } else {
+            Ok(Rights::none())
+        }
     }
 
     fn look(
@@ -218,7 +242,11 @@ pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, anonym
 impl<Q: Query> ErasedQuery for BoundQuery<Q> {
     fn evaluate(&self, body: &[u8], at: &Snapshot, watches: &mut WatchSet) -> Result<Evaluated, Fault> {
         let request: <Q::Method as Method>::Request = decode(body)?;
-        let rights = self.context.authorizers.of(request.token())?;
+        let rights = self.watch_rights(&request, at, watches)?;
+        if let Some(reply) = self.query.instead(&rights, &request) {
+            // The caller has lost its access, which ends the wait.
+            return Ok(Evaluated { index: u64::MAX, nothing: false, also: 0, reply: Box::new(reply) });
+        }
         let found = self.look(&request, &rights, at, watches)?;
         Ok(Evaluated {
             index: found.reply.meta().index,

@@ -99,13 +99,13 @@ impl Feed {
     /// The token is unknown, the request has no subject that exists, or there are too many subscriptions.
     pub fn serve(&self, request: &SubscribeRequest, authorizers: &dyn Authorizers) -> Result<Subscription, Refused> {
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
-        let rights = || authorizers.of(token.as_ref()).map_err(Refused::Token);
-        rights()?;
+        let version = authorizers.of(token.as_ref()).map_err(Refused::Token)?.version();
         let subject = Subject::of(request)?;
         let mut subscription = self.subscribe(&subject, request.index)?;
-        self.state.lock().tokens.add(token.as_ref(), subscription.ender());
+        self.state.lock().tokens.add(token.as_ref(), version, subscription.ender());
         // Looked up again: a change since the first time ended nothing, as the subscription was not there yet.
-        subscription.rights = rights()?;
+        let rights = authorizers.watching(token.as_ref(), &self.store.snapshot(), &mut WatchSet::off());
+        subscription.rights = rights.map_err(Refused::Token)?;
         subscription.token = token;
         Ok(subscription)
     }
@@ -159,6 +159,17 @@ impl Feed {
         let mut state = self.state.lock();
         state.closed = true;
         state.publisher.reset_all(End::Stopped);
+    }
+
+    /// Ends the subscriptions whose rights have another version now. The store does not tell that of tokens that it lacks.
+    pub(crate) fn review(&self, authorizers: &dyn Authorizers) {
+        let (at, tokens) = (self.store.snapshot(), self.state.lock().tokens.distinct());
+        let version = |token: Token| {
+            let rights = authorizers.watching(Some(&token), &at, &mut WatchSet::off());
+            (token, rights.ok().and_then(|rights| rights.version()))
+        };
+        let versions = tokens.into_iter().map(version).collect();
+        self.state.lock().tokens.end_outdated(&versions);
     }
 
     /// Returns the current figures.

@@ -224,6 +224,11 @@ impl Tables {
         (index.unwrap_or_else(|| record.as_ref().map_or(0, |record| record.raft_index().modify_index)), record)
     }
 
+    /// Index at which ACLs were bootstrapped; zero if they were not.
+    pub fn acl_bootstrap_index(&self) -> u64 {
+        self.indexes.named(ACL_BOOTSTRAP_INDEX)
+    }
+
     /// Every record of a type, in the order in which Consul saves them. Watches them all. The index is the table's.
     pub fn records<R: Record>(&self, watches: &mut WatchSet) -> (u64, Vec<Arc<R>>) {
         watches.add(|| Watch::Records(R::TABLE));

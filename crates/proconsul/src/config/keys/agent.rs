@@ -2,17 +2,18 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
+    acl::{ACL, older},
     blocks::{
-        ACL, ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
-        DNS_CONFIG, HTTP_CONFIG, LIMITS, NO_ACL, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE,
-        REPORTING, RPC, SEGMENT, TELEMETRY, UI_CONFIG, UNIX_SOCKETS, XDS,
+        ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
+        DNS_CONFIG, HTTP_CONFIG, LIMITS, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE, REPORTING, RPC,
+        SEGMENT, TELEMETRY, UI_CONFIG, UNIX_SOCKETS, XDS,
     },
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
     key,
     services::{CHECK, LOCALITY, SERVICE},
     tls::TLS,
 };
-use crate::config::{addresses, cluster, dns, gossip, node, settings as set, tls};
+use crate::config::{acl, addresses, cluster, dns, gossip, node, settings as set, tls};
 
 /// Meaning, in the docs, of a deprecated key.
 const OLD_NAME: &str = "old name";
@@ -266,17 +267,17 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("license_update_base_time", Text).enterprise(),
     key("license_update_max_time", Text).enterprise(),
     key("reporting", Table(&REPORTING)),
-    key("acl_agent_master_token", Text).moved("acl.tokens.agent_recovery"),
-    key("acl_agent_token", Text).moved("acl.tokens.agent"),
-    key("acl_token", Text).moved("acl.tokens.default"),
-    key("acl_enable_key_list_policy", Bool).moved("acl.enable_key_list_policy"),
-    key("acl_master_token", Text).moved("acl.tokens.initial_management"),
-    key("acl_replication_token", Text).moved("acl.tokens.replication"),
-    key("enable_acl_replication", Bool).moved("acl.enable_token_replication"),
-    key("acl_datacenter", Text).moved("primary_datacenter").harmful(NO_ACL).checked(cluster::acl),
-    key("acl_default_policy", Text).default("allow").moved("acl.default_policy").harmful(NO_ACL),
-    key("acl_down_policy", Text).moved("acl.down_policy"),
-    key("acl_ttl", Text).moved("acl.token_ttl"),
+    older("acl_agent_master_token", Text, "acl.tokens.agent_recovery"),
+    older("acl_agent_token", Text, "acl.tokens.agent"),
+    older("acl_token", Text, "acl.tokens.default"),
+    older("acl_enable_key_list_policy", Bool, "acl.enable_key_list_policy"),
+    older("acl_master_token", Text, "acl.tokens.initial_management"),
+    key("acl_replication_token", Text).moved("acl.tokens.replication").sets(acl::older_replication_token, "older name, which also turns the replication of tokens on"),
+    older("enable_acl_replication", Bool, "acl.enable_token_replication"),
+    key("acl_datacenter", Text).moved("primary_datacenter").sets(acl::datacenter, "older name, which also turns ACLs on"),
+    older("acl_default_policy", Text, "acl.default_policy"),
+    older("acl_down_policy", Text, "acl.down_policy"),
+    older("acl_ttl", Text, "acl.token_ttl"),
     key("ca_file", Text)
         .sets(|to, value| tls::file(to, value, |from| &mut from.old.defaults.ca_file), OLD_NAME)
         .moved("tls.defaults.ca_file"),

@@ -6,22 +6,6 @@ use super::{
 };
 use crate::config::{addresses, cluster, dns, gateways, gossip, settings as set};
 
-pub(super) const NO_ACL: &str = "calls are not checked: whoever reaches the server may read and write everything";
-
-pub(super) static ACL: Keys = Keys(&[
-    key("enabled", Bool).harmful(NO_ACL).checked(cluster::acl),
-    key("enable_token_replication", Bool),
-    key("policy_ttl", Duration).default("30s"),
-    key("role_ttl", Duration),
-    key("token_ttl", Duration).default("30s"),
-    key("down_policy", Text).default("extend-cache"),
-    key("default_policy", Text).default("allow").harmful(NO_ACL),
-    key("enable_key_list_policy", Bool),
-    key("tokens", Table(&TOKENS)),
-    key("enable_token_persistence", Bool),
-    key("msp_disable_bootstrap", Bool).enterprise(),
-]);
-
 pub(super) static ADDRESSES: Keys = Keys(&[
     key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
     key("http", Text).checked(|to, value| addresses::store(to, "addresses.http", value)),
@@ -291,19 +275,6 @@ pub(super) static REPORTING: Keys = Keys(&[key("license", Table(&LICENSE))]);
 
 pub(super) static OLD_RAFT_BOLTDB: Keys = Keys(&[key("nofreelistsync", Bool)]);
 
-static TOKENS: Keys = Keys(&[
-    key("initial_management", Text),
-    key("replication", Text),
-    key("agent_recovery", Text),
-    key("default", Text),
-    key("agent", Text),
-    key("config_file_service_registration", Text),
-    key("dns", Text),
-    key("managed_service_provider", Tables(&PROVIDER_TOKEN)).enterprise(),
-    key("master", Text).moved("acl.tokens.initial_management"),
-    key("agent_master", Text).moved("acl.tokens.agent_recovery"),
-]);
-
 static AUTHORIZATION: Keys = Keys(&[key("enabled", Bool), key("static", Table(&AUTHORIZER))]);
 
 static SOA: Keys = Keys(&[
@@ -361,8 +332,6 @@ static AUDIT_SINK: Keys = Keys(&[
 ]);
 
 static LICENSE: Keys = Keys(&[key("enabled", Bool).enterprise()]);
-
-static PROVIDER_TOKEN: Keys = Keys(&[key("accessor_id", Text), key("secret_id", Text)]);
 
 static AUTHORIZER: Keys = Keys(&[
     key("claim_assertions", Texts),

@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Membership;
+use crate::cluster::VERSION_TAG;
 
 /// Time that a server has to answer a method of `Status`: Consul's for stats.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -141,6 +142,6 @@ fn member(member: &proconsul_gossip::Member) -> Option<Member> {
         bootstrap: server.bootstrap,
         expect: server.expect,
         read_replica: server.read_replica,
-        is_consul: member.tag("proconsul").is_empty(),
+        is_consul: member.tag(VERSION_TAG).is_empty(),
     })
 }

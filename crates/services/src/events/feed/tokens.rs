@@ -1,5 +1,8 @@
 //! Subscriptions by token, to end those whose rights changed.
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Record, Tables, WatchSet};
@@ -18,30 +21,45 @@ const PRUNED_MIN: usize = 64;
 /// Subscriptions with the tokens that they were opened with. Ended ones are dropped when their number may have reached half of all.
 #[derive(Default)]
 pub(super) struct Tokens {
-    open: Vec<(Token, Ender)>,
+    /// With the version of the rights at their start.
+    open: Vec<(Token, Option<u64>, Ender)>,
     /// Length at which ended subscriptions are dropped next.
     prune_at: usize,
 }
 
 impl Tokens {
-    pub(super) fn add(&mut self, token: Option<&Token>, ender: Ender) {
+    pub(super) fn add(&mut self, token: Option<&Token>, version: Option<u64>, ender: Ender) {
         if self.open.len() >= self.prune_at.max(PRUNED_MIN) {
             self.prune();
         }
-        self.open.push((token.cloned().unwrap_or_else(|| Token::new(ANONYMOUS)), ender));
+        self.open.push((token.cloned().unwrap_or_else(|| Token::new(ANONYMOUS)), version, ender));
     }
 
     /// Drops ended subscriptions.
     pub(super) fn prune(&mut self) {
-        self.open.retain(|(_, ender)| ender.is_open());
+        self.open.retain(|(.., ender)| ender.is_open());
         self.prune_at = 2 * self.open.len();
         self.open.shrink_to(self.prune_at);
+    }
+
+    /// Tokens of the subscriptions.
+    pub(super) fn distinct(&self) -> HashSet<Token> {
+        self.open.iter().map(|(token, ..)| token.clone()).collect()
+    }
+
+    /// Ends the subscriptions whose token has another version in `versions`.
+    pub(super) fn end_outdated(&self, versions: &HashMap<Token, Option<u64>>) {
+        for (token, version, ender) in &self.open {
+            if versions.get(token).is_some_and(|current| current != version) {
+                ender.end(End::RightsChanged);
+            }
+        }
     }
 
     /// Ends the subscriptions whose token, or one of its roles or policies, differs between two states.
     pub(super) fn end_changed(&self, before: &Tables, after: &Tables) {
         let mut known: HashMap<&Token, bool> = HashMap::new();
-        for (token, ender) in &self.open {
+        for (token, _, ender) in &self.open {
             let changed = *known.entry(token).or_insert_with(|| has_changed(before, after, token.reveal()));
             if changed {
                 ender.end(End::RightsChanged);

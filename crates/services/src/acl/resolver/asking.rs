@@ -1,0 +1,168 @@
+//! Tokens that this server lacks: asked of its leader, or of the primary datacenter.
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::{Record, Tables, WatchSet};
+use proconsul_structs::{
+    Token,
+    acl::{
+        AclPolicy, AclPolicyBatchGetRequest, AclRole, AclRoleBatchGetRequest, AclToken, AclTokenGetRequest,
+        AclTokenIdType,
+    },
+    methods::acl::{PolicyResolve, RoleResolve, TokenRead},
+    query::QueryOptions,
+};
+use proconsul_types::{GoQuoted, WireText};
+use tokio::{
+    sync::OnceCell,
+    time::{sleep, timeout},
+};
+
+use super::{
+    Resolver,
+    cache::{Fetched, Told},
+    secrets::Guess,
+};
+use crate::acl::{DownPolicy, Identity, identity::ids};
+
+/// Time that a follower waits for a token that its leader has. Then the leader answers the call.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time between two looks of that wait.
+const CATCH_UP_POLL: Duration = Duration::from_millis(5);
+
+/// Time after which the primary datacenter counts as down for one token.
+const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for which an answer holds that is about to change: the primary datacenter is down, or replication will bring the token.
+const PASSING_TTL: Duration = Duration::from_secs(1);
+
+impl Resolver {
+    /// Asks for a token, so that the store or the cache has it afterwards if it exists.
+    pub(super) async fn ask(&self, secret: Guess<'_>) -> Result<(), Fault> {
+        self.misses.increment(1);
+        if self.has_tokens && !self.leadership.leads() {
+            match self.read(secret, &self.datacenter).await {
+                Ok(token) => return self.catch_up(token.raft_index.create_index).await,
+                Err(fault) if !says(&fault, &WireText::ACL_NOT_FOUND) => return Err(fault),
+                Err(_) => {}
+            }
+        }
+        if !self.is_primary() {
+            self.renew(secret).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks the primary datacenter and caches its answer. Calls with the same token wait for one answer.
+    pub(super) async fn renew(&self, secret: Guess<'_>) -> Result<(), Fault> {
+        let flight = self.flights.get_or_make(&secret.to_key(), || Ok::<_, Fault>(OnceCell::new()))?;
+        let ask = || async {
+            let fetched = timeout(PRIMARY_TIMEOUT, self.fetch_whole(secret)).await;
+            let told = match fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into())) {
+                Ok(fetched) => Told::Token(Arc::new(fetched)),
+                Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => Told::Missing,
+                Err(fault) if says(&fault, &WireText::PERMISSION_DENIED) => {
+                    self.cache.remove(secret);
+                    return Err(fault);
+                }
+                Err(fault) => self.while_down(secret, &fault),
+            };
+            let ttl = self.ttl(&told);
+            self.cache_changed.fetch_or(self.cache.put(secret, told, ttl), Relaxed);
+            Ok(())
+        };
+        flight.get_or_init(ask).await.clone()
+    }
+
+    fn while_down(&self, secret: Guess<'_>, fault: &Fault) -> Told {
+        if self.has_tokens && is_replicated::<AclToken>(&self.store.snapshot()) {
+            return Told::Missing;
+        }
+        if !self.warned.swap(true, Relaxed) {
+            tracing::warn!(%fault, "the primary datacenter resolves no token: acl.down_policy decides");
+        }
+        let extends = matches!(self.settings.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
+        self.cache.latest(secret, Duration::ZERO).filter(|told| extends && *told != Told::Missing).unwrap_or(Told::Down)
+    }
+
+    fn ttl(&self, told: &Told) -> Duration {
+        let Told::Token(fetched) = told else { return PASSING_TTL };
+        let shorter = [
+            self.has_tokens.then_some(PASSING_TTL),
+            fetched.roles.first().map(|_| self.settings.role_ttl),
+            fetched.policies.first().map(|_| self.settings.policy_ttl),
+        ];
+        shorter.into_iter().flatten().fold(self.settings.token_ttl, Duration::min)
+    }
+
+    /// Fetches a token, and its roles and policies unless they are replicated.
+    async fn fetch_whole(&self, secret: Guess<'_>) -> Result<Fetched, Fault> {
+        let token = self.read(secret, &self.primary).await?;
+        if token.local {
+            // Consul leaves such a token to the down policy too.
+            return Err(Fault::answer(format!(
+                "This is a local token in datacenter {}",
+                GoQuoted(&self.primary.to_str_lossy())
+            )));
+        }
+        let query_options = QueryOptions { token: Token::new(secret.0), allow_stale: true, ..QueryOptions::default() };
+        let (at, datacenter) = (self.store.snapshot(), self.primary.clone());
+        let mut fetched = Fetched { token, roles: Vec::new(), policies: Vec::new() };
+        let role_ids: Vec<_> = ids(&fetched.token.roles).cloned().collect();
+        let has_policies = is_replicated::<AclPolicy>(&at);
+        if !(role_ids.is_empty() || has_policies && is_replicated::<AclRole>(&at)) {
+            let (datacenter, query_options) = (datacenter.clone(), query_options.clone());
+            let request = AclRoleBatchGetRequest { role_ids: Some(role_ids), datacenter, query_options };
+            fetched
+                .roles
+                .extend(self.calls.call::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
+        }
+        let policy_ids = Identity::policy_ids(&fetched.token, &fetched.roles);
+        if !(policy_ids.is_empty() || has_policies) {
+            let request = AclPolicyBatchGetRequest { policy_ids: Some(policy_ids), datacenter, query_options };
+            let answer = self.calls.call::<PolicyResolve>(&request).await?;
+            fetched.policies.extend(answer.policies.into_iter().flatten().map(|policy| policy.0));
+        }
+        Ok(fetched)
+    }
+
+    /// Reads a token: from the leader of this datacenter, or from any server of another.
+    async fn read(&self, secret: Guess<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
+        let (token, allow_stale) = (Token::new(secret.0), *datacenter != self.datacenter);
+        let request = AclTokenGetRequest {
+            token_id: token.clone(),
+            token_id_type: AclTokenIdType::Secret,
+            expanded: false,
+            datacenter: datacenter.clone(),
+            query_options: QueryOptions { token, allow_stale, ..QueryOptions::default() },
+        };
+        let answer = self.calls.call::<TokenRead>(&request).await?;
+        // A leader without a replication token passes the call on, and the index is then another datacenter's.
+        let is_from_there = answer.source_datacenter == *datacenter;
+        Ok(answer.token.filter(|_| is_from_there).ok_or(WireText::ACL_NOT_FOUND)?.0)
+    }
+
+    async fn catch_up(&self, index: u64) -> Result<(), Fault> {
+        let reached = async {
+            while self.store.snapshot().index < index {
+                sleep(CATCH_UP_POLL).await;
+            }
+        };
+        timeout(CATCH_UP_TIMEOUT, reached).await.map_err(|_| WireText::NO_LEADER.into())
+    }
+}
+
+/// True if a table was ever written to.
+fn is_replicated<R: Record>(at: &Tables) -> bool {
+    at.record::<R>(&[], &mut WatchSet::off()).0 > 0
+}
+
+/// True if a fault has a text in it; servers that pass an error on put words before it.
+fn says(fault: &Fault, text: &WireText) -> bool {
+    fault.text.to_str_lossy().contains(text.as_str())
+}

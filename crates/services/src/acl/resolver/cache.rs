@@ -1,0 +1,131 @@
+//! Answers of the primary datacenter, by token.
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use proconsul_state::{Tables, WatchSet};
+use proconsul_structs::acl::{AclPolicy, AclRole, AclToken};
+use tokio::time::Instant;
+
+use super::secrets::{BySecret, Guess, Secret};
+
+/// Tokens of the primary datacenter that stay cached when room is made, as in Consul. That happens at twice the number.
+const CACHED_TOKENS_MAX: usize = 10 * 1024;
+
+/// Shortest time for which an answer holds: enough to begin the call again that waited for it.
+const TTL_MIN: Duration = Duration::from_millis(250);
+
+/// A token of the primary datacenter.
+#[derive(PartialEq)]
+pub(super) struct Fetched {
+    pub(super) token: Arc<AclToken>,
+    /// Its roles and policies, if this datacenter had replicated none.
+    pub(super) roles: Vec<Arc<AclRole>>,
+    pub(super) policies: Vec<Arc<AclPolicy>>,
+}
+
+/// Result of asking the primary datacenter.
+#[derive(Clone, PartialEq)]
+pub(super) enum Told {
+    Token(Arc<Fetched>),
+    /// There is no answer: the down policy decides.
+    Down,
+    /// There is no such token.
+    Missing,
+}
+
+struct Entry {
+    told: Told,
+    asked: Instant,
+    ttl: Duration,
+    /// The entry is renewed in the background until then, as a query or a stream waits with it.
+    needed_until: Instant,
+}
+
+impl Entry {
+    fn is_fresh(&self) -> bool {
+        self.asked.elapsed() <= self.ttl.max(TTL_MIN)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Cache(Mutex<BySecret<Entry>>);
+
+impl Cache {
+    /// Finds an answer that is within its time.
+    pub(super) fn fresh(&self, secret: Guess<'_>) -> Option<Told> {
+        self.0.lock().get(&secret).filter(|entry| entry.is_fresh()).map(|entry| entry.told.clone())
+    }
+
+    /// Finds an answer of any age, and has it renewed for the time that it is `needed`.
+    pub(super) fn latest(&self, secret: Guess<'_>, needed: Duration) -> Option<Told> {
+        let mut entries = self.0.lock();
+        let entry = entries.get_mut(&secret)?;
+        entry.needed_until = entry.needed_until.max(Instant::now() + needed);
+        Some(entry.told.clone())
+    }
+
+    /// Stores an answer. True if it replaces a different one.
+    pub(super) fn put(&self, secret: Guess<'_>, told: Told, ttl: Duration) -> bool {
+        let (mut entries, now) = (self.0.lock(), Instant::now());
+        if let Some(entry) = entries.get_mut(&secret) {
+            (entry.asked, entry.ttl) = (now, ttl);
+            let differs = entry.told != told;
+            if differs {
+                entry.told = told;
+            }
+            return differs;
+        }
+        if told != Told::Missing {
+            make_room(&mut entries);
+            entries.insert(secret.to_key(), Entry { told, asked: now, ttl, needed_until: now });
+        }
+        false
+    }
+
+    pub(super) fn remove(&self, secret: Guess<'_>) {
+        self.0.lock().remove(&secret);
+    }
+
+    /// Drops the tokens that replication has brought, so that none comes back when it is deleted.
+    pub(super) fn drop_replicated(&self, at: &Tables) {
+        self.0.lock().retain(|secret, _| at.token_by_secret(&secret.0, &mut WatchSet::off()).1.is_none());
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
+    /// Lists the tokens that are needed and past their time.
+    pub(super) fn due(&self) -> Vec<Secret> {
+        let is_due =
+            |entry: &Entry| !entry.is_fresh() && entry.needed_until > Instant::now() && entry.told != Told::Missing;
+        self.0.lock().iter().filter(|(_, entry)| is_due(entry)).map(|(secret, _)| secret.clone()).collect()
+    }
+}
+
+/// Guesses go first, so that they push out no real token while the primary datacenter is down.
+fn make_room(entries: &mut BySecret<Entry>) {
+    if entries.len() < 2 * CACHED_TOKENS_MAX {
+        return;
+    }
+    let mut tokens: Vec<_> = entries.drain().filter(|(_, entry)| matches!(entry.told, Told::Token(_))).collect();
+    tokens.sort_unstable_by_key(|(_, entry)| entry.asked);
+    entries.extend(tokens.into_iter().rev().take(CACHED_TOKENS_MAX));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guesses_push_out_no_token() {
+        let cache = Cache::default();
+        let fetched = Fetched { token: Arc::default(), roles: Vec::new(), policies: Vec::new() };
+        cache.put(Guess(b"real"), Told::Token(Arc::new(fetched)), Duration::ZERO);
+        for guess in 0..3 * CACHED_TOKENS_MAX {
+            cache.put(Guess(&guess.to_be_bytes()), Told::Down, Duration::ZERO);
+        }
+        assert!(cache.0.lock().len() <= 2 * CACHED_TOKENS_MAX);
+        assert!(cache.latest(Guess(b"real"), Duration::ZERO).is_some());
+    }
+}

@@ -1,0 +1,60 @@
+//! Background work of the resolver, on every server.
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use tokio::time::sleep;
+
+use super::{Resolver, secrets::Guess, token_rights::Fallback};
+use crate::Context;
+
+/// Time between two looks for cached tokens that are due.
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Tokens that are renewed at a time.
+const RENEWALS_MAX: usize = 32;
+
+/// Time after which unused rights are freed, and warnings are repeated.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
+
+impl Resolver {
+    /// Renews the cached tokens that queries and streams wait with, and frees unused rights, until the future is dropped.
+    pub async fn run(self: Arc<Self>, context: Arc<Context>) {
+        if self.settings.enabled {
+            tokio::join!(self.renew_needed(&context), self.sweep());
+        }
+    }
+
+    async fn renew_needed(&self, context: &Context) {
+        while !self.is_primary() {
+            sleep(RENEW_INTERVAL).await;
+            let renewals = stream::iter(self.cache.due()).for_each_concurrent(RENEWALS_MAX, |secret| async move {
+                // The token's next call gets the error.
+                let _refused = self.renew(Guess(&secret.0)).await;
+            });
+            renewals.await;
+            let has_changed = self.cache_changed.swap(false, Relaxed);
+            if has_changed {
+                context.lot.evaluate_all();
+            }
+            if has_changed || !self.cache.is_empty() {
+                context.feed.review(self);
+            }
+        }
+    }
+
+    async fn sweep(&self) {
+        loop {
+            let epoch = self.kept.epoch();
+            sleep(SWEEP_INTERVAL).await;
+            self.kept.drop_before(epoch);
+            self.compiler.prune();
+            self.warned.store(false, Relaxed);
+            if let Fallback::DryRun(dry_run) = &self.default {
+                dry_run.forget();
+            }
+        }
+    }
+}
