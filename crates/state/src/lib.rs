@@ -68,6 +68,7 @@ pub use peer::{Peer, PeeredName};
 pub use proconsul_structs::conditions::satisfies;
 pub use radix::Radix;
 pub use store::{Follower, Snapshot, Store};
+pub use tables::entry_rules;
 pub use tables::{
     BadKey, Comparison, Difference, EmptyKey, Indexes, KindName, KvRead, NodeServicesRead, NodeWithAll,
     NodeWithServices, PeerIndexes, Record, ResourceMissing, ResourceQuery, Tables, WILDCARD, limits, tags_by_name,

@@ -35,6 +35,7 @@ pub use index::{Indexes, PeerIndexes};
 pub use kinds::KindName;
 pub use kv::{EmptyKey, KvRead};
 pub use metadata::validate as validate_metadata;
+pub use records::entry_rules;
 pub use records::{BadKey, Record};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
 pub use services::{NodeServicesRead, NodeWithServices, tags_by_name};

@@ -15,6 +15,10 @@ pub use index::{WatchIndex, WatchKey};
 use crate::fold::fold;
 use crate::peer::{Peer, PeeredName};
 use proconsul_msgpack::GoStr;
+use std::collections::BTreeSet;
+
+/// Watches of a set that are searched one by one for a duplicate.
+const SCANNED_MAX: usize = 16;
 
 /// Dependency of an answer.
 ///
@@ -200,12 +204,14 @@ impl Watch {
 pub struct WatchSet {
     on: bool,
     watches: Vec<Watch>,
+    /// Copies of the watches after the first [`SCANNED_MAX`].
+    later: BTreeSet<Watch>,
 }
 
 impl WatchSet {
     /// Creates a set that collects.
     pub fn new() -> Self {
-        WatchSet { on: true, watches: Vec::new() }
+        WatchSet { on: true, ..WatchSet::default() }
     }
 
     /// Creates a set that ignores every watch.
@@ -217,7 +223,8 @@ impl WatchSet {
     pub fn add(&mut self, watch: impl FnOnce() -> Watch) {
         if self.on {
             let watch = watch();
-            if !self.watches.contains(&watch) {
+            let is_early = self.watches.iter().take(SCANNED_MAX).any(|early| *early == watch);
+            if !is_early && (self.watches.len() < SCANNED_MAX || self.later.insert(watch.clone())) {
                 self.watches.push(watch);
             }
         }

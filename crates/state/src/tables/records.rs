@@ -9,6 +9,8 @@ mod autopilot; // configuration of the autopilot
 mod config_entries; // config entries
 mod config_graph; // checks of a config entry against the others
 mod connect_ca; // certificate authority of the mesh
+mod entry_hash; // hash of a config entry
+pub mod entry_rules; // rules for config entries that endpoints share
 mod federation; // federation states of datacenters
 mod intentions; // intentions, in either form
 mod key; // keys of records

@@ -136,8 +136,8 @@ impl Tables {
         plain.or_else(|| self.spelling_of(&ServiceKind::Destination, name))
     }
 
-    /// Kind of thing that a name stands for.
-    fn backend_kind(&self, name: &[u8]) -> GatewayServiceKind {
+    /// Kind of thing that a name stands for: a registered service, a destination outside the mesh, or neither.
+    pub fn backend_kind(&self, name: &[u8]) -> GatewayServiceKind {
         if self.services.has_instance_of(Peer::LOCAL, name) {
             GatewayServiceKind::Service
         } else if self.is_destination(name) {

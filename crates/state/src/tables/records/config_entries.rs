@@ -19,6 +19,7 @@ use crate::tables::keys::compose;
 use crate::tables::transaction::Transaction;
 use crate::tables::virtual_ip::Release;
 use crate::watch::{RecordTable, Watch, WatchSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Tables {
@@ -189,11 +190,13 @@ fn keep_status(entry: &mut ConfigEntry, old: Option<&ConfigEntry>) {
 /// Checks the older form's ids of new sources against those of stored ones, and keeps the creation times.
 fn intentions_over(mut new: ServiceIntentions, old: &ServiceIntentions) -> Result<ServiceIntentions, WireText> {
     let before = || old.sources.iter().flatten();
+    let by_name: BTreeMap<_, _> = before().map(|old| ((&old.peer, &old.name), old)).collect();
+    let by_id: BTreeMap<_, _> = before().map(|old| (&old.legacy_id, old)).collect();
     for (at, source) in new.sources.iter_mut().flatten().enumerate() {
         if source.legacy_id.is_empty() {
             continue;
         }
-        if let Some(same) = before().rfind(|old| old.peer == source.peer && old.name == source.name) {
+        if let Some(same) = by_name.get(&(&source.peer, &source.name)) {
             if same.legacy_id.is_empty() {
                 return Err(refused(format!("Sources[{at}].LegacyID: cannot set this field")));
             }
@@ -201,7 +204,7 @@ fn intentions_over(mut new: ServiceIntentions, old: &ServiceIntentions) -> Resul
                 return Err(refused(format!("Sources[{at}].LegacyID: cannot set this field to a different value")));
             }
         }
-        let created = before().rfind(|old| old.legacy_id == source.legacy_id);
+        let created = by_id.get(&source.legacy_id);
         if let Some(created) = created.and_then(|old| old.legacy_create_time) {
             source.legacy_create_time = Some(created);
         }

@@ -1,8 +1,7 @@
 //! Intentions: those of the older form, and changes of one source within a config entry. Source: `intention.go`.
 
-mod hash; // hash of an entry
-mod normalize; // stored form of an entry after a mutation
-mod validate; // checks of an entry after a mutation
+pub(super) mod normalize; // stored form of an entry
+pub(super) mod validate; // checks of an entry
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
@@ -11,10 +10,11 @@ use proconsul_structs::intention::{Intention, IntentionMutation, IntentionOp, In
 use proconsul_structs::system_metadata::SystemMetadataEntry;
 use proconsul_types::{GoQuoted, WireText};
 
-use super::{Record, refused};
+use super::{Record, entry_hash, refused};
 use crate::Outcome;
+use crate::Tables;
 use crate::tables::transaction::Transaction;
-use crate::watch::{Change, RecordTable};
+use crate::watch::{Change, RecordTable, WatchSet};
 
 /// Key of the metadata that names the form in which intentions are stored.
 const FORMAT_KEY: &str = "intention-format";
@@ -22,6 +22,14 @@ const FORMAT_KEY: &str = "intention-format";
 const AS_CONFIG_ENTRIES: &str = "config-entry";
 /// Name that stands for every service.
 const WILDCARD: &str = "*";
+
+impl Tables {
+    /// True once a leader has moved the intentions of the older form into config entries. Watches that.
+    pub fn intentions_are_entries(&self, watches: &mut WatchSet) -> bool {
+        let (_, note) = self.record::<SystemMetadataEntry>(&[FORMAT_KEY.as_bytes()], watches);
+        note.is_some_and(|note| note.value == AS_CONFIG_ENTRIES)
+    }
+}
 
 impl Transaction<'_> {
     pub(super) fn apply_intention(&mut self, request: &IntentionRequest) -> Result<Outcome, WireText> {
@@ -39,13 +47,8 @@ impl Transaction<'_> {
         Ok(Outcome::Nothing)
     }
 
-    fn stored_as_config_entries(&self) -> bool {
-        let note = self.stored::<SystemMetadataEntry>(&[FORMAT_KEY.as_bytes()]);
-        note.ok().flatten().is_some_and(|note| note.value == AS_CONFIG_ENTRIES)
-    }
-
     fn legacy_is_enabled(&self) -> Result<(), WireText> {
-        match self.stored_as_config_entries() {
+        match self.tables.intentions_are_entries(&mut WatchSet::off()) {
             true => Err(refused("Legacy intention modifications are disabled after the config entry migration.")),
             false => Ok(()),
         }
@@ -95,7 +98,7 @@ impl Transaction<'_> {
     }
 
     fn mutate_intentions(&mut self, op: &IntentionOp, mutation: &IntentionMutation) -> Result<(), WireText> {
-        if !self.stored_as_config_entries() {
+        if !self.tables.intentions_are_entries(&mut WatchSet::off()) {
             return Err(refused(
                 "state: IntentionMutation() is not allowed when intentions are not stored in config entries",
             ));
@@ -186,6 +189,7 @@ impl Transaction<'_> {
     fn put_intentions(&mut self, mut entry: ServiceIntentions, legacy: bool) -> Result<(), WireText> {
         normalize::normalize(&mut entry, legacy);
         validate::check(&entry, legacy)?;
+        entry.hash = entry_hash::hash(&entry.clone().into());
         self.set_config_entry(ConfigEntry::from(entry), false)
     }
 }

@@ -5,15 +5,18 @@ use proconsul_types::{GoQuoted, WireText};
 use super::refused;
 
 /// Acceptance, or the text of a refusal.
-pub(super) type Verdict = Result<(), WireText>;
+pub type Verdict = Result<(), WireText>;
 
 /// Quotes a name as Go's `%q` does.
-pub(super) fn quoted(name: &[u8]) -> String {
+pub fn quoted(name: &[u8]) -> String {
     GoQuoted(&String::from_utf8_lossy(name)).to_string()
 }
 
 /// Refuses with a list of reasons, if there is any.
-pub(super) fn refuse_each(reasons: impl Iterator<Item = String>) -> Verdict {
+///
+/// # Errors
+/// The reasons, as `go-multierror` lists them.
+pub fn refuse_each(reasons: impl Iterator<Item = String>) -> Verdict {
     let reasons: Vec<String> = reasons.collect();
     let noun = match reasons.len() {
         0 => return Ok(()),

@@ -1,13 +1,13 @@
-//! Form in which a `service-intentions` entry is stored after a mutation. Source: `config_entry_intentions.go`.
+//! Form in which a `service-intentions` entry is stored. Source: `config_entry_intentions.go`.
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntryKind, ServiceIntentions};
 use proconsul_structs::intention::{IntentionJwtRequirement, IntentionSourceType};
 
-use super::{hash, precedence};
+use super::precedence;
 
-/// Fills the derived fields, and sorts the sources by precedence. `legacy` is true for a change by an id of the older form.
-pub(super) fn normalize(entry: &mut ServiceIntentions, legacy: bool) {
+/// Fills the derived fields but the hash, and sorts the sources by precedence. `legacy` is true for a change by an id of the older form.
+pub fn normalize(entry: &mut ServiceIntentions, legacy: bool) {
     entry.kind = ConfigEntryKind::ServiceIntentions;
     for source in entry.sources.iter_mut().flatten() {
         if source.source_type == IntentionSourceType::Unset {
@@ -30,7 +30,6 @@ pub(super) fn normalize(entry: &mut ServiceIntentions, legacy: bool) {
     if let Some(sources) = &mut entry.sources {
         sources.sort_by_key(|source| std::cmp::Reverse(source.precedence));
     }
-    entry.hash = hash::of(entry);
 }
 
 /// Copies a stored entry for a mutation. Consul's copy makes some empty lists nil and some nil lists empty, which snapshots show.
@@ -55,7 +54,7 @@ fn settle_lists(jwt: &mut IntentionJwtRequirement) {
 }
 
 /// Converts to upper case letter by letter, as Go does: no letter becomes two.
-fn upper_case(text: &GoStr) -> GoStr {
+pub fn upper_case(text: &GoStr) -> GoStr {
     let upper = |letter: char| {
         let mut upper = letter.to_uppercase();
         upper.next().filter(|_| upper.next().is_none()).unwrap_or(letter)

@@ -1,14 +1,13 @@
-//! Checks of a `service-intentions` entry after one of its sources changed. Consul's endpoint leaves them to the state machine.
-//!
-//! Parts that a mutation cannot change were checked when the entry was written. Source: `config_entry_intentions.go`.
+//! Checks of a `service-intentions` entry. Source: `config_entry_intentions.go`.
 
 use std::collections::BTreeSet;
 
 use proconsul_msgpack::GoStr;
+use proconsul_structs::Map;
 use proconsul_structs::config_entry::ServiceIntentions;
 use proconsul_structs::intention::{
-    IntentionAction, IntentionHttpHeaderPermission, IntentionHttpPermission, IntentionPermission, IntentionSourceType,
-    SourceIntention,
+    IntentionAction, IntentionHttpHeaderPermission, IntentionHttpPermission, IntentionJwtRequirement,
+    IntentionPermission, IntentionSourceType, SourceIntention,
 };
 
 use super::WILDCARD;
@@ -19,14 +18,21 @@ const PAIRS_MAX: usize = 64;
 const KEY_BYTES_MAX: usize = 128;
 /// Longest description, and longest value of metadata.
 const TEXT_BYTES_MAX: usize = 512;
-const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
+/// Methods that a route or a permission may match.
+pub const HTTP_METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
 
 /// Checks a normalized entry. `legacy` is true for a change by an id of the older form.
-pub(super) fn check(entry: &ServiceIntentions, legacy: bool) -> Verdict {
+///
+/// # Errors
+/// The first fault, in Consul's words.
+pub fn check(entry: &ServiceIntentions, legacy: bool) -> Verdict {
     refuse_if!(entry.name.is_empty(), "Name is required");
     check_wildcard(&entry.name)?;
+    check_jwt(entry.jwt.as_ref())?;
     let has_meta = entry.meta.as_ref().is_some_and(|meta| !meta.is_empty());
     refuse_if!(legacy && has_meta, "Meta must be omitted for legacy intention writes");
+    refuse_each(meta_faults(&entry.meta))?;
+    refuse_if!(entry.sources.as_ref().is_none_or(Vec::is_empty), "At least one source is required");
     let mut seen = BTreeSet::new();
     for (at, source) in entry.sources.iter().flatten().enumerate() {
         let checked = check_source(source, legacy).and_then(|()| check_decision(source, &entry.name, legacy));
@@ -40,6 +46,19 @@ pub(super) fn check(entry: &ServiceIntentions, legacy: bool) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Lists the bounds that the metadata of an entry or of an intention exceeds.
+pub fn meta_faults(meta: &Map<GoStr>) -> impl Iterator<Item = String> {
+    let pairs = meta.iter().flatten();
+    let too_many =
+        (pairs.clone().count() > PAIRS_MAX).then(|| format!("Meta exceeds maximum element count {PAIRS_MAX}"));
+    let too_long = pairs.flat_map(|(key, value)| {
+        let parts = [("key", key.len(), KEY_BYTES_MAX), ("value for key", value.len(), TEXT_BYTES_MAX)];
+        let long = parts.into_iter().filter(|(_, length, max)| length > max);
+        long.map(|(part, _, max)| format!("Meta {part} {} exceeds maximum length {max}", quoted(key)))
+    });
+    too_many.into_iter().chain(too_long)
 }
 
 fn check_wildcard(name: &GoStr) -> Verdict {
@@ -65,16 +84,7 @@ fn check_source(source: &SourceIntention, legacy: bool) -> Verdict {
 
 fn check_legacy_fields(source: &SourceIntention) -> Verdict {
     refuse_if!(!source.peer.is_empty(), "Peer cannot be set by legacy intentions");
-    let meta = || source.legacy_meta.iter().flatten();
-    refuse_if!(meta().count() > PAIRS_MAX, "Meta exceeds maximum element count {PAIRS_MAX}");
-    for (key, value) in meta() {
-        refuse_if!(key.len() > KEY_BYTES_MAX, "Meta key {} exceeds maximum length {KEY_BYTES_MAX}", quoted(key));
-        refuse_if!(
-            value.len() > TEXT_BYTES_MAX,
-            "Meta value for key {} exceeds maximum length {TEXT_BYTES_MAX}",
-            quoted(key)
-        );
-    }
+    meta_faults(&source.legacy_meta).next().map_or(Ok(()), |fault| Err(refused(fault)))?;
     refuse_if!(source.legacy_create_time.is_none(), "LegacyCreateTime must be set");
     refuse_if!(source.legacy_update_time.is_none(), "LegacyUpdateTime must be set");
     refuse_if!(source.legacy_id.is_empty(), "LegacyID must be set");
@@ -107,7 +117,11 @@ fn check_permission(place: &str, permission: &IntentionPermission) -> Verdict {
     refuse_if!(!decides(&permission.action), "{place}.Action must be set to 'allow' or 'deny'");
     let http = permission.http.as_ref().ok_or_else(|| refused(format!("{place}.HTTP is required")))?;
     check_http(&format!("{place}.HTTP"), http)?;
-    let providers = permission.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten());
+    check_jwt(permission.jwt.as_ref())
+}
+
+fn check_jwt(jwt: Option<&IntentionJwtRequirement>) -> Verdict {
+    let providers = jwt.into_iter().flat_map(|jwt| jwt.providers.iter().flatten());
     refuse_each(providers.filter(|provider| provider.name.is_empty()).map(|_| "JWT provider name is required".into()))
 }
 
@@ -124,7 +138,7 @@ fn check_http(place: &str, http: &IntentionHttpPermission) -> Verdict {
     }
     let mut methods = BTreeSet::new();
     for method in http.methods.iter().flatten() {
-        let is_known = method.to_str().is_some_and(|method| METHODS.contains(&method));
+        let is_known = method.to_str().is_some_and(|method| HTTP_METHODS.contains(&method));
         refuse_if!(!is_known, "{place}.Methods contains an invalid method {}", quoted(method));
         refuse_if!(!methods.insert(method), "{place}.Methods contains {} more than once", quoted(method));
     }

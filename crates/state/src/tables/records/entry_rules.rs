@@ -1,0 +1,11 @@
+//! Rules for config entries that endpoints share with the state machine, which normalizes, checks and hashes a
+//! `service-intentions` entry whenever one of its sources changes.
+
+pub use super::{
+    entry_hash::{fields_of, hash},
+    intentions::{
+        normalize::{normalize as normalize_intentions, upper_case},
+        validate::{HTTP_METHODS, check as check_intentions, meta_faults},
+    },
+    refusal::{Verdict, quoted, refuse_each},
+};
