@@ -1,1 +1,15 @@
 //! Config entries: defaults, validation and hashes.
+
+mod extensions; // arguments of Envoy extensions
+pub mod intentions; // intentions as callers see them, and decisions by them
+pub mod loose; // untyped values into structures
+mod normalize; // stored form of an entry
+mod refusal; // building blocks of checks
+mod syntax; // host names, URLs, JSON and regular expressions within entries
+mod untyped; // entries from and to untyped maps
+mod validate; // checks of one entry by itself
+
+pub use normalize::{ENTRY_BYTES_MAX, normalize, same_content, stored_hash};
+pub use syntax::REGEX_STEPS_MAX;
+pub use untyped::from_document;
+pub use validate::validate;

@@ -1,0 +1,89 @@
+//! Entries from untyped maps.
+use std::collections::BTreeMap;
+
+use proconsul_msgpack::{EncodeError, GoStr, Shape, Shaped, Value, from_slice, to_vec};
+use proconsul_state::entry_rules::{fields_of, refuse_each};
+use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryResponse};
+use proconsul_types::WireText;
+
+use crate::{
+    loose::{self, Mode},
+    refusal::{Within, quoted, refusal, require},
+};
+
+/// Reads an entry as people write it in HCL or JSON: see [`Mode::Document`]. The entry is neither normalized nor validated.
+///
+/// # Errors
+/// The kind is missing or unknown, a value has the wrong type, or a key is not one of the kind.
+pub fn from_document(document: &Value) -> Result<ConfigEntry, WireText> {
+    let kind = match document.get("Kind").or_else(|| document.get("kind")) {
+        Some(Value::Str(kind)) => kind,
+        Some(_) => return Err(refusal!("Kind value in payload is not a string")),
+        None => return Err(refusal!("Payload does not contain a kind/Kind key at the top level")),
+    };
+    let (fields, unused) = loose::conform(document, shape_of(kind)?, Mode::Document)?;
+    refuse_each(unused.iter().filter(|key| !key.eq_ignore_ascii_case("kind")).map(|key| unknown_key(key)))?;
+    typed(kind, &fields)
+}
+
+fn unknown_key(key: &str) -> String {
+    let hint = match key.to_lowercase() {
+        key if key.ends_with("namespace") => ", namespaces are a consul enterprise feature",
+        key if key.contains("jwt") => ", api-gateway jwt validation is a consul enterprise feature",
+        _ => "",
+    };
+    format!("invalid config key {}{hint}", quoted(key.as_bytes()))
+}
+
+/// Copies an entry without unknown fields, and with its opaque maps sorted.
+pub(crate) fn canonical(entry: &ConfigEntry) -> Result<ConfigEntry, WireText> {
+    if let ConfigEntry::BoundApiGateway(_) = entry {
+        // Only servers write these.
+        return Ok(entry.clone());
+    }
+    let kind = GoStr::from(&entry.kind());
+    let (shape, mut fields) = (shape_of(&kind)?, fields_of(entry));
+    require!(!fields.is_nil(), "config entry has too many values, or nests too deep");
+    prune(&mut fields, shape);
+    typed(&kind, &fields)
+}
+
+fn prune(value: &mut Value, shape: fn() -> Shape) {
+    match (shape(), value) {
+        (Shape::Optional(content) | Shape::Nested(content), value) => prune(value, content),
+        (Shape::Struct(structure), Value::Map(fields)) => {
+            let structure = structure();
+            fields.retain_mut(|(key, value)| {
+                let field = key.to_str().and_then(|key| structure.get(key));
+                field.inspect(|field| prune(value, field.shape)).is_some()
+            });
+        }
+        (Shape::List(item), Value::List(items)) => items.iter_mut().for_each(|one| prune(one, item)),
+        (Shape::Map(item), Value::Map(pairs)) => pairs.iter_mut().for_each(|(_, one)| prune(one, item)),
+        (Shape::Any, Value::List(items)) => items.iter_mut().for_each(|one| prune(one, shape)),
+        (Shape::Any, Value::Map(pairs)) => {
+            *pairs = pairs.drain(..).collect::<BTreeMap<_, _>>().into_iter().collect();
+            pairs.iter_mut().for_each(|(_, one)| prune(one, shape));
+        }
+        _ => {}
+    }
+}
+
+fn shape_of(kind: &GoStr) -> Result<fn() -> Shape, WireText> {
+    let arm = match ConfigEntry::shape() {
+        Shape::OneOf(kinds) => kinds.arm(&kind.to_str_lossy()),
+        _ => None,
+    };
+    arm.map(|arm| arm.shape).ok_or_else(|| refusal!("invalid config entry kind: {kind}"))
+}
+
+/// Decodes the fields as part of an answer of `ConfigEntry.Get`, whose decoder picks the type by the kind.
+fn typed(kind: &GoStr, fields: &Value) -> Result<ConfigEntry, WireText> {
+    let is_nested = matches!(shape_of(kind)?(), Shape::Nested(_));
+    let answer = || -> Result<Vec<u8>, EncodeError> {
+        let entry = if is_nested { to_vec(&GoStr::from(to_vec(fields)?))? } else { to_vec(fields)? };
+        to_vec(&GoStr::from([to_vec(kind)?, entry, to_vec(&Value::Map(Vec::new()))?].concat()))
+    };
+    let answer = from_slice::<ConfigEntryResponse>(&answer().within("invalid config entry: ")?);
+    Ok(answer.within("invalid config entry: ")?.entry.unwrap_or_default())
+}
