@@ -1,2 +1,79 @@
-//! Numbers and values in Go's notation.
+//! Values and decoding errors in Go's notation.
+use base64::{
+    Engine,
+    alphabet::Alphabet,
+    engine::{GeneralPurpose, general_purpose::NO_PAD},
+};
+use proconsul_msgpack::Value;
+use proconsul_types::GoQuotedChar;
 pub(crate) use proconsul_hil::go_number::{float, parse_int};
+use serde::de::DeserializeOwned;
+
+/// Formats a value as `%v` does.
+pub(crate) fn value(of: &Value) -> String {
+    match of {
+        Value::Nil => "<nil>".into(),
+        Value::Bool(truth) => truth.to_string(),
+        Value::Int(number) => number.to_string(),
+        Value::Uint(number) => number.to_string(),
+        Value::F32(number) => float(f64::from(*number)),
+        Value::F64(number) => float(*number),
+        Value::Str(text) => text.to_string(),
+        Value::Bytes(data) | Value::Ext { data, .. } => list(data.iter()),
+        Value::List(items) => list(items.iter().map(value)),
+        Value::Map(entries) => {
+            let sorted: std::collections::BTreeMap<_, _> = entries.iter().map(|(key, of)| (key, of)).collect();
+            format!("map{}", list(sorted.into_iter().map(|(key, of)| format!("{key}:{}", value(of)))))
+        }
+    }
+}
+
+/// Formats a slice as `%v` does.
+pub(crate) fn list(items: impl IntoIterator<Item: ToString>) -> String {
+    format!("[{}]", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" "))
+}
+
+/// Type of a value, as `%T` names it.
+pub(crate) fn type_name(of: &Value) -> &'static str {
+    match of {
+        Value::Nil => "<nil>",
+        Value::Bool(_) => "bool",
+        Value::Int(_) => "int64",
+        Value::Uint(_) => "uint64",
+        Value::F32(_) | Value::F64(_) => "float64",
+        Value::Str(_) => "string",
+        Value::Bytes(_) | Value::Ext { .. } => "[]uint8",
+        Value::List(_) => "[]interface {}",
+        Value::Map(_) => "map[string]interface {}",
+    }
+}
+
+/// Decodes base64 with or without padding.
+pub(crate) fn base64(alphabet: &Alphabet, text: &str) -> Result<Vec<u8>, String> {
+    let text = text.trim_end_matches('=');
+    GeneralPurpose::new(alphabet, NO_PAD.with_decode_allow_trailing_bits(true)).decode(text).map_err(|_| {
+        let at = text.find(|c| !alphabet.as_str().contains(c)).unwrap_or(text.len().saturating_sub(1));
+        format!("illegal base64 data at input byte {at}")
+    })
+}
+
+/// Decodes JSON. Input that is cut off, or is no JSON at all, gets the error of `encoding/json`; any other that of `serde_json`.
+pub(crate) fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(text).map_err(|error| match wrong_beginning(text.trim_ascii_start()) {
+        Some((byte, place)) => format!("invalid character {} {place}", GoQuotedChar(byte.into())),
+        None if error.is_eof() => "unexpected end of JSON input".into(),
+        None => error.to_string(),
+    })
+}
+
+fn wrong_beginning(text: &[u8]) -> Option<(u8, String)> {
+    let literal = match *text.first()? {
+        b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' => return None,
+        b't' => "true",
+        b'f' => "false",
+        b'n' => "null",
+        other => return Some((other, "looking for beginning of value".into())),
+    };
+    let (found, expected) = text.iter().chain(b" ").zip(literal.chars()).find(|(a, b)| char::from(**a) != *b)?;
+    Some((*found, format!("in literal {literal} (expecting '{expected}')")))
+}

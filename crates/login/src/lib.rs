@@ -1,4 +1,20 @@
 //! Auth methods: bearer tokens in, verified identities out.
-mod gotext; // numbers and values in Go's notation
+//!
+//! Start at [`Validator`]. The store, binding rules and ACL tokens are `proconsul-services`'.
+//!
+#![doc = include_str!("../README.md")]
+mod aws; // the method `aws-iam`
+mod config; // an auth method's untyped settings
+mod gotext; // values and decoding errors in Go's notation
+mod http; // bounded calls to outside services
+mod identity; // verified facts, for selectors and bind names
+mod jwt; // the method `jwt`
+mod kubernetes; // the method `kubernetes`
+#[cfg(test)]
+mod tests;
+mod validator; // an auth method of any type
 
+pub use http::{ANSWER_BYTES_MAX, CALL_TIME_MAX, CALLS_MAX};
+pub use identity::Identity;
 pub use proconsul_hil as interpolation;
+pub use validator::{BEARER_BYTES_MAX, LOGIN_TIME_MAX, LOGINS_MAX, Refusal, TYPES, Validator};

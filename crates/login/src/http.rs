@@ -1,0 +1,117 @@
+//! Calls to outside services, bounded in time, size and number.
+mod trust; // accepted certificates
+
+use std::{borrow::Cow, error::Error, io, time::Duration};
+
+use proconsul_types::GoQuoted;
+use reqwest::{Client, Method, Request, StatusCode, header::CONTENT_TYPE, redirect::Policy};
+use tokio::{sync::Semaphore, time::timeout};
+pub(crate) use trust::Trust;
+use url::{Host, Url};
+
+/// Longest time for one call, from the wait for its turn to the end of the answer.
+pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Most calls of one validator at a time. Others wait.
+pub const CALLS_MAX: usize = 32;
+
+/// Longest body of an answer.
+pub const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// Most bytes of an answer that an error repeats.
+const EXCERPT_BYTES_MAX: usize = 2048;
+
+/// HTTP client of one auth method.
+pub(crate) struct Http {
+    /// Client that obeys `HTTPS_PROXY` and its like.
+    remote: Client,
+    /// Client without a proxy: Go never uses one for the own machine.
+    loopback: Client,
+    calls: Semaphore,
+}
+
+pub(crate) struct Answer {
+    pub(crate) status: StatusCode,
+    pub(crate) content_type: String,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Answer {
+    /// Beginning of the body, for an error.
+    pub(crate) fn excerpt(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.body.get(..EXCERPT_BYTES_MAX).unwrap_or(&self.body))
+    }
+}
+
+impl Http {
+    pub(crate) fn new(trust: Trust, redirects: fn() -> Policy) -> Result<Self, String> {
+        let tls = trust.into_config().map_err(|error| error.to_string())?;
+        let builder =
+            || Client::builder().use_preconfigured_tls(tls.clone()).redirect(redirects()).user_agent("proconsul");
+        Ok(Self {
+            remote: builder().build().map_err(|error| error.to_string())?,
+            loopback: builder().no_proxy().build().map_err(|error| error.to_string())?,
+            calls: Semaphore::new(CALLS_MAX),
+        })
+    }
+
+    pub(crate) async fn get(&self, url: &str) -> Result<Answer, String> {
+        let unsupported = |scheme: &str| format!("Get {}: unsupported protocol scheme \"{scheme}\"", GoQuoted(url));
+        match Url::parse(url) {
+            Ok(url) if matches!(url.scheme(), "http" | "https") => self.send(Request::new(Method::GET, url)).await,
+            Ok(url) => Err(unsupported(url.scheme())),
+            Err(url::ParseError::RelativeUrlWithoutBase) => Err(unsupported("")),
+            Err(error) => Err(format!("parse {}: {error}", GoQuoted(url))),
+        }
+    }
+
+    /// Sends a GET or a POST. An answer of any status is a success.
+    pub(crate) async fn send(&self, mut request: Request) -> Result<Answer, String> {
+        let client = if is_loopback(request.url()) { &self.loopback } else { &self.remote };
+        // The builder moves a user and password from the URL, which errors show, into a header.
+        let call = client.request(request.method().clone(), request.url().clone()).headers(request.headers().clone());
+        let mut call = call.build().map_err(|error| error.without_url().to_string())?;
+        *call.body_mut() = request.body_mut().take();
+        let (verb, url) = (if call.method() == Method::GET { "Get" } else { "Post" }, call.url().clone());
+        let cause = match timeout(CALL_TIME_MAX, self.exchange(client, call)).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => root_cause(&*error, &url),
+            Err(_) => format!("no answer within {CALL_TIME_MAX:?}"),
+        };
+        Err(format!("{verb} {}: {cause}", GoQuoted(url.as_str())))
+    }
+
+    async fn exchange(&self, client: &Client, request: Request) -> Result<Answer, Box<dyn Error + Send + Sync>> {
+        let _turn = self.calls.acquire().await?;
+        let mut response = client.execute(request).await?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return Err(format!("answer is longer than {ANSWER_BYTES_MAX} bytes").into());
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        Ok(Answer { status: response.status(), content_type: content_type.unwrap_or_default().into(), body })
+    }
+}
+
+fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        name => name == Some(Host::Domain("localhost")),
+    }
+}
+
+fn root_cause(mut error: &(dyn Error + 'static), url: &Url) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    match (error.downcast_ref().map(io::Error::kind), url.host_str(), url.port_or_known_default()) {
+        (Some(io::ErrorKind::ConnectionRefused), Some(host), Some(port)) => {
+            format!("dial tcp {host}:{port}: connect: connection refused")
+        }
+        _ => error.to_string(),
+    }
+}

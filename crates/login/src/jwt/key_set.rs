@@ -1,0 +1,93 @@
+//! Keys that an issuer publishes at a URL. A token that no known key verifies makes them be fetched again.
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use proconsul_types::GoQuoted;
+use reqwest::StatusCode;
+use serde_json::Value;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep_until},
+};
+
+use super::{Jws, key::PublicKey};
+use crate::{
+    gotext,
+    http::{Answer, Http},
+};
+
+/// Shortest time between two fetches, so that forged tokens cannot flood the issuer.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// Most keys that are tried on one token.
+const CANDIDATES_MAX: usize = 32;
+
+pub(super) struct KeySet {
+    url: String,
+    /// Keys with their ids.
+    keys: RwLock<Vec<(String, PublicKey)>>,
+    last_fetch: Mutex<Option<Fetch>>,
+}
+
+struct Fetch {
+    began: Instant,
+    /// `None` if the login that fetched was cancelled.
+    outcome: Option<Result<(), String>>,
+}
+
+impl KeySet {
+    pub(super) fn at(url: &str) -> Self {
+        Self { url: url.into(), keys: RwLock::default(), last_fetch: Mutex::default() }
+    }
+
+    pub(super) async fn verify(&self, http: &Http, jws: &Jws) -> Result<(), String> {
+        if self.has_signer_of(jws) {
+            return Ok(());
+        }
+        self.refresh(http).await?;
+        if self.has_signer_of(jws) { Ok(()) } else { Err("failed to verify id token signature".into()) }
+    }
+
+    /// Waits for a fetch that begins after this call. Concurrent callers share one. After a failure the old keys stay.
+    pub(super) async fn refresh(&self, http: &Http) -> Result<(), String> {
+        let asked = Instant::now();
+        let mut last = self.last_fetch.lock().await;
+        match &*last {
+            Some(Fetch { began, outcome: Some(outcome) }) if *began > asked => return outcome.clone(),
+            Some(Fetch { began, .. }) => sleep_until(*began + FETCH_INTERVAL_MIN).await,
+            None => {}
+        }
+        let fetch = last.insert(Fetch { began: Instant::now(), outcome: None });
+        let outcome = self.fetch(http).await.map_err(|error| format!("fetching keys oidc: {error}"));
+        fetch.outcome.insert(outcome).clone()
+    }
+
+    async fn fetch(&self, http: &Http) -> Result<(), String> {
+        let answer = http.get(&self.url).await.map_err(|error| format!("get keys failed {error}"))?;
+        if answer.status != StatusCode::OK {
+            return Err(format!("get keys failed: {} {}", answer.status, answer.excerpt()));
+        }
+        let set = document(&answer).map_err(|error| format!("failed to decode keys: {error} {}", answer.excerpt()))?;
+        let named = |jwk: &Value| Some((jwk["kid"].as_str().unwrap_or_default().into(), PublicKey::from_jwk(jwk)?));
+        let keys = set["keys"].as_array().into_iter().flatten().filter_map(named).collect();
+        *self.keys.write() = keys;
+        Ok(())
+    }
+
+    fn has_signer_of(&self, jws: &Jws) -> bool {
+        let wanted = jws.header.kid.as_deref().unwrap_or_default();
+        let keys = self.keys.read();
+        let candidates = keys.iter().filter(|(id, _)| wanted.is_empty() || id == wanted);
+        candidates.take(CANDIDATES_MAX).any(|(_, key)| jws.is_signed_by(key))
+    }
+}
+
+/// Decodes an issuer's JSON object. The content type only words the error.
+pub(super) fn document(answer: &Answer) -> Result<Value, String> {
+    gotext::json(&answer.body).map(Value::Object).map_err(|error| match answer.content_type.split(';').next() {
+        Some("application/json") => {
+            format!("got Content-Type = application/json, but could not unmarshal as JSON: {error}")
+        }
+        _ => format!("expected Content-Type = application/json, got {}: {error}", GoQuoted(&answer.content_type)),
+    })
+}
