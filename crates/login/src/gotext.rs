@@ -4,9 +4,9 @@ use base64::{
     alphabet::Alphabet,
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
+pub(crate) use proconsul_hil::go_number::{float, parse_int};
 use proconsul_msgpack::Value;
 use proconsul_types::GoQuotedChar;
-pub(crate) use proconsul_hil::go_number::{float, parse_int};
 use serde::de::DeserializeOwned;
 
 /// Formats a value as `%v` does.
