@@ -3,6 +3,7 @@
 //! Both get the same loads from the same generator (`tests/interop/go/cmd/load`). They alternate in every round, so that
 //! other work on the machine affects both. Ratios carry over to other machines; absolute figures do not.
 
+mod acl; // the cost of ACLs
 mod loads; // the loads, their figures and goals
 mod micro; // the crates' own criterion benches
 mod router; // calls to other servers, beside Go's
@@ -34,6 +35,7 @@ cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] 
   --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and
                    read by our codec and by Go's. `router`: calls to other servers, and faults of these, which the full run leaves out.
                    `raft`: our Raft beside hashicorp/raft, left out too; `raft/PART,PART` of writes, reads, recovery, snapshot, failover
+                   `acl`: calls with ACLs off and on, and 100,000 tokens, left out too
   --units N        so many connections, parked queries or keys, where a load is about so many
   --no-micro       leave the crates' micro-benches out
   --server PATH    run this server binary, do not build one; for `raft`, the example kv_server
@@ -82,6 +84,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         None => servers::build_proconsul(Profile::Release)?,
     };
     let bench = Bench { options: &options, peers, ours, bare_tonic: OnceCell::new() };
+    if options.only.as_deref() == Some(acl::NAME) {
+        println!("{}\n{}", table::head(&options.repeat, options.rounds)?, bench.acl()?);
+        return Ok(());
+    }
     let mut samples = Samples::default();
     for load in LOADS.iter().filter(|load| options.wants(load)) {
         bench.measure(load, &mut samples)?;
@@ -207,7 +213,7 @@ impl Bench<'_> {
     fn start(&self, load: &Load, side: Side) -> Result<Server> {
         match side {
             Side::Ours => Server::start_proconsul_with(&self.ours, Ports::default(), load.port.server_args()),
-            Side::Against => Server::start_consul(self.options.consul.as_ref().context("there is no --consul")?),
+            Side::Against => Server::start_consul(self.options.consul.as_ref().context("there is no --consul")?, &[]),
             Side::Floor if load.port == Port::GrpcBesideBare => {
                 let bare = self.bare_tonic.get_or_init(|| servers::build_example("proconsul-grpc", "bare_tonic"));
                 Server::start_bare(bare.as_ref().map_err(|error| anyhow!("{error:#}"))?)
@@ -277,23 +283,28 @@ fn add(samples: &mut Samples, load: &'static Load, side: Side, line: Result<Valu
 fn run_load(generator: &Path, load: &Load, options: &Options, addr: &str, pid: u32, more: &[&str]) -> Result<Value> {
     let title = options.title(load);
     let units = load.count(options.units, options.quick).map(|units| units.to_string());
+    let units: Vec<_> = units.iter().flat_map(|units| ["-n", units]).collect();
+    generate(generator, options, addr, pid, &[load.args, &units, more].concat())
+        .map_err(|error| anyhow!("{title}: {error:#}"))
+}
+
+/// Runs the generator once, and returns its line.
+fn generate(generator: &Path, options: &Options, addr: &str, pid: u32, args: &[&str]) -> Result<Value> {
     let times = match options.quick {
         true => ["-duration", "1s", "-warmup", "300ms", "-settle", "2s"],
         false => ["-duration", "4s", "-warmup", "1s", "-settle", "4s"],
     };
     let out = Command::new(generator)
         .args(["-addr", addr, "-server-pid", &pid.to_string()])
-        .args(load.args)
-        .args(units.iter().flat_map(|units| ["-n", units]))
-        .args(more)
+        .args(args)
         .args(times)
         .current_dir(servers::golden_folder()) // where the certificates are that its arguments name
         .output()
         .context("running the load generator")?;
-    let line: Value = serde_json::from_slice(&out.stdout)
-        .with_context(|| format!("{title}: {}", String::from_utf8_lossy(&out.stderr).trim()))?;
+    let line: Value =
+        serde_json::from_slice(&out.stdout).with_context(|| String::from_utf8_lossy(&out.stderr).trim().to_owned())?;
     if let Some(error) = line["error"].as_str() {
-        bail!("{title}: {error}");
+        bail!("{error}");
     }
     Ok(line)
 }

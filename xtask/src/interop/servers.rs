@@ -176,7 +176,7 @@ impl Server {
     }
 
     /// Starts a Consul agent in its development mode, and waits until it leads.
-    pub(crate) fn start_consul(binary: &Path) -> Result<Self> {
+    pub(crate) fn start_consul(binary: &Path, more: &[&str]) -> Result<Self> {
         let [server, http, serf] = free_ports()?.map(|port| port.to_string());
         let args = [
             ["-server-port", &server],
@@ -190,7 +190,7 @@ impl Server {
             ["-log-level", "err"],
             ["-hcl", "disable_update_check = true"],
         ];
-        let args = [&["agent", "-dev"], args.as_flattened()].concat();
+        let args = [&["agent", "-dev"], args.as_flattened(), more].concat();
         let addr = format!("127.0.0.1:{server}");
         let listening = |_: &str| Some(Listening { addr: addr.clone(), ..Listening::default() });
         let consul = Self::start(binary, &args, listening)?;

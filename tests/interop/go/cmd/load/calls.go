@@ -22,6 +22,10 @@ type phase struct{ measuring, over atomic.Bool }
 // calls keeps so many calls in flight on each connection, each sent when the one before it is answered.
 func calls(o options, r *result) error {
 	r.Client, r.Inflight = o.client, o.inflight
+	var err error
+	if o.token, err = workerToken(o); err != nil {
+		return err
+	}
 	if err := prepare(o); err != nil {
 		return err
 	}
@@ -59,12 +63,18 @@ func prepare(o options) error {
 	defer w.Close()
 	switch o.scenario {
 	case "kv-get":
-		return put(w, smallKey, smallValue)
+		args := peer.Put(smallKey, smallValue)
+		args.Token = o.token
+		return w.Call("KVS.Apply", args, nil)
 	case "kv-get-64k":
 		return put(w, largeKey, largeValue)
 	case "service-nodes", "health":
 		for i := range serviceInstances {
-			if err := w.Call("Catalog.Register", instance(i), nil); err != nil {
+			args := struct {
+				peer.RegisterRequest
+				Token string
+			}{instance(i), o.token}
+			if err := w.Call("Catalog.Register", args, nil); err != nil {
 				return err
 			}
 		}

@@ -38,6 +38,8 @@ type options struct {
 	settle    time.Duration
 	grpcBy    string
 	tls       secure
+	// management is the token that makes token, which the calls bring.
+	management, token string
 }
 
 // result is the line that is printed. What a scenario does not measure is left out.
@@ -62,6 +64,7 @@ type result struct {
 	WakeP50  float64 `json:"wake_p50_ms,omitempty"`
 	WakeCPU  float64 `json:"wake_cpu_us_per_unit,omitempty"`
 	OtherCPU float64 `json:"other_write_cpu_us,omitempty"`
+	FirstMs  float64 `json:"first_ms,omitempty"`
 	AllMs    float64 `json:"all_ms,omitempty"`
 	Changes  int     `json:"changes,omitempty"`
 	LastMs   float64 `json:"last_event_ms,omitempty"`
@@ -88,6 +91,7 @@ var scenarios = map[string]func(options, *result) error{
 	"service-nodes":    calls,
 	"health":           calls,
 	"kv-load":          kvLoad,
+	"tokens":           tokens,
 	"snapshot":         snapshot,
 	"large-writes":     largeWrites,
 	"unread":           unread,
@@ -108,13 +112,13 @@ func main() {
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:8300", "the server")
 	flag.IntVar(&o.pid, "server-pid", 0, "the server's process, for CPU and memory")
 	flag.StringVar(&o.scenario, "scenario", "status-ping", "status-ping, kv-get, kv-get-64k, kv-put, service-nodes, health, accept, idle, "+
-		"idle-used-stream, parked, subscribers, kv-load, snapshot, large-writes, unread, reads-and-writes, grpc-features, grpc-health, grpc-stream or grpc-idle")
+		"idle-used-stream, parked, subscribers, kv-load, tokens, snapshot, large-writes, unread, reads-and-writes, grpc-features, grpc-health, grpc-stream or grpc-idle")
 	flag.StringVar(&o.grpcBy, "grpc-by", grpcByPort, "grpc-*: port: -addr is a gRPC port, in TLS with -tls alpn; byte: it is the server port, and byte 8 comes first")
 	flag.StringVar(&o.client, "client", clientRaw, "raw: requests encoded beforehand, one writer and reader; hashicorp: its yamux and codec")
 	flag.StringVar(&o.keys, "keys", keysIdentical, "parked: identical or distinct")
 	flag.IntVar(&o.conns, "conns", 1, "connections; accept: workers; parked: sessions")
 	flag.IntVar(&o.inflight, "inflight", 1, "calls in flight on each connection")
-	flag.IntVar(&o.units, "n", 10000, "idle: connections; parked: queries; subscribers: subscriptions; kv-load, snapshot: keys; large-writes: writes; unread: callers")
+	flag.IntVar(&o.units, "n", 10000, "idle: connections; parked: queries; subscribers: subscriptions; kv-load, snapshot: keys; large-writes: writes; unread: callers; tokens: tokens")
 	flag.BoolVar(&o.anew, "anew", false, "service-nodes, health: no request like the one before, so that no answer can be used again")
 	flag.BoolVar(&o.own, "own", false, "subscribers: a connection for each subscription")
 	flag.BoolVar(&o.returning, "returning", false, "subscribers: all come at once, with an index of before the server's restart")
@@ -123,6 +127,7 @@ func main() {
 	flag.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
 	flag.DurationVar(&o.warmup, "warmup", time.Second, "how long to load before")
 	flag.DurationVar(&o.settle, "settle", 4*time.Second, "how long to rest before memory is read")
+	flag.StringVar(&o.management, "management", "", "kv-get, service-nodes, health, tokens: a management token, by which the calls get a token of their own")
 	o.tls.flags()
 	flag.Parse()
 
@@ -184,7 +189,9 @@ func writer(o options) (*peer.Caller, error) {
 func request(o options, i int) (method string, args any) {
 	switch o.scenario {
 	case "kv-get":
-		return "KVS.Get", peer.Get(smallKey, 0, 0)
+		args := peer.Get(smallKey, 0, 0)
+		args.Token = o.token
+		return "KVS.Get", args
 	case "kv-get-64k":
 		return "KVS.Get", peer.Get(largeKey, 0, 0)
 	case "kv-put":
@@ -201,6 +208,7 @@ func request(o options, i int) (method string, args any) {
 // to a server.
 func instances(o options) peer.ServiceSpecificRequest {
 	args := peer.ServiceSpecificRequest{Datacenter: peer.Datacenter, ServiceName: serviceName}
+	args.Token = o.token
 	if o.anew {
 		args.StaleIfError = time.Duration(binary.BigEndian.Uint64([]byte(serialMark)))
 	}
