@@ -20,7 +20,7 @@ const SECOND_TRIES_AT_MOST: usize = 5;
 
 /// Variants whose configuration proconsul supports. Cases of other variants wait.
 const VARIANTS_RUN: &[&str] =
-    &["cluster", "limits", "rate-enforcing", "rate-permissive", "tls", "tls-open", "tls-vsh", "wan"];
+    &["acl", "cluster", "limits", "rate-enforcing", "rate-permissive", "tls", "tls-open", "tls-vsh", "wan"];
 
 /// Groups with long pauses. Each runs on a server of its own, in parallel.
 const LANES: &[&[&str]] = &[&["routing"], &["netrpc"], &["yamux"]];

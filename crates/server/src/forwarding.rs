@@ -89,7 +89,7 @@ pub struct Forward {
 
 impl Forwarder {
     fn to_datacenter(self: &Arc<Self>, call: Call<'_>) -> HandlerFuture {
-        let Addressed { datacenter, token } = Addressed::of(call.body);
+        let Addressed { datacenter, token } = Addressed::of(call);
         // The secret of a local token does not leave its datacenter.
         let anonymous = self.acl.as_ref().filter(|acl| acl.is_local(&token)).and_then(|_| without_token(call.body));
         let call = Call { body: anonymous.as_deref().unwrap_or(call.body), ..call };
@@ -169,7 +169,7 @@ impl Forwarder {
             (Err(fault), Some(acl)) if is_unresolved(&fault) => acl,
             (answered, _) => return answered,
         };
-        acl.fetch(Some(&Addressed::of(call.body).token)).await?;
+        acl.fetch(Some(&Addressed::of(call).token)).await?;
         dispatch.call(call).await
     }
 
@@ -229,7 +229,7 @@ impl Forward {
     /// Passes on a call of a method that has no handler here: to its datacenter, or to a leader that may be Consul.
     fn without_handler(&self, forwarder: &Arc<Forwarder>, call: Call<'_>) -> Option<HandlerFuture> {
         call.info.method.forwarded_as?;
-        let datacenter = Addressed::of(call.body).datacenter;
+        let datacenter = Addressed::of(call).datacenter;
         let is_here = datacenter.is_empty() || datacenter == forwarder.datacenter;
         if is_here {
             (!forwarder.leadership.leads()).then(|| forwarder.to_leader(self.dispatch.clone(), call))

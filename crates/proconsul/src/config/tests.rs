@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::{admin::AdminPort, *};
 
+mod acl; // the acl block
 mod addresses; // keys that hold addresses
 mod cluster; // a server without --dev
 mod definitions; // services and checks
@@ -415,7 +416,7 @@ fn values_are_taken_as_consul_takes_them() {
 
 #[test]
 fn a_key_without_meaning_here_is_a_warning_that_names_it() {
-    let text = "disable_update_check = true\nacl {\n  enabled = true\n  tokens {\n    agent = \"s3cret\"\n  }\n}\n\
+    let text = "disable_update_check = true\nacl {\n  enabled = true\n  tokens {\n    config_file_service_registration = \"s3cret\"\n  }\n}\n\
                 auto_encrypt {\n  allow_tls = true\n}\n\n\ntranslate_wan_addrs = true\nbootstrap_expect = 3\n\
                 acl_token = \"s3cret\"\nsegment = \"x\"\nnode_name = \"under_score\"\nacl_enforce_version_8 = true\n";
     let loaded = hcl(text).unwrap();
@@ -423,8 +424,7 @@ fn a_key_without_meaning_here_is_a_warning_that_names_it() {
         warned(&loaded),
         [
             (1, "disable_update_check", false),
-            (3, "acl.enabled", true),
-            (5, "acl.tokens.agent", false),
+            (5, "acl.tokens.config_file_service_registration", false),
             (9, "auto_encrypt.allow_tls", true),
             (13, "translate_wan_addrs", false),
             (14, "bootstrap_expect", true),
@@ -436,8 +436,7 @@ fn a_key_without_meaning_here_is_a_warning_that_names_it() {
     );
     let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
     assert!(told[0].ends_with("a.hcl:1: disable_update_check is known, but has no effect yet"), "{told:?}");
-    assert!(told[1].contains("acl.enabled is NOT IN EFFECT: calls are not checked"), "{told:?}");
-    assert!(told[6].contains("(Consul's name for it is now acl.tokens.default)"), "{told:?}");
+    assert!(told.iter().any(|text| text.contains("Use the 'acl.tokens.default' field instead")), "{told:?}");
     assert!(told.iter().all(|text| !text.contains("s3cret")), "a secret is not told");
 }
 
@@ -446,7 +445,7 @@ fn what_is_switched_off_or_left_at_its_default_is_no_harm() {
     let text = "acl {\n  enabled = false\n  default_policy = \"allow\"\n}\nencrypt = \"\"\n\
                 bootstrap_expect = 0\nlimits {\n  rpc_rate = -1\n}\nauto_encrypt {\n  tls = false\n  allow_tls = false\n}\n";
     let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.warnings.len(), 6, "{:?}", loaded.warnings);
+    assert_eq!(loaded.warnings.len(), 4, "{:?}", loaded.warnings);
     assert!(loaded.warnings.iter().all(|warning| !warning.harmful), "{:?}", loaded.warnings);
 }
 
@@ -485,7 +484,7 @@ fn the_configurations_of_the_goldens_load() {
                 assert_eq!(loaded.server.rpc_handshake_timeout, Duration::from_secs(2));
                 assert_eq!(keys.len(), 1);
             }
-            "acl" => assert_eq!(harmful, ["acl.enabled", "acl.default_policy"]),
+            "acl" => assert!(keys.len() == 1 && loaded.features.acl.enabled),
             name @ ("tls" | "tls-open" | "tls-vsh") => {
                 assert_eq!(keys.len(), 1, "all of the tls stanza is in effect: {keys:?}");
                 let rpc = &loaded.server.tls.internal_rpc;

@@ -50,12 +50,7 @@ fn a_server_that_waits_founds_nothing_and_shares_its_directory_with_nobody() {
 }
 
 #[test]
-fn acls_and_restore_are_refused_with_a_remedy() {
-    let mut node = Node::new(1);
-    node.config["acl"] = json!({"enabled": true});
-    let refusal = node.refusal();
-    assert!(refusal.contains("acl.enabled turns ACLs on") && refusal.contains("Keep Consul's servers"), "{refusal}");
-    assert!(!node.data().exists());
+fn restore_is_refused_with_a_remedy() {
     let output = run(&["server", "--restore", "backup.snap"]);
     assert!(code(&output) == Some(2) && err(&output).contains("proconsul snapshot restore"), "{output:?}");
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use proconsul_mux::driver::dial::Via;
 use proconsul_raft::Raft;
-use proconsul_server::{Bootstrap, ClusterConfig, Config, GossipConfig, PortAt, Server};
+use proconsul_server::{Bootstrap, ClusterConfig, Config, Features, GossipConfig, PortAt, Server};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -15,6 +15,7 @@ pub(crate) struct Setup {
     pub(crate) config: Config,
     pub(crate) gossip: GossipConfig,
     pub(crate) cluster: ClusterConfig,
+    pub(crate) features: Features,
 }
 
 /// Servers `s0`, `s1`, … on loopback. Each start takes new ports.
@@ -55,7 +56,7 @@ impl Cluster {
         let mut gossip = GossipConfig { wan: None, ..GossipConfig::dev() };
         (gossip.lan.port, gossip.lan.gossip_interval) = (PortAt::At(0), Duration::from_millis(20));
         gossip.lan.retry_join.interval = Duration::from_millis(100);
-        let mut setup = Setup { config, gossip, cluster };
+        let mut setup = Setup { config, gossip, cluster, features: Features::default() };
         change(&mut setup);
         self.setups.push(setup);
         self.servers.push(None);
@@ -65,13 +66,15 @@ impl Cluster {
 
     /// Starts a stopped server with its data.
     pub(crate) async fn resume(&mut self, number: usize) {
-        let Setup { config, mut gossip, cluster } = self.setups[number].clone();
+        let Setup { config, mut gossip, cluster, features } = self.setups[number].clone();
         gossip
             .lan
             .retry_join
             .addresses
             .extend(self.running().map(|server| server.serf_lan_address().unwrap().to_string()));
-        self.servers[number] = Some(Server::start_clustered(config, None, gossip, cluster).await.unwrap());
+        let mut parts = proconsul_server::Setup::default();
+        (parts.gossip, parts.cluster, parts.features) = (Some(gossip), Some(cluster), features);
+        self.servers[number] = Some(Server::start_with_setup(config, parts).await.unwrap());
     }
 
     /// Stops a server, which does not leave.

@@ -11,8 +11,8 @@ use std::{
 use proconsul_msgpack::Value;
 use proconsul_netrpc::{Answer, Call, Dispatch, Fault, Parked, Registry, Reply, ReplyTo, SendAnswer};
 use proconsul_services::{
-    AllowAll, Appended, Authorizers, Consensus, Context, Leadership, LeadershipFacts, Log, SESSION_TTL_MIN,
-    SessionClock, SoleServer,
+    AllowAll, Appended, Authorizers, Consensus, Context, Entrance, Features, Leadership, LeadershipFacts, Log,
+    SESSION_TTL_MIN, Services, SessionClock, SoleServer,
     blocking::{Counts, Lot, QueryTimes},
     gossip::Gossip,
 };
@@ -107,6 +107,7 @@ pub(crate) struct Server {
     inbox: Arc<Inbox>,
     holds: std::sync::Mutex<Vec<Box<dyn Parked>>>,
     evaluator: tokio::task::JoinHandle<()>,
+    services: Option<(Arc<Services>, Arc<Entrance>)>,
 }
 
 impl Server {
@@ -137,6 +138,25 @@ impl Server {
             proconsul_services::register_with_gossip(registry, context, gossip);
         };
         Self::with(false, Listener::Rpc, register, authorizers)
+    }
+
+    /// Server with ACLs and the service mesh too. No duty runs.
+    pub(crate) fn with_features(features: Features) -> Self {
+        let plain = Self::new();
+        let services = Services::new((*plain.context).clone(), features);
+        let mut registry = Registry::new(&METHODS, Listener::Rpc);
+        proconsul_services::register(&mut registry, &services.context);
+        services.register(&mut registry, &mut Registry::new(&METHODS, Listener::Insecure));
+        let methods = registry.into_service();
+        let own = methods.clone();
+        let entrance: Arc<Entrance> = Arc::new(move |call| own.clone().call(call));
+        services.calls.connect(&entrance);
+        Self { methods, context: Arc::clone(&services.context), services: Some((services, entrance)), ..plain }
+    }
+
+    /// Services of a server [`with_features`](Self::with_features).
+    pub(crate) fn services(&self) -> &Arc<Services> {
+        &self.services.as_ref().unwrap().0
     }
 
     fn over(slow: bool, listener: Listener, register: fn(&mut Registry, &Arc<Context>)) -> Self {
@@ -175,6 +195,7 @@ impl Server {
             inbox: Arc::new(Inbox(sender)),
             holds: Default::default(),
             evaluator,
+            services: None,
         }
     }
 

@@ -122,12 +122,7 @@ fn values_that_no_cluster_runs_with_are_errors_except_with_dev() {
 
 #[test]
 fn promises_that_are_not_kept_stop_a_server_without_dev() {
-    for (text, words) in [
-        ("acl { enabled = true }", "acl.enabled turns ACLs on"),
-        ("acl_datacenter = \"dc1\"", "acl_datacenter turns ACLs on"),
-        ("encrypt = \"x\"", "encrypt is no gossip key"),
-        ("server = false", "server is false"),
-    ] {
+    for (text, words) in [("encrypt = \"x\"", "encrypt is no gossip key"), ("server = false", "server is false")] {
         let error = read(Mode::Clustered, &[BASE, text]).unwrap_err();
         assert!(error.contains(words), "{text}: {error}");
         assert_eq!(read(Mode::Validate, &[text]).unwrap().warnings.len(), 1, "{text}");

@@ -23,7 +23,7 @@ fn hcl_1_is_read_as_consul_reads_it() {
 #[test]
 fn blocks_in_objects_and_quoted_keys_take_effect() {
     let loaded = hcl("acl = {\n  enabled = true\n  tokens {\n    agent = \"x\"\n  }\n}").unwrap();
-    assert_eq!(warned(&loaded), [(2, "acl.enabled", true), (4, "acl.tokens.agent", false)]);
+    assert!(loaded.features.acl.enabled && loaded.features.acl.tokens.agent.reveal() == "x");
     let loaded = hcl("dns_config { service_ttl { \"*\" = \"5s\" \"web-*\" = \"1m\" } }").unwrap();
     assert_eq!(loaded.server.dns.service_ttl["*"].as_secs(), 5);
     assert_eq!(loaded.server.dns.service_ttl["web-*"].as_secs(), 60);
