@@ -46,12 +46,14 @@
 //! assert_eq!(found, ["the query"]);
 //! ```
 //!
-//! Out of scope: the log and access to it, time (of sessions and lock delays), ACLs, filters, and anything that waits.
+//! Out of scope: the log and access to it, time (of sessions and lock delays), rights, filters, and anything that waits.
 //!
 //! Facts about Consul's tables and indexes: Consul 1.21.4, `agent/consul/state`; golden groups `kv`, `catalog`,
 //! `blocking`.
 
+pub mod acl; // rules of ACL records
 mod entry; // a log entry, decoded and encoded
+pub mod ids; // checks of UUIDs
 mod outcome; // results of applying an entry
 mod peer; // the cluster that data belongs to
 pub mod radix; // the persistent tree under the tables

@@ -2,7 +2,7 @@
 //!
 //! Source: `catalog_endpoint.go`; golden case `catalog/register-errors`.
 use proconsul_msgpack::GoStr;
-use proconsul_state::Entry;
+use proconsul_state::{Entry, ids::go_character};
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, service::NodeService, status::Empty};
 use proconsul_types::WireText;
 
@@ -70,7 +70,7 @@ fn check_node(request: &RegisterRequest) -> Result<(), WireText> {
 }
 
 /// Checks a UUID. The error texts are those of `go-uuid` and of Go's `encoding/hex`.
-fn check_uuid(id: &[u8]) -> Result<(), String> {
+pub(crate) fn check_uuid(id: &[u8]) -> Result<(), String> {
     if id.len() != UUID_BYTES {
         return Err("uuid string is wrong length".into());
     }
@@ -83,13 +83,6 @@ fn check_uuid(id: &[u8]) -> Result<(), String> {
         // Go formats the byte as a character.
         Some(stray) => Err(format!("encoding/hex: invalid byte: {}", go_character(stray))),
     }
-}
-
-/// Formats a byte as Go's `%#U` does: its code, then the character if it is printable.
-fn go_character(byte: u8) -> String {
-    let character = char::from(byte);
-    let printable = !character.is_control() && character != '\u{a0}' && character != '\u{ad}';
-    if printable { format!("U+{byte:04X} '{character}'") } else { format!("U+{byte:04X}") }
 }
 
 /// Checks a service and fills in its id. The name may be any text, even one that DNS cannot carry.

@@ -102,8 +102,12 @@ fn restore(tables: &mut Tables, kind: MessageType, value: &[u8]) -> Result<(), R
             Ok(())
         }
         MessageType::AclTokenSet => tables.restore_token(decode(kind, value)?).map_err(key),
-        MessageType::AclPolicySet => record::<proconsul_structs::acl::AclPolicy>(tables, kind, value),
-        MessageType::AclRoleSet => record::<proconsul_structs::acl::AclRole>(tables, kind, value),
+        MessageType::AclPolicySet => {
+            tables.restore_indexed::<proconsul_structs::acl::AclPolicy>(decode(kind, value)?).map_err(key)
+        }
+        MessageType::AclRoleSet => {
+            tables.restore_indexed::<proconsul_structs::acl::AclRole>(decode(kind, value)?).map_err(key)
+        }
         MessageType::AclBindingRuleSet => record::<proconsul_structs::acl::AclBindingRule>(tables, kind, value),
         MessageType::AclAuthMethodSet => record::<proconsul_structs::acl::AclAuthMethod>(tables, kind, value),
         MessageType::PreparedQuery => record::<proconsul_structs::prepared_query::PreparedQuery>(tables, kind, value),

@@ -128,8 +128,8 @@ macro_rules! record_tables {
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct RecordTables {
             $($(#[$doc])* $field: Radix<Arc<$record>>,)*
-            /// Tokens by secret id, in the order of snapshots.
-            by_secret: Radix<Arc<AclToken>>,
+            /// Secondary indexes of ACL records.
+            acl: acl::Lookups,
         }
 
         $(
@@ -212,7 +212,9 @@ impl RecordTables {
 
     /// Every token, in the order in which Consul saves them.
     pub(crate) fn tokens_in_order(&self) -> impl Iterator<Item = &Arc<AclToken>> {
-        self.by_secret.values()
+        let mut tokens: Vec<_> = self.tokens.values().collect();
+        tokens.sort_unstable_by_key(|token| token.secret_id.reveal());
+        tokens.into_iter()
     }
 }
 
@@ -236,13 +238,6 @@ impl Tables {
         watches.add(|| Watch::Records(R::TABLE));
         let all = self.records.in_order::<R>().cloned().collect();
         (R::INDEX.map_or(0, |name| self.indexes.named(name)), all)
-    }
-
-    /// One token by its secret id. Watches all tokens.
-    pub fn token_by_secret(&self, secret: &[u8], watches: &mut WatchSet) -> (u64, Option<Arc<AclToken>>) {
-        watches.add(|| Watch::Records(RecordTable::AclTokens));
-        let token = key::exact(&[secret]).ok().and_then(|key| self.records.by_secret.get(&key)).cloned();
-        (self.indexes.named("acl-tokens"), token)
     }
 }
 
@@ -329,15 +324,6 @@ impl Tables {
             self.indexes.raise(name, record.raft_index().modify_index);
         }
         R::of_mut(&mut self.records).insert(&key, Arc::new(record));
-        Ok(())
-    }
-
-    pub(crate) fn restore_token(&mut self, token: AclToken) -> Result<(), BadKey> {
-        let (key, secret) = (token.key()?, key::exact(&[token.secret_id.reveal()])?);
-        self.indexes.raise("acl-tokens", token.raft_index.modify_index);
-        let token = Arc::new(token);
-        self.records.tokens.insert(&key, Arc::clone(&token));
-        self.records.by_secret.insert(&secret, token);
         Ok(())
     }
 }

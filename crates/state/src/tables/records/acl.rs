@@ -1,9 +1,13 @@
 //! Tokens, policies, roles, binding rules and auth methods.
 //!
-//! Source: `acl.go`. Rules and templates of policies are not parsed here: the endpoint refuses invalid ones.
+//! Source: `acl.go`. Rules of policies are not parsed here: the endpoint refuses invalid ones.
+
+mod lookups; // secondary indexes
+mod read; // reads by anything but ids
 
 use std::sync::Arc;
 
+use proconsul_acl::Template;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
 use proconsul_structs::acl::{
@@ -15,18 +19,13 @@ use proconsul_structs::acl::{
 };
 use proconsul_types::{GoQuoted, WireText};
 
-use super::{ACL_BOOTSTRAP_INDEX, BadKey, Record, RecordTables, key, refused};
-use crate::Outcome;
-use crate::fold;
+use self::lookups::Indexed;
+pub(super) use self::lookups::Lookups;
+use super::{ACL_BOOTSTRAP_INDEX, BadKey, Record, key, refused};
+use crate::acl::{ANONYMOUS_ACCESSOR, BuiltinPolicy, check_variables, token_hash};
+use crate::ids::{check_field_id, check_id};
 use crate::tables::transaction::Transaction;
-
-/// Accessor id of the token that stands for callers without one.
-const ANONYMOUS_TOKEN: &str = "00000000-0000-0000-0000-000000000002";
-/// Policies that every cluster has, by id.
-const BUILTIN_POLICIES: [(&str, &str); 2] = [
-    ("00000000-0000-0000-0000-000000000001", "global-management"),
-    ("00000000-0000-0000-0000-000000000002", "builtin/global-read-only"),
-];
+use crate::{Outcome, Tables, fold};
 
 /// Conditions for storing tokens, besides that they are complete.
 #[derive(Clone, Copy, Default)]
@@ -75,8 +74,8 @@ impl Transaction<'_> {
         if options.from_replication && token.local {
             return Err(refused("Cannot replicate local tokens"));
         }
-        let found = self.stored::<AclToken>(&[&token.accessor_id]);
-        let old = found.map_err(|cause| refused(format!("failed token lookup: {cause}")))?.cloned();
+        check_id(&token.accessor_id).map_err(|cause| refused(format!("failed token lookup: {cause}")))?;
+        let old = self.with_id::<AclToken>(&token.accessor_id);
         let held = old.as_ref().map_or(0, |old| old.raft_index.modify_index);
         if options.cas && token.raft_index.modify_index != held {
             return Ok(());
@@ -107,44 +106,23 @@ impl Transaction<'_> {
                 return Err(refused("The ACL Token SecretID field is immutable"));
             }
         }
-        self.file_token(token).map_err(|cause| refused(format!("failed inserting acl token: {cause}")))
-    }
-
-    /// Stores a token in both of its trees. Another token with the same secret is removed.
-    fn file_token(&mut self, token: AclToken) -> Result<(), BadKey> {
-        let secret = key::exact(&[token.secret_id.reveal()])?;
-        let filed = token.key()?;
-        self.store_record(token)?;
-        let tables: &mut RecordTables = &mut self.tables.records;
-        let Some(token) = tables.tokens.get(&filed).cloned() else { return Ok(()) };
-        let had = tables.by_secret.insert(&secret, token.clone());
-        if let Some(other) = had.filter(|had| had.accessor_id != token.accessor_id) {
-            let other = other.key()?;
-            self.remove_record::<AclToken>(other);
+        // The secret is the primary key of Consul's table: another token with the same one is replaced.
+        if let (None, Some(other)) = (old, self.tables.records.acl.with_secret(token.secret_id.reveal()).cloned()) {
+            self.remove_indexed(&*other);
         }
-        Ok(())
+        self.store_indexed(hashed(token)).map_err(|cause| refused(format!("failed inserting acl token: {cause}")))
     }
 
     pub(super) fn delete_tokens(&mut self, request: &AclTokenBatchDeleteRequest) -> Result<Outcome, WireText> {
         for id in request.token_ids.iter().flatten() {
-            let found = self.stored::<AclToken>(&[id]);
-            let found = found.map_err(|cause| refused(format!("failed acl token lookup: {cause}")))?;
-            let Some(token) = found.cloned() else { continue };
-            if token.accessor_id == ANONYMOUS_TOKEN {
+            check_id(id).map_err(lookup_failed("token"))?;
+            let Some(token) = self.with_id::<AclToken>(id) else { continue };
+            if token.accessor_id == ANONYMOUS_ACCESSOR {
                 return Err(refused("Deletion of the builtin anonymous token is not permitted"));
             }
-            self.drop_token(&token);
+            self.remove_indexed(&*token);
         }
         Ok(Outcome::Nothing)
-    }
-
-    fn drop_token(&mut self, token: &AclToken) {
-        if let Ok(key) = token.key() {
-            self.remove_record::<AclToken>(key);
-        }
-        if let Ok(secret) = key::exact(&[token.secret_id.reveal()]) {
-            self.tables.records.by_secret.remove(&secret);
-        }
     }
 
     pub(super) fn set_policies(&mut self, request: &AclPolicyBatchSetRequest) -> Result<Outcome, WireText> {
@@ -161,34 +139,31 @@ impl Transaction<'_> {
         if policy.name.is_empty() {
             return Err(refused("Missing ACL Policy Name"));
         }
-        let old = self.stored::<AclPolicy>(&[&policy.id]).map_err(bad_key)?;
-        if let (Some(name), Some(old)) = (builtin(&policy.id), old) {
-            // The rules stored under such an id are the built-in ones: they cannot have been changed.
-            if policy.rules != old.rules {
+        check_field_id(&policy.id)?;
+        if let (Some(builtin), Some(_)) = (BuiltinPolicy::with_id(&policy.id), self.with_id::<AclPolicy>(&policy.id)) {
+            let name = builtin.name;
+            if policy.rules != builtin.record().rules {
                 return Err(refused(format!("Changing the Rules for the builtin {name} policy is not permitted")));
             }
             if policy.datacenters.iter().flatten().next().is_some() {
                 return Err(refused(format!("Changing the Datacenters of the builtin {name} policy is not permitted")));
             }
         }
-        let same_name = |other: &&Arc<AclPolicy>| fold::same(&other.name, &policy.name);
-        if self.tables.records.policies.values().find(same_name).is_some_and(|other| other.id != policy.id) {
+        if self.tables.records.acl.policies.get(&fold::fold(&policy.name)).is_some_and(|other| other.id != policy.id) {
             let name = policy.name.to_str_lossy();
             return Err(refused(format!("A policy with name {} already exists", GoQuoted(&name))));
         }
-        self.store_record(policy.clone()).map_err(|cause| refused(format!("failed inserting acl policy: {cause}")))
+        self.store_indexed(policy.clone()).map_err(|cause| refused(format!("failed inserting acl policy: {cause}")))
     }
 
     pub(super) fn delete_policies(&mut self, request: &AclPolicyBatchDeleteRequest) -> Result<Outcome, WireText> {
         for id in request.policy_ids.iter().flatten() {
-            let found = self.stored::<AclPolicy>(&[id]);
-            let found = found.map_err(|cause| refused(format!("failed acl policy lookup: {cause}")))?;
-            let Some(policy) = found else { continue };
-            if let Some(name) = builtin(&policy.id) {
+            check_field_id(id).map_err(lookup_failed("policy"))?;
+            let Some(policy) = self.with_id::<AclPolicy>(id) else { continue };
+            if let Some(BuiltinPolicy { name, .. }) = BuiltinPolicy::with_id(&policy.id) {
                 return Err(refused(format!("Deletion of the builtin {name} policy is not permitted")));
             }
-            let key = policy.key().map_err(bad_key)?;
-            self.remove_record::<AclPolicy>(key);
+            self.remove_indexed(&*policy);
         }
         Ok(Outcome::Nothing)
     }
@@ -207,21 +182,23 @@ impl Transaction<'_> {
         if role.name.is_empty() {
             return Err(refused("Missing ACL Role Name"));
         }
-        self.stored::<AclRole>(&[&role.id]).map_err(|cause| refused(format!("failed acl role lookup: {cause}")))?;
-        let same_name = |other: &&Arc<AclRole>| fold::same(&other.name, &role.name);
-        if self.tables.records.roles.values().find(same_name).is_some_and(|other| other.id != role.id) {
+        check_field_id(&role.id).map_err(lookup_failed("role"))?;
+        if self.tables.records.acl.roles.get(&fold::fold(&role.name)).is_some_and(|other| other.id != role.id) {
             let name = role.name.to_str_lossy();
             return Err(refused(format!("A role with name {} already exists", GoQuoted(&name))));
         }
         self.name_policies(&mut role.policies, "Role", allow_missing)?;
         check_identities(&role.service_identities, &role.node_identities, "Role")?;
-        self.store_record(role).map_err(|cause| refused(format!("failed inserting acl role: {cause}")))
+        complete_templated_policies(&mut role)?;
+        self.store_indexed(role).map_err(|cause| refused(format!("failed inserting acl role: {cause}")))
     }
 
     pub(super) fn delete_roles(&mut self, request: &AclRoleBatchDeleteRequest) -> Result<Outcome, WireText> {
         for id in request.role_ids.iter().flatten() {
-            let key = AclRole::key_of(&[id]).map_err(|cause| refused(format!("failed acl role lookup: {cause}")))?;
-            self.remove_record::<AclRole>(key);
+            check_field_id(id).map_err(lookup_failed("role"))?;
+            if let Some(role) = self.with_id::<AclRole>(id) {
+                self.remove_indexed(&*role);
+            }
         }
         Ok(Outcome::Nothing)
     }
@@ -234,8 +211,7 @@ impl Transaction<'_> {
             if rule.auth_method.is_empty() {
                 return Err(refused("Missing ACL Binding Rule Auth Method"));
             }
-            AclBindingRule::key_of(&[&rule.id])
-                .map_err(|cause| refused(format!("failed acl binding rule lookup: {cause}")))?;
+            check_id(&rule.id).map_err(lookup_failed("binding rule"))?;
             if !matches!(self.stored::<AclAuthMethod>(&[&rule.auth_method]), Ok(Some(_))) {
                 return Err(refused("failed inserting acl binding rule: auth method not found"));
             }
@@ -280,10 +256,9 @@ impl Transaction<'_> {
             }
             // Tokens of the other locality belong to another datacenter.
             let global = method.token_locality == TokenLocality::Global;
-            let tokens = self.tables.records.tokens.values();
-            let made = tokens.filter(|token| of_method(&token.auth_method) && token.local != global);
+            let made = self.tables.records.acl.of_method(&method.name).filter(|token| token.local != global);
             for token in made.cloned().collect::<Vec<_>>() {
-                self.drop_token(&token);
+                self.remove_indexed(&*token);
             }
             if let Ok(key) = method.key() {
                 self.remove_record::<AclAuthMethod>(key);
@@ -315,9 +290,10 @@ impl Transaction<'_> {
                 let text = format!("Encountered a {whose} with {plural} linked by Name in the state store");
                 return Err(refused(text));
             }
-            match self.stored::<R>(&[&link.id]).map_err(bad_key)? {
+            check_field_id(&link.id).map_err(lookup_failed(singular))?;
+            match self.with_id::<R>(&link.id) {
                 Some(linked) => {
-                    link.name = name(linked).clone();
+                    link.name = name(&linked).clone();
                     found += 1;
                 }
                 None if allow_missing => {}
@@ -326,6 +302,74 @@ impl Transaction<'_> {
         }
         Ok(found)
     }
+
+    fn with_id<R: Record>(&self, id: &[u8]) -> Option<Arc<R>> {
+        self.stored(&[id]).ok()?.cloned()
+    }
+
+    fn store_indexed<R: Indexed>(&mut self, record: R) -> Result<(), BadKey> {
+        let key = record.key()?;
+        let old = self.tables.records.get::<R>(&key).cloned();
+        self.store_record(record)?;
+        self.tables.reindex(&key, old);
+        Ok(())
+    }
+
+    fn remove_indexed<R: Indexed>(&mut self, stored: &R) {
+        stored.leave(&mut self.tables.records.acl);
+        if let Ok(key) = stored.key() {
+            self.remove_record::<R>(key);
+        }
+    }
+}
+
+impl Tables {
+    pub(crate) fn restore_token(&mut self, token: AclToken) -> Result<(), BadKey> {
+        key::exact(&[token.secret_id.reveal()])?;
+        self.restore_indexed(hashed(token))
+    }
+
+    pub(crate) fn restore_indexed<R: Indexed>(&mut self, record: R) -> Result<(), BadKey> {
+        let key = record.key()?;
+        let old = self.records.get::<R>(&key).cloned();
+        self.restore_record(record)?;
+        self.reindex(&key, old);
+        Ok(())
+    }
+
+    /// Puts the record with this key in the place of `old` in the secondary indexes.
+    fn reindex<R: Indexed>(&mut self, key: &[u8], old: Option<Arc<R>>) {
+        if let Some(old) = old {
+            old.leave(&mut self.records.acl);
+        }
+        if let Some(new) = self.records.get::<R>(key).cloned() {
+            new.enter(&mut self.records.acl);
+        }
+    }
+}
+
+/// Gives a token a hash if it has none.
+fn hashed(mut token: AclToken) -> AclToken {
+    token.hash = token.hash.take().or_else(|| Some(token_hash(&token)));
+    token
+}
+
+/// Checks the templated policies of a role, and fills in missing template ids.
+fn complete_templated_policies(role: &mut AclRole) -> Result<(), WireText> {
+    let with = |what: &str| refused(format!("encountered a Role {} ({}) with an {what}", role.name, role.id));
+    for policy in role.templated_policies.iter_mut().flatten() {
+        let template =
+            Template::named(&policy.template_name).ok_or_else(|| match &*policy.template_name.to_str_lossy() {
+                "" => with("empty templated policy name in the state store"),
+                name => with(&format!("invalid templated policy name {}", GoQuoted(name))),
+            })?;
+        check_variables(template, policy.template_variables.as_ref())
+            .map_err(|cause| with(&format!("invalid templated policy: {cause}")))?;
+        if policy.template_id.is_empty() {
+            policy.template_id = template.id.into();
+        }
+    }
+    Ok(())
 }
 
 fn check_identities(
@@ -348,8 +392,8 @@ fn check_identities(
     Ok(())
 }
 
-fn builtin(id: &GoStr) -> Option<&'static str> {
-    BUILTIN_POLICIES.iter().find(|(builtin, _)| id == builtin).map(|(_, name)| *name)
+fn lookup_failed(noun: &str) -> impl Fn(WireText) -> WireText {
+    move |cause| refused(format!("failed acl {noun} lookup: {cause}"))
 }
 
 fn bad_key(cause: BadKey) -> WireText {
