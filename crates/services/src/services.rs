@@ -29,6 +29,8 @@ pub struct Services {
     pub calls: OwnCalls,
     /// Resolver of tokens.
     pub acl: Arc<acl::Resolver>,
+    pub(crate) acl_initialized: acl::Initialized,
+    pub(crate) acl_replica: acl::ReplicaStatus,
     waiters: Arc<ReadWaiters>,
 }
 
@@ -54,18 +56,21 @@ impl Services {
             calls,
             waiters,
             acl,
+            acl_initialized: acl::Initialized::default(),
+            acl_replica: acl::ReplicaStatus::default(),
             features,
         })
     }
 
     /// Registers the methods: those of bytes 0 and 4 in `rpc`, those of byte 7 in `insecure`.
     pub fn register(self: &Arc<Self>, rpc: &mut Registry, insecure: &mut Registry) {
+        acl::records::register(rpc, self);
         let _ = (rpc, insecure);
     }
 
     /// Work of the leader, in the order in which Consul starts it.
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
-        let mut duties = Vec::new();
+        let mut duties = acl::records::duties(self);
         duties.extend([]);
         duties
     }

@@ -47,7 +47,7 @@ use crate::{Authorizers, Context, Leadership, OwnCalls, Rights, is_unresolved};
 const ANONYMOUS: (&str, &str) = ("anonymous", "00000000-0000-0000-0000-000000000002");
 
 /// Key of the servers' own token in the system metadata, and its accessor id.
-const SERVER_TOKEN: &str = "server-management-token";
+pub(super) const SERVER_TOKEN: &str = "server-management-token";
 
 /// Longest secret that another server is asked for, in bytes. Consul makes UUIDs; its oldest versions took any text.
 const ASKED_BYTES_MAX: usize = 1024;

@@ -1,0 +1,143 @@
+//! Methods that read and change policies.
+use std::sync::Arc;
+
+use proconsul_acl::Policy;
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::{
+    Entry, Tables, WatchSet,
+    acl::{BuiltinPolicy, policy_hash},
+};
+use proconsul_structs::{
+    Shared,
+    acl::{
+        AclPolicy, AclPolicyBatchDeleteRequest, AclPolicyBatchGetRequest, AclPolicyBatchResponse,
+        AclPolicyBatchSetRequest, AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest,
+        AclPolicyListResponse, AclPolicyListStub, AclPolicyResponse, AclPolicySetRequest,
+    },
+    methods::acl::{PolicyBatchRead, PolicyList, PolicyRead},
+};
+use proconsul_types::WireText;
+
+use super::{
+    gate::{apply, demand_write, not_found, require},
+    names::{check_policy_name, is_uuid, new_id, quoted},
+    stored::{Named, Stored, found, nil_if_empty},
+};
+use crate::{
+    Access, Services, View,
+    blocking::{Found, Query},
+};
+
+pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -> Result<AclPolicy, Fault> {
+    demand_write(&services, &request).await?;
+    let mut policy = request.policy;
+    identify(&services.context.store.snapshot(), &mut policy)?;
+    let policy = tokio::task::spawn_blocking(|| parsed(policy)).await.map_err(|_| WireText::SHUTTING_DOWN)??;
+    let id = policy.id.clone();
+    apply(&services, upsert(vec![policy.into()]), "Failed to apply policy upsert request").await?;
+    Ok(AclPolicy::by_id(&services.context.store.snapshot(), &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())
+}
+
+pub(super) async fn delete(services: Arc<Services>, request: AclPolicyDeleteRequest) -> Result<GoStr, Fault> {
+    demand_write(&services, &request).await?;
+    let policy = AclPolicy::by_id(&services.context.store.snapshot(), &request.policy_id)?;
+    let policy = policy.ok_or_else(|| not_found("policy does not exist"))?;
+    if let Some(BuiltinPolicy { name, .. }) = BuiltinPolicy::with_id(&policy.id) {
+        return Err(Fault::answer(format!("Delete operation not permitted on the builtin {name} policy")));
+    }
+    apply(&services, deletion(vec![request.policy_id]), "Failed to apply policy delete request").await?;
+    Ok(policy.name.clone())
+}
+
+/// Entry that stores policies.
+pub(super) fn upsert(policies: Vec<Shared<AclPolicy>>) -> Entry {
+    Entry::AclPolicySet(Box::new(AclPolicyBatchSetRequest { policies: Some(policies) }))
+}
+
+/// Entry that deletes policies.
+pub(super) fn deletion(ids: Vec<GoStr>) -> Entry {
+    Entry::AclPolicyDelete(Box::new(AclPolicyBatchDeleteRequest { policy_ids: Some(ids) }))
+}
+
+/// Checks the name and the id against the store. A new policy gets its id.
+fn identify(at: &Tables, policy: &mut AclPolicy) -> Result<(), Fault> {
+    let AclPolicy { id, name, .. } = policy;
+    require!(!name.is_empty(), "Invalid Policy: no Name is set");
+    check_policy_name(name)?;
+    let is_free = AclPolicy::named(at, name, &mut WatchSet::off()).is_none();
+    if id.is_empty() {
+        require!(is_free, "Invalid Policy: A Policy with Name {} already exists", quoted(name));
+        *id = new_id();
+        return Ok(());
+    }
+    require!(is_uuid(id), "Policy ID invalid UUID");
+    let old = AclPolicy::by_id(at, id)?.ok_or_else(|| Fault::answer(format!("cannot find policy {id}")))?;
+    require!(is_free || old.name == *name, "Invalid Policy: A policy with name {} already exists", quoted(name));
+    if let Some(BuiltinPolicy { name, .. }) = BuiltinPolicy::with_id(id) {
+        require!(policy.datacenters.is_none(), "Changing the Datacenters of the {name} policy is not permitted");
+        require!(policy.rules == old.rules, "Changing the Rules for the builtin {name} policy is not permitted");
+    }
+    Ok(())
+}
+
+/// Checks the rules, and sets the hash.
+fn parsed(policy: AclPolicy) -> Result<AclPolicy, Fault> {
+    Policy::parse(&policy.rules).map_err(|error| Fault::answer(error.to_string()))?;
+    Ok(AclPolicy { hash: Some(policy_hash(&policy)), ..policy })
+}
+
+pub(super) struct Read;
+
+impl Query for Read {
+    type Method = PolicyRead;
+
+    fn evaluate(
+        &self,
+        View { at, rights, .. }: View<'_>,
+        request: &AclPolicyGetRequest,
+        watches: &mut WatchSet,
+    ) -> Result<Found<AclPolicyResponse>, Fault> {
+        rights.demand(Access::AclRead)?;
+        let policy = AclPolicy::either(at, &request.policy_id, &request.policy_name, watches)?.map(Shared);
+        Ok(Found {
+            something: policy.is_some(),
+            ..found(AclPolicyResponse { policy, query_meta: AclPolicy::meta(at) })
+        })
+    }
+}
+
+pub(super) struct BatchRead;
+
+impl Query for BatchRead {
+    type Method = PolicyBatchRead;
+
+    fn evaluate(
+        &self,
+        View { at, rights, .. }: View<'_>,
+        request: &AclPolicyBatchGetRequest,
+        watches: &mut WatchSet,
+    ) -> Result<Found<AclPolicyBatchResponse>, Fault> {
+        let mut policies = AclPolicy::batch(at, &request.policy_ids, watches)?;
+        rights.filter(&mut policies, |rights, _| rights.allows(Access::AclRead));
+        Ok(found(AclPolicyBatchResponse { policies: Some(policies), query_meta: AclPolicy::meta(at) }))
+    }
+}
+
+pub(super) struct List;
+
+impl Query for List {
+    type Method = PolicyList;
+
+    fn evaluate(
+        &self,
+        View { at, rights, .. }: View<'_>,
+        _: &AclPolicyListRequest,
+        watches: &mut WatchSet,
+    ) -> Result<Found<AclPolicyListResponse>, Fault> {
+        rights.demand(Access::AclRead)?;
+        let (_, policies) = at.policies_by_name(watches);
+        let policies = nil_if_empty(policies.iter().map(|policy| AclPolicyListStub::from(&**policy).into()));
+        Ok(found(AclPolicyListResponse { policies, query_meta: AclPolicy::meta(at) }))
+    }
+}

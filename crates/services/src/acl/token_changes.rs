@@ -1,0 +1,80 @@
+//! `ACL.TokenSet`, `ACL.TokenClone` and `ACL.TokenDelete`.
+use std::sync::Arc;
+
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::acl::{ANONYMOUS_ACCESSOR, is_expired};
+use proconsul_structs::{
+    Token,
+    acl::{AclToken, AclTokenDeleteRequest, AclTokenSetRequest},
+    methods::acl::{TokenClone, TokenDelete},
+    raft::RaftIndex,
+};
+
+use super::{
+    gate::{Route, demand_write, local_tokens_enabled, not_found, now, require, to_primary},
+    names::is_uuid,
+    stored::Stored,
+    token_writer::{self, Origin, same_secret},
+};
+use crate::Services;
+
+/// Sends a global token to the primary datacenter.
+pub(super) fn route_set(services: &Services, request: &mut AclTokenSetRequest) -> Result<Route, Fault> {
+    if !request.acl_token.local {
+        return Ok(to_primary(services, &mut request.datacenter));
+    }
+    require!(local_tokens_enabled(services), "Local tokens are disabled");
+    Ok(Route::AsSent)
+}
+
+pub(super) async fn set(services: Arc<Services>, request: AclTokenSetRequest) -> Result<AclToken, Fault> {
+    demand_write(&services, &request).await?;
+    if request.create || request.acl_token.accessor_id.is_empty() {
+        token_writer::create(&services, request.acl_token, Origin::Request).await
+    } else {
+        token_writer::update(&services, request.acl_token).await
+    }
+}
+
+pub(super) async fn clone(services: Arc<Services>, mut request: AclTokenSetRequest) -> Result<AclToken, Fault> {
+    demand_write(&services, &request).await?;
+    let original = AclToken::by_id(&services.context.store.snapshot(), &request.acl_token.accessor_id)?;
+    let original = original.ok_or_else(|| not_found("token does not exist"))?;
+    if is_expired(&original, now()) {
+        return Err(not_found("token is expired"));
+    }
+    if !services.is_primary() && !original.local {
+        request.datacenter = services.primary.clone();
+        return services.calls.call::<TokenClone>(&request).await;
+    }
+    require!(original.auth_method.is_empty(), "Cannot clone a token created from an auth method");
+    let description = request.acl_token.description;
+    let copy = AclToken {
+        accessor_id: GoStr::EMPTY,
+        secret_id: Token::default(),
+        description: if description.is_empty() { original.description.clone() } else { description },
+        raft_index: RaftIndex::default(),
+        ..Arc::unwrap_or_clone(original)
+    };
+    token_writer::create(&services, copy, Origin::Request).await
+}
+
+pub(super) async fn delete(services: Arc<Services>, mut request: AclTokenDeleteRequest) -> Result<GoStr, Fault> {
+    demand_write(&services, &request).await?;
+    require!(is_uuid(&request.token_id), "Accessor ID is missing or an invalid UUID");
+    require!(request.token_id != ANONYMOUS_ACCESSOR, "Delete operation not permitted on the anonymous token");
+    let token = AclToken::by_id(&services.context.store.snapshot(), &request.token_id)?;
+    let is_own = token.as_ref().is_some_and(|token| same_secret(&token.secret_id, &request.write_request.token));
+    require!(!is_own, "Deletion of the request's authorization token is not permitted");
+    match token {
+        Some(token) if token.local || services.is_primary() => {
+            token_writer::delete(&services, &token).await.map(|()| token.accessor_id.clone())
+        }
+        None if services.is_primary() => Err(not_found("token does not exist")),
+        _ => {
+            request.datacenter = services.primary.clone();
+            services.calls.call::<TokenDelete>(&request).await
+        }
+    }
+}
