@@ -13,16 +13,20 @@ use tokio::runtime;
 use crate::print;
 use arguments::{Autopilot, Raft};
 
-pub(crate) use {arguments::Command, remote::Remote};
+pub(crate) use {
+    arguments::{Command, boolean},
+    remote::Remote,
+};
 
 /// Output of a command, in both forms.
-struct Output {
-    text: String,
-    json: Value,
+pub(crate) struct Output {
+    pub(crate) text: String,
+    pub(crate) json: Value,
 }
 
 impl Output {
-    fn print(&self, json: bool) {
+    /// Prints one of the forms.
+    pub(crate) fn print(&self, json: bool) {
         if json { print::value(&self.json, true) } else { print::line(&self.text) }
     }
 }

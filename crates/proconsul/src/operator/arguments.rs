@@ -110,6 +110,6 @@ pub(crate) struct State {
     pub(super) remote: Remote,
 }
 
-pub(super) fn boolean(text: &str) -> Result<bool, &'static str> {
+pub(crate) fn boolean(text: &str) -> Result<bool, &'static str> {
     parse_bool(text).ok_or("it is true or false")
 }

@@ -11,7 +11,7 @@ use proconsul_structs::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use super::arguments::boolean;
+use super::boolean;
 use crate::{config::parse_duration, rpc::Session, snapshot::ServerArguments};
 
 /// Server to call, and the options of calls.
@@ -41,7 +41,7 @@ impl Remote {
     }
 
     /// Options of a write.
-    pub(super) fn write(&self) -> WriteRequest {
+    pub(crate) fn write(&self) -> WriteRequest {
         WriteRequest { token: self.at.token() }
     }
 
