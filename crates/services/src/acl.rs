@@ -19,6 +19,7 @@ mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
 pub(crate) mod token_writer; // creation, change and deletion of tokens // the `acl` block
 
+pub use expanded::synthetic_policy;
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;
 pub use initialization::initialize;

@@ -61,18 +61,21 @@ fn of_identities(
     services: &List<AclServiceIdentity>,
     nodes: &List<AclNodeIdentity>,
 ) -> impl DoubleEndedIterator<Item = AclPolicy> {
-    let of_service = |it: &AclServiceIdentity| synthetic(&Template::SERVICE, &it.service_name, it.datacenters.clone());
-    let of_node = |it: &AclNodeIdentity| synthetic(&Template::NODE, &it.node_name, Some(vec![it.datacenter.clone()]));
+    let of_service =
+        |it: &AclServiceIdentity| synthetic_policy(&Template::SERVICE, &it.service_name, it.datacenters.clone());
+    let of_node =
+        |it: &AclNodeIdentity| synthetic_policy(&Template::NODE, &it.node_name, Some(vec![it.datacenter.clone()]));
     services.iter().flatten().map(of_service).chain(nodes.iter().flatten().map(of_node))
 }
 
 fn of_templated(policy: &AclTemplatedPolicy) -> Option<AclPolicy> {
     let name = policy.template_variables.clone().unwrap_or_default().name;
-    Some(synthetic(Template::named(&policy.template_name)?, &name, policy.datacenters.clone()))
+    Some(synthetic_policy(Template::named(&policy.template_name)?, &name, policy.datacenters.clone()))
 }
 
-fn synthetic(template: &Template, name: &GoStr, datacenters: List<GoStr>) -> AclPolicy {
-    let rules = template.text(&name.to_str_lossy());
+/// Policy that stands for a templated policy or an identity in the expanded form of a token.
+pub fn synthetic_policy(template: &Template, name: &GoStr, datacenters: List<GoStr>) -> AclPolicy {
+    let rules = laid_out(template, template.text(&name.to_str_lossy()));
     let digits = rules.bytes().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|it| char::from_digit(it.into(), 16));
     let id = digits.collect::<String>() + SYNTHETIC_ID_END;
     let policy = AclPolicy {
@@ -84,6 +87,16 @@ fn synthetic(template: &Template, name: &GoStr, datacenters: List<GoStr>) -> Acl
         ..AclPolicy::default()
     };
     AclPolicy { hash: Some(policy_hash(&policy)), ..policy }
+}
+
+/// Gives rules the white space that they have in Consul, on which the id and the hash depend.
+fn laid_out(template: &Template, rules: String) -> String {
+    match template.name {
+        "builtin/api-gateway" => rules.trim_start().to_owned(),
+        "builtin/nomad-client" => rules.trim_start().replace('\t', "  "),
+        "builtin/nomad-server" => rules.replace('\t', "  "),
+        _ => rules,
+    }
 }
 
 fn name_of(policy: DownPolicy) -> &'static str {

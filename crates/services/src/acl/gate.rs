@@ -43,7 +43,7 @@ where
         > + 'static,
 {
     /// Lets calls pass while ACLs are off.
-    pub(super) fn also_without_acls(self) -> Self {
+    pub(crate) fn also_without_acls(self) -> Self {
         Self { needs_acls: false, ..self }
     }
 
@@ -95,7 +95,7 @@ pub(crate) fn to_primary(services: &Services, datacenter: &mut GoStr) -> Route {
 }
 
 /// Addresses a request to the primary datacenter if this one is a secondary.
-pub(super) fn from_secondary(services: &Services, datacenter: &mut GoStr) -> Route {
+pub(crate) fn from_secondary(services: &Services, datacenter: &mut GoStr) -> Route {
     if services.is_primary() { Route::AsSent } else { to_primary(services, datacenter) }
 }
 
@@ -139,7 +139,7 @@ pub(super) fn not_found(what: &str) -> Fault {
 }
 
 /// Time of this server's clock.
-pub(super) fn now() -> Time {
+pub(crate) fn now() -> Time {
     SystemTime::now().into()
 }
 

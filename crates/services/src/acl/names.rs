@@ -2,7 +2,7 @@
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 pub(crate) use proconsul_state::acl::is_identity_name;
-use proconsul_types::GoQuoted;
+pub(super) use proconsul_state::entry_rules::quoted;
 use uuid::Uuid;
 
 use super::gate::require;
@@ -51,10 +51,6 @@ pub(crate) fn check_policy_name(name: &[u8]) -> Result<(), Fault> {
         "{INVALID} Only alphanumeric characters, a single '/', '-' and '_' are allowed"
     );
     Ok(())
-}
-
-pub(super) fn quoted(name: &[u8]) -> String {
-    GoQuoted(&String::from_utf8_lossy(name)).to_string()
 }
 
 fn is_word(text: &[u8]) -> bool {
