@@ -89,7 +89,7 @@ pub struct Forward {
 
 impl Forwarder {
     fn to_datacenter(self: &Arc<Self>, call: Call<'_>) -> HandlerFuture {
-        let Addressed { datacenter, token } = Addressed::of(call);
+        let Addressed { datacenter, token, .. } = Addressed::of(call);
         // The secret of a local token does not leave its datacenter.
         let anonymous = self.acl.as_ref().filter(|acl| acl.is_local(&token)).and_then(|_| without_token(call.body));
         let call = Call { body: anonymous.as_deref().unwrap_or(call.body), ..call };
