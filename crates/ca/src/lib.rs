@@ -1,1 +1,27 @@
 //! Certificates of the service mesh: roots, intermediates and leaves with SPIFFE names.
+//!
+//! Start at [`Signer`]. Rights, serial numbers, rate limits and the rotation of roots are `proconsul-services`'.
+#![doc = include_str!("../README.md")]
+
+mod certificate; // facts of a certificate
+mod csr; // certificate signing requests
+mod error; // refusals
+mod extension; // X.509 extensions, for writing
+mod names; // subject alternative names
+mod private_key; // keys that sign
+mod public_key; // kinds of keys, and verification of signatures
+mod signer; // a CA's certificate with its key
+mod spiffe; // SPIFFE IDs
+mod text; // PEM and hexadecimal forms
+
+pub use {
+    certificate::Certificate,
+    csr::{Csr, VerifiedCsr},
+    error::Error,
+    names::Names,
+    private_key::PrivateKey,
+    public_key::KeyKind,
+    signer::{Signer, Terms},
+    spiffe::{Identity, SpiffeId},
+    text::{PEM_BYTES_MAX, serial_text, sha256_text},
+};
