@@ -59,7 +59,11 @@ impl Certificate {
             is_ca: parsed.is_ca() && may_sign,
             key: PublicKey::new(&parsed.subject_pki),
             issuer: parsed.issuer.as_raw().to_vec(),
-            signed: Signed::new(parsed.tbs_certificate.as_ref(), &parsed.signature_algorithm, &parsed.signature_value.data),
+            signed: Signed::new(
+                parsed.tbs_certificate.as_ref(),
+                &parsed.signature_algorithm,
+                &parsed.signature_value.data,
+            ),
             der: der.to_vec(),
         })
     }

@@ -1,5 +1,7 @@
 //! Certificate signing requests. Source: RFC 2986.
-use x509_parser::{certification_request::X509CertificationRequest, cri_attributes::ParsedCriAttribute, prelude::FromDer};
+use x509_parser::{
+    certification_request::X509CertificationRequest, cri_attributes::ParsedCriAttribute, prelude::FromDer,
+};
 use yasna::{DERWriterSeq, Tag, models::ObjectIdentifier};
 
 use crate::{

@@ -58,7 +58,8 @@ impl PrivateKey {
     pub fn parse(pem: &[u8]) -> Result<Self, Error> {
         let block = text::first_block(pem)?;
         let der = block.contents();
-        let on_curve = |(_, algorithm, id)| Some(Pair::Ec(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?, id));
+        let on_curve =
+            |(_, algorithm, id)| Some(Pair::Ec(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?, id));
         let ec = || CURVES.into_iter().find_map(on_curve);
         let pair = match block.tag() {
             "EC PRIVATE KEY" => ec(),

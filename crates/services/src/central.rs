@@ -5,3 +5,5 @@ mod resolve; // resolves the config entries that apply to one service
 
 pub use merge::in_service;
 pub(crate) use merge::in_service_node;
+pub(crate) use opaque::as_value;
+pub use resolve::resolve;

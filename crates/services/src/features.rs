@@ -1,4 +1,6 @@
 //! Settings of ACLs and of the service mesh.
+use proconsul_structs::config_entry::ConfigEntry;
+
 use crate::acl::AclSettings;
 
 /// Settings of the services beyond keys and catalog. The default is that of Consul's `-dev`.
@@ -13,6 +15,8 @@ pub struct Features {
     pub connect_disabled: bool,
     /// `peering.enabled = false`.
     pub peering_disabled: bool,
+    /// `config_entries.bootstrap`, normalized and validated: entries that a leader creates if they are missing.
+    pub bootstrap_entries: Vec<ConfigEntry>,
     /// `default_intention_policy`: true for `allow`; `None`: as `acl.default_policy`.
     pub default_intention_allow: Option<bool>,
 }

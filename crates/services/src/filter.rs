@@ -1,4 +1,6 @@
 //! Filter expressions of queries.
+pub(crate) mod mesh; // fields of config entries and intentions
+
 use proconsul_bexpr::{Filter, Selectable};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;

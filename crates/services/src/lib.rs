@@ -12,6 +12,7 @@ mod awaiting; // methods that run as a future
 pub mod blocking; // blocking queries: parked as data, evaluated once for identical requests
 mod catalog; // Catalog: nodes and services
 pub mod central; // central proxy settings from config entries
+mod config_entry; // ConfigEntry: settings of the mesh by kind and name
 mod context; // server state and traits that services depend on
 mod coordinate; // Coordinate: network coordinates of nodes
 pub mod duties; // duties of a leader that this server lacks
@@ -22,6 +23,7 @@ mod filter; // fields that filter expressions can select
 mod fragments; // cache of encoded list elements
 pub mod gossip; // trait for the gossip of a server
 mod health; // Health: checks, and services with them
+mod intention; // Intention: allowed and denied connections between services
 mod internal; // Internal: methods that agents call for the UI, for operators and for the mesh
 mod kvs; // KVS: the key-value store
 pub mod members; // members of the datacenter's pool as catalog entries

@@ -65,13 +65,15 @@ impl Services {
     /// Registers the methods: those of bytes 0 and 4 in `rpc`, those of byte 7 in `insecure`.
     pub fn register(self: &Arc<Self>, rpc: &mut Registry, insecure: &mut Registry) {
         acl::records::register(rpc, self);
+        crate::config_entry::register(rpc, self);
+        crate::intention::register(rpc, self);
         let _ = (rpc, insecure);
     }
 
     /// Work of the leader, in the order in which Consul starts it.
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
         let mut duties = acl::records::duties(self);
-        duties.extend([]);
+        duties.push(crate::config_entry::duty(self));
         duties
     }
 

@@ -212,13 +212,13 @@ impl Lot {
         let key = state.find(method, sparse.as_deref().unwrap_or(body))?;
         let entry = state.entries.get(key as usize).filter(|entry| !entry.dirty)?;
         let (body, query) = (entry.body.clone(), state.query(method)?);
-        let (past, nothing, also) = (entry.past, entry.nothing, entry.also);
+        let (past, content, also) = (entry.past, entry.content, entry.also);
         drop(state);
-        Some(Parking { lot: Arc::clone(self), query, method, body, past, until, looked: None, nothing, also })
+        Some(Parking { lot: Arc::clone(self), query, method, body, past, until, looked: None, content, also })
     }
 
     fn park(self: Arc<Self>, parking: Parking, to: ReplyTo) -> Box<dyn Parked> {
-        let Parking { query, method, body, past, until, looked, nothing, also, .. } = parking;
+        let Parking { query, method, body, past, until, looked, content, also, .. } = parking;
         let until = self.millis_until(until);
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -241,7 +241,7 @@ impl Lot {
                     watches,
                     waiters: Waiters::NONE,
                     generation: 0,
-                    nothing,
+                    content,
                     dirty: false,
                     over: false,
                 };

@@ -1,5 +1,10 @@
 //! Handler of a query.
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{DefaultHasher, Hasher},
+    num::NonZeroU64,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use proconsul_msgpack::DecodeError;
@@ -53,6 +58,11 @@ pub trait Query: Send + Sync + 'static {
         true
     }
 
+    /// Hash of an answer without its metadata. A waiting query whose fingerprint stays the same keeps waiting, whatever its index.
+    fn fingerprint(&self, _: &<Self::Method as Method>::Reply) -> Option<u64> {
+        None
+    }
+
     /// Counts a call that is answered or parked.
     fn count(&self, _: &<Self::Method as Method>::Request) {}
 
@@ -70,6 +80,13 @@ pub trait Query: Send + Sync + 'static {
     fn index(&self, _: View<'_>, _: &<Self::Method as Method>::Request) -> Option<u64> {
         None
     }
+}
+
+/// Hashes the encoding of a part of an answer, for [`Query::fingerprint`].
+pub(crate) fn fingerprint_of(part: &impl Serialize) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&proconsul_msgpack::to_vec(part).ok()?);
+    Some(hasher.finish())
 }
 
 /// Creates the handler of a query.
@@ -155,7 +172,7 @@ impl<Q: Query> QueryHandler<Q> {
             (info.method_index, body),
             past,
             until,
-            (snapshot.index, !found.something, found.also.unwrap_or(0), watches),
+            (snapshot.index, bound.content(&found), found.also.unwrap_or(0), watches),
         ))))
     }
 }
@@ -167,6 +184,15 @@ fn deadline(info: &CallInfo, wait: Duration) -> Instant {
 }
 
 impl<Q: Query> BoundQuery<Q> {
+    /// Fingerprint of a result. All missing resources have the same one.
+    fn content(&self, found: &Found<<Q::Method as Method>::Reply>) -> Option<NonZeroU64> {
+        if found.something {
+            self.query.fingerprint(&found.reply).and_then(NonZeroU64::new)
+        } else {
+            Some(NonZeroU64::MAX)
+        }
+    }
+
     /// Answers at once, from the cache if possible.
     fn answer_now(
         &self,
@@ -245,12 +271,12 @@ impl<Q: Query> ErasedQuery for BoundQuery<Q> {
         let rights = self.watch_rights(&request, at, watches)?;
         if let Some(reply) = self.query.instead(&rights, &request) {
             // The caller has lost its access, which ends the wait.
-            return Ok(Evaluated { index: u64::MAX, nothing: false, also: 0, reply: Box::new(reply) });
+            return Ok(Evaluated { index: u64::MAX, content: None, also: 0, reply: Box::new(reply) });
         }
         let found = self.look(&request, &rights, at, watches)?;
         Ok(Evaluated {
             index: found.reply.meta().index,
-            nothing: !found.something,
+            content: self.content(&found),
             also: found.also.unwrap_or(0),
             reply: self.query.encodable(&request, found.reply),
         })

@@ -23,7 +23,7 @@ type Upstream = (GoStr, GoStr);
 
 /// Resolves the settings of the requested service. Watches every entry that it looks up, also missing ones. Returns the index of
 /// all config entries.
-pub(super) fn resolve(at: &Tables, request: &ServiceConfigRequest, watches: &mut WatchSet) -> (u64, ServiceConfig) {
+pub fn resolve(at: &Tables, request: &ServiceConfigRequest, watches: &mut WatchSet) -> (u64, ServiceConfig) {
     let (index, all) = at.proxy_defaults(watches);
     let own = service_defaults(at, &request.name, watches);
     let mut found = ServiceConfig::default();
@@ -43,10 +43,11 @@ pub(super) fn resolve(at: &Tables, request: &ServiceConfigRequest, watches: &mut
     (index, found)
 }
 
+/// Finds the entry of a service. Unlike in the store, its name's letter case counts.
 fn service_defaults(at: &Tables, name: &[u8], watches: &mut WatchSet) -> Option<Shared<ServiceDefaults>> {
     let (_, entry) = at.record::<ConfigEntry>(&[b"service-defaults", name], watches);
     match entry.as_deref() {
-        Some(ConfigEntry::ServiceDefaults(entry)) => Some(entry.clone()),
+        Some(ConfigEntry::ServiceDefaults(entry)) if *entry.name == *name => Some(entry.clone()),
         _ => None,
     }
 }
@@ -128,11 +129,15 @@ impl Sources<'_> {
             configs.insert((GoStr::EMPTY, WILDCARD), wild.clone());
         }
         let called = self.upstream_names(request);
+        let overrides: BTreeMap<_, _> = self.overrides().map(|it| ((&it.peer, &it.name), it)).collect();
         for upstream in &called {
             let (peer, name) = upstream;
             // Settings of a peered cluster's service are not stored here, but a local service may have the same name.
             let own = peer.is_empty() || *name == request.name || called.contains(&(GoStr::EMPTY, name.clone()));
-            let settings = self.upstream(at, (request, found, &wild), (upstream, own), watches);
+            let mut settings = self.upstream(at, (request, found, &wild), (name, own), watches);
+            if let Some(config) = overrides.get(&(peer, name)) {
+                apply_upstream_config(config, &config.mesh_gateway, &mut settings);
+            }
             if !settings.is_empty() {
                 configs.insert(upstream.clone(), settings);
             }
@@ -171,13 +176,13 @@ impl Sources<'_> {
     }
 
     /// Resolves the settings of one upstream. Later sources override earlier ones: the protocol of `proxy-defaults`, the settings
-    /// of `*`, the upstream's own protocol, the service's mesh gateway mode, the service's defaults for all upstreams, the
-    /// proxy's own mesh gateway mode, and the service's override for this upstream.
+    /// of `*`, the upstream's own protocol, the service's mesh gateway mode, the service's defaults for all upstreams, and the
+    /// proxy's own mesh gateway mode. The service's override for this upstream goes on top.
     fn upstream(
         &self,
         at: &Tables,
         (request, found, wild): (&ServiceConfigRequest, &ServiceConfig, &Settings),
-        ((peer, name), is_local): (&Upstream, bool),
+        (name, is_local): (&GoStr, bool),
         watches: &mut WatchSet,
     ) -> Settings {
         let mut settings = Settings::new();
@@ -192,9 +197,6 @@ impl Sources<'_> {
             apply_upstream_config(defaults, &mesh_gateway_of(defaults, found), &mut settings);
         }
         set_mesh_gateway(&mut settings, &request.mesh_gateway);
-        if let Some(own) = self.overrides().filter(|it| it.peer == *peer && it.name == *name).last() {
-            apply_upstream_config(own, &own.mesh_gateway, &mut settings);
-        }
         settings
     }
 

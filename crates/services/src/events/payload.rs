@@ -67,7 +67,7 @@ impl Payload {
         }
         match self {
             Self::Health(_, one) => visible::check_service_node(rights, one),
-            Self::ConfigEntry(_, entry) => may_read_entry(rights, entry),
+            Self::ConfigEntry(_, entry) => crate::config_entry::may_read(rights, entry),
             Self::ServiceName(_, name) => rights.allows(Access::ServiceRead(name)),
             Self::CaRoots(_) | Self::ReadyServers(_) => rights.allows(Access::ServiceWriteAny),
             Self::Key(_, entry) => rights.allows(Access::KeyRead(&entry.key)),
@@ -88,28 +88,5 @@ impl Payload {
             Self::ServiceName(..) | Self::Key(..) | Self::Node(..) | Self::Check(..) | Self::Session(..) => 1,
         };
         size_of::<Self>() + records * RECORD_BYTES
-    }
-}
-
-/// Source: the methods `CanRead` of Consul's config entries.
-fn may_read_entry(rights: &Rights, entry: &ConfigEntry) -> bool {
-    match entry {
-        ConfigEntry::ServiceDefaults(_)
-        | ConfigEntry::ServiceResolver(_)
-        | ConfigEntry::ServiceRouter(_)
-        | ConfigEntry::ServiceSplitter(_)
-        | ConfigEntry::IngressGateway(_)
-        | ConfigEntry::TerminatingGateway(_)
-        | ConfigEntry::ApiGateway(_)
-        | ConfigEntry::BoundApiGateway(_) => rights.allows(Access::ServiceRead(entry.name())),
-        ConfigEntry::ServiceIntentions(_) => rights.allows(Access::IntentionRead(entry.name())),
-        ConfigEntry::JwtProvider(_) => rights.allows(Access::ServiceWriteAny) || rights.allows(Access::MeshRead),
-        ConfigEntry::TcpRoute(_)
-        | ConfigEntry::HttpRoute(_)
-        | ConfigEntry::InlineCertificate(_)
-        | ConfigEntry::FileSystemCertificate(_)
-        | ConfigEntry::ExportedServices(_) => rights.allows(Access::MeshRead),
-        ConfigEntry::Mesh(_) | ConfigEntry::ProxyDefaults(_) | ConfigEntry::SamenessGroup(_) => true,
-        ConfigEntry::Unknown(_) => rights.allows(Access::OperatorRead),
     }
 }

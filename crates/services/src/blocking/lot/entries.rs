@@ -2,6 +2,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     hash::BuildHasher,
+    num::NonZeroU64,
     sync::Arc,
 };
 
@@ -33,8 +34,8 @@ pub(super) struct Entry {
     pub(super) waiters: Waiters,
     /// Tells the entry from others that had, or will have, the same slot.
     pub(super) generation: u32,
-    /// The resource was missing at the last evaluation.
-    pub(super) nothing: bool,
+    /// Fingerprint of the answer at the last evaluation, if it had one.
+    pub(super) content: Option<NonZeroU64>,
     /// A watch has fired since the last evaluation.
     pub(super) dirty: bool,
     /// The wait is over for all waiters, even if nothing has changed.

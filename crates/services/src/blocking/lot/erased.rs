@@ -1,4 +1,6 @@
 //! Query without its types: evaluated from the bytes of its request.
+use std::num::NonZeroU64;
+
 use proconsul_netrpc::{Encode, Fault};
 use proconsul_state::{Snapshot, WatchSet};
 
@@ -12,8 +14,8 @@ pub(in crate::blocking) trait ErasedQuery: Send + Sync {
 pub(in crate::blocking) struct Evaluated {
     /// Index of the answer.
     pub(in crate::blocking) index: u64,
-    /// The resource does not exist.
-    pub(in crate::blocking) nothing: bool,
+    /// Fingerprint of the answer, if it has one.
+    pub(in crate::blocking) content: Option<NonZeroU64>,
     /// Second index, or zero if there is none.
     pub(in crate::blocking) also: u64,
     /// The answer.

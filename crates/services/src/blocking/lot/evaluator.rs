@@ -114,11 +114,11 @@ impl Lot {
             match evaluated {
                 Err(fault) => Err(fault),
                 Ok(evaluated) => {
-                    if evaluated.nothing && entry.nothing {
-                        // The resource is still missing: a new index of its table does not end the wait.
+                    if evaluated.content.is_some() && evaluated.content == entry.content {
+                        // The resource is still missing, or still the same: a new index of its table does not end the wait.
                         entry.past = entry.past.max(evaluated.index);
                     }
-                    entry.nothing = evaluated.nothing;
+                    entry.content = evaluated.content;
                     let passed_over = evaluated.also > std::mem::replace(&mut entry.also, evaluated.also);
                     if evaluated.index <= entry.past && !passed_over && !entry.over {
                         let watches = state.watched(&watches);

@@ -1,5 +1,5 @@
 //! Query that is about to be parked.
-use std::sync::Arc;
+use std::{num::NonZeroU64, sync::Arc};
 
 use proconsul_msgpack::without_defaults_and;
 use proconsul_netrpc::{Park, Parked, ReplyTo};
@@ -19,7 +19,7 @@ pub(in crate::blocking) struct Parking {
     pub(super) until: Instant,
     /// Index of the evaluated snapshot, and the watches. `None` if the query joins an entry that was evaluated before.
     pub(super) looked: Option<(u64, WatchSet)>,
-    pub(super) nothing: bool,
+    pub(super) content: Option<NonZeroU64>,
     pub(super) also: u64,
 }
 
@@ -32,11 +32,11 @@ impl Parking {
         (method, body): (u16, &[u8]),
         past: u64,
         until: Instant,
-        looked: (u64, bool, u64, WatchSet),
+        looked: (u64, Option<NonZeroU64>, u64, WatchSet),
     ) -> Self {
         let body = sparse(body).map_or_else(|| Box::from(body), Vec::into_boxed_slice);
-        let (at, nothing, also, watches) = looked;
-        Self { lot, query, method, body, past, until, looked: Some((at, watches)), nothing, also }
+        let (at, content, also, watches) = looked;
+        Self { lot, query, method, body, past, until, looked: Some((at, watches)), content, also }
     }
 }
 

@@ -1,0 +1,103 @@
+//! `ConfigEntry.Apply` and `ConfigEntry.Delete`. A write that would change nothing succeeds without the log, even with a stale
+//! index for check-and-set.
+use std::sync::Arc;
+
+use proconsul_entries::{normalize, same_content, validate};
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::{Entry, Outcome, WatchSet};
+use proconsul_structs::{
+    RpcInfo,
+    config_entry::{ConfigEntry, ConfigEntryDeleteResponse, ConfigEntryKind, ConfigEntryOp, ConfigEntryRequest},
+};
+use proconsul_types::{Rejected, WireText};
+
+use super::{access, check_kind};
+use crate::{
+    Services,
+    acl::gate::{Route, require, to_primary},
+    intention,
+};
+
+/// Sends a write to the primary datacenter. Consul's decoder refuses an unknown kind, which ends the stream.
+pub(super) fn route(services: &Services, request: &mut ConfigEntryRequest) -> Result<Route, Fault> {
+    check_kind(&request.entry.kind()).map_err(Fault::closing)?;
+    Ok(to_primary(services, &mut request.datacenter))
+}
+
+/// Like [`route`]. Exports are not replicated, so their writer must mean the primary datacenter.
+pub(super) fn route_apply(services: &Services, request: &mut ConfigEntryRequest) -> Result<Route, Fault> {
+    if request.entry.kind() == ConfigEntryKind::ExportedServices && request.datacenter != services.primary {
+        require!(request.datacenter.is_empty(), "exported-services writes must not target secondary datacenters.");
+        require!(
+            services.is_primary(),
+            "exported-services writes in secondary datacenters must target the primary datacenter explicitly."
+        );
+    }
+    route(services, request)
+}
+
+pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryRequest) -> Result<bool, Fault> {
+    admit(&services, &mut request, validate).await?;
+    warn_of_missing_sni(&request.entry);
+    if let Some(stored) = stored(&services, &request.entry) {
+        let new = request.entry.clone();
+        if off_the_runtime(move || same_content(&stored, &new)).await? {
+            return Ok(true);
+        }
+    }
+    if request.op != ConfigEntryOp::UpsertCas {
+        request.op = ConfigEntryOp::Upsert;
+    }
+    commit(&services, request).await
+}
+
+pub(super) async fn delete(
+    services: Arc<Services>,
+    mut request: ConfigEntryRequest,
+) -> Result<ConfigEntryDeleteResponse, Fault> {
+    admit(&services, &mut request, |_| Ok(())).await?;
+    if request.op != ConfigEntryOp::DeleteCas {
+        request.op = ConfigEntryOp::Delete;
+    }
+    let deleted = stored(&services, &request.entry).is_none() || commit(&services, request).await?;
+    Ok(ConfigEntryDeleteResponse { deleted })
+}
+
+/// Normalizes the request's entry, checks it, and requires the rights for it.
+async fn admit(
+    services: &Services,
+    request: &mut ConfigEntryRequest,
+    check: fn(&ConfigEntry) -> Result<(), WireText>,
+) -> Result<(), Fault> {
+    let rights = services.context.rights(request.token()).await?;
+    if request.entry.kind() == ConfigEntryKind::ServiceIntentions {
+        intention::demand_writable(services).await?;
+    }
+    let mut entry = std::mem::take(&mut request.entry);
+    request.entry =
+        off_the_runtime(move || normalize(&mut entry).and_then(|()| check(&entry)).map(|()| entry)).await??;
+    access::demand_write(&rights, &request.entry)
+}
+
+/// Runs work that takes long for a large entry or an RSA key.
+async fn off_the_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Fault> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Fault::answer(Rejected::Panicked.to_string()))
+}
+
+/// Stored entry of the same kind and name.
+pub(super) fn stored(services: &Services, like: &ConfigEntry) -> Option<Arc<ConfigEntry>> {
+    services.context.store.snapshot().record(&[&GoStr::from(&like.kind()), like.name()], &mut WatchSet::off()).1
+}
+
+/// Appends the change. False if check-and-set has failed.
+async fn commit(services: &Services, request: ConfigEntryRequest) -> Result<bool, Fault> {
+    Ok(services.apply(Entry::ConfigEntry(Box::new(request))).await? != Outcome::Bool(false))
+}
+
+fn warn_of_missing_sni(entry: &ConfigEntry) {
+    let ConfigEntry::TerminatingGateway(gateway) = entry else { return };
+    if let Some(service) = gateway.services.iter().flatten().find(|it| !it.ca_file.is_empty() && it.sni.is_empty()) {
+        tracing::warn!(gateway = ?gateway.name, service = ?service.name, "a gateway uses TLS without SNI, so it does not verify the service's name");
+    }
+}
