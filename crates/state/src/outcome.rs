@@ -26,7 +26,8 @@ pub enum Outcome {
     Resource(Arc<Resource>),
     /// Results of a transaction's steps, or the reasons why it did not take place.
     Txn(Box<TxnResponse>),
-    /// Refusal: nothing changed. The text is Consul's, without the prefix that an endpoint adds.
+    /// Refusal: nothing changed, but for CA roots that came with a refused configuration.
+    /// The text is Consul's, without the prefix that an endpoint adds.
     Error(WireText),
 }
 

@@ -44,7 +44,8 @@ impl Transaction<'_> {
                 if !self.set_ca_roots(request)? {
                     return Ok(Outcome::Bool(false));
                 }
-                self.check_and_set_ca_config(config)
+                // Consul has committed the roots by now, and keeps them when it refuses the configuration.
+                Ok(self.check_and_set_ca_config(config).unwrap_or_else(Outcome::Error))
             }
             CaOp::IncrementProviderSerialNumber => Ok(Outcome::Number(self.next_serial())),
             other => Err(refused(format!("Invalid CA operation '{other}'"))),

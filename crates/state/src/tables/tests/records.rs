@@ -314,6 +314,15 @@ fn the_authority_is_set_if_it_is_as_it_was() {
     let held = world.tables.record::<CaConfiguration>(&[], &mut off()).1.expect("stored");
     assert_eq!(held.cluster_id, text("c"), "the cluster keeps its id");
 
+    let roots_index = world.tables.records::<CaRoot>(&mut off()).0;
+    let outdated = request(CaOp::SetRootsAndConfig, &|request| {
+        (request.index, request.roots) = (roots_index, Some(vec![root("c", true)]));
+        request.config = Some(CaConfiguration::default());
+    });
+    let (after, applied) = world.tables.apply(world.index + 1, &outdated);
+    assert!(matches!(applied.outcome, Outcome::Error(_)));
+    assert_eq!(after.records::<CaRoot>(&mut off()).1[0].id, text("c"), "as in Consul, the roots stay");
+
     let serial = |world: &mut World| world.outcome(&request(CaOp::IncrementProviderSerialNumber, &|_| {}));
     assert_eq!((serial(&mut world), serial(&mut world)), (Outcome::Number(1), Outcome::Number(2)));
     let leaf = Entry::ConnectCaLeaf(Box::new(CaLeafRequest { op: CaLeafOp::IncrementIndex, ..Default::default() }));
