@@ -9,7 +9,7 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{LazyConfigAcceptor, rustls::server::Acceptor};
 
 use crate::{GRPC_HANDSHAKE_TIMEOUT, ListenAt, PortAt, StartError, rpc_port::RpcPort};
 
@@ -20,7 +20,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct GrpcSocket {
     listener: UnixListener,
     path: PathBuf,
-    in_tls: bool,
+    pub(crate) in_tls: bool,
     _own: OwnSocket,
 }
 
@@ -77,7 +77,12 @@ async fn serve_connection(io: UnixStream, tls: Option<Tls>, port: &RpcPort) -> i
         return Ok(());
     };
     let config = tls.incoming(Incoming::Grpc).ok_or_else(|| io::Error::other("there is no certificate"))?;
-    let session = timeout(GRPC_HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(io)).await??;
+    let handshake = async {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
+        let config = tls.incoming_peering(start.client_hello().server_name()).unwrap_or(config);
+        start.into_stream(config).await
+    };
+    let session = timeout(GRPC_HANDSHAKE_TIMEOUT, Box::pin(handshake)).await??;
     let facts = session.get_ref().1;
     proconsul_tls::check_resumed(facts, std::time::SystemTime::now()).map_err(io::Error::other)?;
     let sni = facts.server_name().map(str::to_owned);

@@ -12,6 +12,17 @@ pub struct Automatic {
     pub cas: Vec<String>,
 }
 
+/// Certificates from the authority of the service mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Mesh {
+    /// Roots as PEM. They verify clients only: any service can have a leaf with a server's host name.
+    pub(crate) roots: Vec<String>,
+    /// The server's own leaf.
+    pub(crate) leaf: Option<Pair>,
+    /// Name under which peers dial the gRPC port.
+    pub(crate) peering_name: String,
+}
+
 impl Automatic {
     /// Validity in days of a certificate of [`Automatic::generate`]. It is generated anew at every start.
     pub const DAYS: u32 = 3650;

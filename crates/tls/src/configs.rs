@@ -6,6 +6,8 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{
     Automatic, Expiry, Incoming, Place, Policy, Settings,
+    automatic::Mesh,
+    create,
     error::{Fault, LoadError, NotAServer},
     error_text::in_words,
     files::{self, Material},
@@ -19,12 +21,13 @@ use crate::{
 };
 
 /// Input of a generation: settings and file contents. Equal sources give equal configurations.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) settings: Settings,
     pub(crate) automatic: Automatic,
-    internal_rpc: Material,
-    grpc: Material,
+    pub(crate) mesh: Mesh,
+    pub(crate) internal_rpc: Arc<Material>,
+    grpc: Arc<Material>,
 }
 
 /// Configurations that are derived from a [`Source`].
@@ -40,18 +43,20 @@ pub(crate) struct Configs {
     insecure: Option<Arc<ServerConfig>>,
     native: Option<Arc<ServerConfig>>,
     external: Option<Arc<ServerConfig>>,
+    /// The gRPC port for clients that dial the peering name.
+    pub(crate) peering: Option<Arc<ServerConfig>>,
 }
 
 impl Source {
     /// Reads the files.
-    pub(crate) fn read(mut settings: Settings, automatic: Automatic) -> Result<Self, LoadError> {
+    pub(crate) fn read(mut settings: Settings, automatic: Automatic, mesh: Mesh) -> Result<Self, LoadError> {
         let internal = &mut settings.internal_rpc;
         internal.verify_outgoing |= internal.verify_server_hostname; // documented so, see CVE-2018-19653
         settings.grpc.verify_outgoing = false;
         settings.grpc.verify_server_hostname = false;
         let internal_rpc = Material::read(&settings.internal_rpc).map_err(|fault| fault.at(Place::InternalRpc))?;
         let grpc = Material::read(&settings.grpc).map_err(|fault| fault.at(Place::Grpc))?;
-        Ok(Self { settings, automatic, internal_rpc, grpc })
+        Ok(Self { settings, automatic, mesh, internal_rpc: Arc::new(internal_rpc), grpc: Arc::new(grpc) })
     }
 }
 
@@ -64,10 +69,17 @@ pub(crate) struct Listener {
     manual: Option<Pool>,
     /// CAs of the files and the automatic ones.
     pub(crate) combined: Option<Pool>,
+    /// CAs for clients: the combined ones and the mesh's roots.
+    of_clients: Option<Pool>,
 }
 
 impl Listener {
-    fn new(policy: &Policy, material: &Material, automatic: &[CertificateDer<'static>]) -> Result<Self, Fault> {
+    fn new(
+        policy: &Policy,
+        material: &Material,
+        automatic: &[CertificateDer<'static>],
+        mesh: &[CertificateDer<'static>],
+    ) -> Result<Self, Fault> {
         let own = match (&material.pair, &policy.cert_file, &policy.key_file) {
             (Some(pair), Some(cert), Some(key)) => {
                 let fault =
@@ -90,30 +102,36 @@ impl Listener {
         if policy.verify_outgoing && combined.is_none() {
             return Err(Fault::OutgoingWithoutCa);
         }
-        Ok(Self { own, manual, combined })
+        let of_clients = match mesh {
+            [] => combined.clone(),
+            _ => Some(Pool::new(material.cas.iter().flatten().chain(automatic).chain(mesh).cloned())?),
+        };
+        Ok(Self { own, manual, combined, of_clients })
     }
 }
 
 impl Configs {
     /// Builds all configurations, or returns the first error.
     pub(crate) fn new(source: Source) -> Result<Self, LoadError> {
-        let (certificate, cas) = automatic(&source.automatic).map_err(|fault| fault.at(Place::Automatic))?;
+        let automatic = |fault: Fault| fault.at(Place::Automatic);
+        let (certificate, cas) = in_memory(source.automatic.pair.as_ref(), &source.automatic.cas).map_err(automatic)?;
+        let (mesh_leaf, mesh_roots) = in_memory(source.mesh.leaf.as_ref(), &source.mesh.roots).map_err(automatic)?;
         let Settings { internal_rpc: policy, grpc: grpc_policy, alpn, .. } = &source.settings;
         let internal = |fault: Fault| fault.at(Place::InternalRpc);
         let external = |fault: Fault| fault.at(Place::Grpc);
 
         let provider = provider::with_suites(&policy.cipher_suites, policy.min_version).map_err(internal)?;
-        let listener = Listener::new(policy, &source.internal_rpc, &cas).map_err(internal)?;
+        let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());
         let capable = listener.combined.is_some() && shown.is_some();
         let server = |demand: Option<&Pool>, alpn: &[&'static str]| {
             let config = |shown| incoming::config(provider.clone(), policy.min_version, shown, demand, alpn);
             shown.map(config).transpose().map_err(internal)
         };
-        let demanded = listener.combined.as_ref().filter(|_| policy.verify_incoming);
+        let demanded = listener.of_clients.as_ref().filter(|_| policy.verify_incoming);
         let type_byte = server(demanded, &[])?;
         let insecure = server(None, &[])?;
-        let native = match &listener.combined {
+        let native = match &listener.of_clients {
             Some(pool) => server(Some(pool), alpn)?,
             None => None,
         };
@@ -131,15 +149,16 @@ impl Configs {
 
         let grpc_provider =
             provider::with_suites(&grpc_policy.cipher_suites, grpc_policy.min_version).map_err(external)?;
-        let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas).map_err(external)?;
-        let grpc_shown = grpc_listener.own.as_ref().or(certificate.as_ref().filter(|_| grpc_policy.use_auto_cert));
-        let grpc_demanded = grpc_listener.combined.as_ref().filter(|_| grpc_policy.verify_incoming);
-        let external_config = grpc_shown
-            .map(|shown| {
-                incoming::config(grpc_provider, grpc_policy.min_version, shown, grpc_demanded, &[incoming::GRPC_ALPN])
-            })
-            .transpose()
-            .map_err(external)?;
+        let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots).map_err(external)?;
+        let grpc_automatic = mesh_leaf.as_ref().or(certificate.as_ref()).filter(|_| grpc_policy.use_auto_cert);
+        let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);
+        let grpc_demanded = grpc_listener.of_clients.as_ref().filter(|_| grpc_policy.verify_incoming);
+        let grpc_server = |shown, demand| {
+            incoming::config(grpc_provider.clone(), grpc_policy.min_version, shown, demand, &[incoming::GRPC_ALPN])
+        };
+        let external_config =
+            grpc_shown.map(|shown| grpc_server(shown, grpc_demanded)).transpose().map_err(external)?;
+        let peering = mesh_leaf.as_ref().map(|shown| grpc_server(shown, None)).transpose().map_err(external)?;
 
         let expiry = |place, own: Option<&Arc<CertifiedKey>>, shown: Option<&Arc<CertifiedKey>>| {
             shown.and_then(|shown| Expiry::of(place, own.is_none(), &shown.cert))
@@ -157,6 +176,7 @@ impl Configs {
             insecure,
             native,
             external: external_config,
+            peering,
             internal_rpc: listener,
             grpc: grpc_listener,
             source,
@@ -206,11 +226,11 @@ fn has_instead(chain: &[CertificateDer<'_>]) -> String {
     }
 }
 
-/// The automatic certificate and CAs, parsed for rustls.
+/// A certificate and CAs from memory, parsed for rustls.
 type Parsed = (Option<Arc<CertifiedKey>>, Vec<CertificateDer<'static>>);
 
-fn automatic(automatic: &Automatic) -> Result<Parsed, Fault> {
-    let certificate = match &automatic.pair {
+fn in_memory(pair: Option<&create::Pair>, pems: &[String]) -> Result<Parsed, Fault> {
+    let certificate = match pair {
         Some(pair) => {
             let pair = Pair::from_pem(pair.cert_pem.as_bytes(), pair.key_pem.as_bytes());
             let certified =
@@ -220,7 +240,7 @@ fn automatic(automatic: &Automatic) -> Result<Parsed, Fault> {
         None => None,
     };
     let mut cas = Vec::new();
-    for pem in &automatic.cas {
+    for pem in pems {
         cas.extend(files::certificates(pem.as_bytes(), "an automatic CA")?);
     }
     Ok((certificate, cas))

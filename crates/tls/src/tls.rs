@@ -11,8 +11,12 @@ use rustls::ServerConfig;
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::{
-    Automatic, Dial, DialError, Expiry, Incoming, LoadError, NotAServer, Outgoing, Settings, concerns,
+    Automatic, Dial, DialError, Expiry, Incoming, LoadError, NotAServer, Outgoing, Settings,
+    automatic::Mesh,
+    concerns,
     configs::{Configs, Source},
+    create::{Pair, keys::pem},
+    files::CERTIFICATE,
 };
 
 /// Certificates, CAs and policies, and every rustls configuration derived from them. Clones share them.
@@ -35,7 +39,7 @@ impl Tls {
     /// # Errors
     /// [`LoadError`]: the first fault, with its file.
     pub fn load(settings: Settings) -> Result<Self, LoadError> {
-        let configs = Configs::new(Source::read(settings, Automatic::default())?)?;
+        let configs = Configs::new(Source::read(settings, Automatic::default(), Mesh::default())?)?;
         Ok(Self(Arc::new(Inner { current: ArcSwap::from_pointee(configs), reloading: Mutex::new(()) })))
     }
 
@@ -78,12 +82,41 @@ impl Tls {
         self.make(|configs| (configs.source.settings.clone(), automatic)).map(drop)
     }
 
+    /// Replaces the roots of the service mesh, as PEM. Clients may present their certificates; servers may not.
+    ///
+    /// # Errors
+    /// Invalid PEM; the old configurations stay in use then.
+    pub fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError> {
+        self.change_mesh(|mesh| mesh.roots = roots)
+    }
+
+    /// Replaces the server's leaf of the service mesh. The gRPC port presents it in place of the automatic certificate, and to
+    /// every client that dials `peering_name`: see [`Tls::incoming_peering`].
+    ///
+    /// # Errors
+    /// Invalid PEM, or a key of another certificate; the old configurations stay in use then.
+    pub fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError> {
+        self.change_mesh(|mesh| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
+    }
+
+    /// Builds a generation from the files as they were read, so that a broken file stops no renewal.
+    fn change_mesh(&self, change: impl FnOnce(&mut Mesh)) -> Result<(), LoadError> {
+        let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.0.current.load();
+        let mut source = before.source.clone();
+        change(&mut source.mesh);
+        if source != before.source {
+            self.0.current.store(Arc::new(Configs::new(source)?));
+        }
+        Ok(())
+    }
+
     fn make(&self, of: impl FnOnce(&Configs) -> (Settings, Automatic)) -> Result<bool, LoadError> {
         // The lock guards no data, so a panic leaves nothing half done.
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
         let (settings, automatic) = of(&before);
-        let made = Source::read(settings, automatic).and_then(|source| {
+        let made = Source::read(settings, automatic, before.source.mesh.clone()).and_then(|source| {
             let changed = source != before.source;
             changed.then(|| Configs::new(source)).transpose()
         });
@@ -123,6 +156,19 @@ impl Tls {
     /// [`Incoming::Alpn`], without CAs to verify clients.
     pub fn incoming(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
         self.0.current.load().incoming(how).cloned()
+    }
+
+    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
+    /// name. It asks for no client certificate, as peers prove themselves by secrets.
+    pub fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
+        let configs = self.0.current.load();
+        server_name.filter(|name| name.eq_ignore_ascii_case(&configs.source.mesh.peering_name))?;
+        configs.peering.clone()
+    }
+
+    /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
+    pub fn manual_ca_pems(&self) -> Vec<String> {
+        self.0.current.load().source.internal_rpc.cas.iter().flatten().map(|der| pem(CERTIFICATE, der)).collect()
     }
 
     /// Returns the configuration to dial `to`; `None` if `verify_outgoing` is off and the dial is plain.

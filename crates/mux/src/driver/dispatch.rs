@@ -215,10 +215,11 @@ impl<H: Serve> Dispatcher<H> {
         if row.needs != Needs::Tls {
             return Ok(Routed { row, route, io: Stream::plain(Bytes::new(), tcp, Arc::clone(entry)) });
         }
-        let Some(config) = self.settings.tls.as_ref().and_then(|tls| tls.incoming(Incoming::Grpc)) else {
+        let Some((config, all)) = self.settings.tls.as_ref().and_then(|tls| Some((tls.incoming(Incoming::Grpc)?, tls)))
+        else {
             return Err(Refusal { row: Some(row), reason: Reason::NoCertificate, detail: None, io: None });
         };
-        let io = Box::pin(tls::accept_any_name(config, tcp, self.deadline())).await?;
+        let io = Box::pin(tls::accept_any_name(config, all, tcp, self.deadline())).await?;
         entry.set_tls(tls::facts(&io));
         Ok(Routed { row, route, io: Stream::tls(Bytes::new(), io, Arc::clone(entry)) })
     }

@@ -2,7 +2,7 @@
 use std::{io, sync::Arc, time::SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use proconsul_tls::{PeerCertificate, check_resumed, in_words, io_in_words, tls_error};
+use proconsul_tls::{PeerCertificate, Tls, check_resumed, in_words, io_in_words, tls_error};
 use tokio::{
     io::AsyncReadExt,
     net::TcpStream,
@@ -42,9 +42,10 @@ pub(super) async fn accept(
 }
 
 /// As [`accept`], on a port that speaks one protocol. A client that offers only other ALPN names is served without one, because
-/// Consul agrees on no name there and such clients connect to it.
+/// Consul agrees on no name there and such clients connect to it. A client that dials the peering name gets that name's configuration.
 pub(super) async fn accept_any_name(
-    mut config: Arc<ServerConfig>,
+    config: Arc<ServerConfig>,
+    tls: &Tls,
     tcp: TcpStream,
     deadline: Deadline,
 ) -> Result<TlsIo, Failed> {
@@ -55,6 +56,7 @@ pub(super) async fn accept_any_name(
             Ok(start) => start,
             Err(error) => return Err((error, hello.take_io())),
         };
+        let mut config = tls.incoming_peering(start.client_hello().server_name()).unwrap_or(config);
         let ours = |name: &[u8]| config.alpn_protocols.iter().any(|ours| ours == name);
         let others_alone = start.client_hello().alpn().is_some_and(|mut names| !names.any(ours));
         if others_alone {

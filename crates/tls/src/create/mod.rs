@@ -2,7 +2,7 @@
 //! names and file names, P-256 keys. No file is written: the result is [`Pair`]s of PEM texts.
 //!
 //! Source: `command/tls` and `tlsutil/generate.go` of Consul 1.21, and certificates that it made.
-mod keys; // converts private keys between the forms in PEM files
+pub(crate) mod keys; // converts private keys between the forms in PEM files
 mod make; // builds and signs certificates
 
 use std::{fmt, net::IpAddr, time::SystemTime};
