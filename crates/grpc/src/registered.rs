@@ -39,9 +39,6 @@ use crate::{
     subscribe::Subscribe,
 };
 
-/// Methods of `ConnectCAService` that are not implemented without a certificate authority.
-const CONNECT_CA_WAITS: &[&str] = &["WatchRoots"];
-
 /// Dependencies of the services on the rest of the server.
 #[derive(Clone)]
 pub struct Deps {
@@ -136,7 +133,6 @@ impl Surfaces {
         let new = |listener| Surface::new(listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
         let (health, health_service) = Health::new();
         let acl = AclServiceServer::new(Acl);
-        let connect_ca = ConnectCaServiceServer::new(ConnectCa);
         let peer_streams = PeerStreamServiceServer::new(PeerStreams::new(&deps.context));
         let discovery = ServerDiscoveryServiceServer::new(ServerDiscovery::new(&deps.context, Arc::clone(&consensus)));
         let dataplane = DataplaneServiceServer::new(Dataplane::new(&deps.context));
@@ -147,9 +143,10 @@ impl Surfaces {
         let dns = DnsServiceServer::new(Dns::new(deps));
         let read_waiters = Arc::new(ReadWaiters::default());
         deps.context.store.follow(&read_waiters);
+        let connect_ca = ConnectCaServiceServer::new(ConnectCa::new(services, &read_waiters));
         let internal = new(Internal)
             .with(acl.clone())
-            .with_waiting(routing.around(connect_ca.clone()), CONNECT_CA_WAITS)
+            .with(routing.around(connect_ca.clone()))
             .with_waiting(
                 routing.around(ConfigEntryServiceServer::new(ConfigEntries)),
                 &["GetResolvedExportedServices"],
@@ -165,10 +162,7 @@ impl Surfaces {
             .with(health_service.clone());
         let external = new(External)
             .with(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with_waiting(
-                routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)),
-                CONNECT_CA_WAITS,
-            )
+            .with(routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with_waiting(
                 routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)),
                 &["StreamResources"],

@@ -26,6 +26,7 @@ enum Needs {
 const ROUTED: &[(&str, Needs)] = &[
     (".ConfigEntryService/GetResolvedExportedServices", Needs::LeaderUnlessStale),
     (".ConnectCAService/Sign", Needs::Leader),
+    (".ConnectCAService/WatchRoots", Needs::Data),
     (".DataplaneService/GetEnvoyBootstrapParams", Needs::Data),
     (".DNSService/Query", Needs::Data),
     (".OperatorService/TransferLeader", Needs::Leader),

@@ -46,6 +46,11 @@ impl GrpcPorts {
         [&self.plain, &self.tls].map(|listeners| listeners.first().map(Listener::address))
     }
 
+    /// True if an address or a socket speaks TLS.
+    pub(crate) fn has_tls(&self) -> bool {
+        !self.tls.is_empty() || self.sockets.iter().any(|socket| socket.in_tls)
+    }
+
     /// Serves the ports until `stopping` becomes true, and then until their connections have ended.
     pub(crate) fn serve(
         self,

@@ -12,6 +12,7 @@ mod gossip; // gossip pools and their configuration
 mod grpc_ports; // gRPC ports
 mod grpc_routes; // gRPC connections
 mod grpc_sockets; // gRPC over unix sockets
+mod mesh_tls; // TLS that follows the mesh's certificate authority
 mod methods; // net/rpc methods behind their middleware layers
 mod rpc_port; // connections of the server port after route detection
 mod secure; // TLS settings, certificate files, generated certificate

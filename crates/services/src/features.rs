@@ -13,6 +13,8 @@ pub struct Features {
     pub acl: AclSettings,
     /// `connect.enabled = false`: there is no service mesh.
     pub connect_disabled: bool,
+    /// Settings of the certificate authority.
+    pub connect: crate::connect::ConnectSettings,
     /// `peering.enabled = false`.
     pub peering_disabled: bool,
     /// `config_entries.bootstrap`, normalized and validated: entries that a leader creates if they are missing.

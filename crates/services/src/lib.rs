@@ -13,6 +13,7 @@ pub mod blocking; // blocking queries: parked as data, evaluated once for identi
 mod catalog; // Catalog: nodes and services
 pub mod central; // central proxy settings from config entries
 mod config_entry; // ConfigEntry: settings of the mesh by kind and name
+pub mod connect; // ConnectCA: the certificate authority of the service mesh
 mod context; // server state and traits that services depend on
 mod coordinate; // Coordinate: network coordinates of nodes
 pub mod duties; // duties of a leader that this server lacks

@@ -27,6 +27,8 @@ pub struct Services {
     pub primary: GoStr,
     /// Way of the server's own calls. Its owner connects it before any duty starts.
     pub calls: OwnCalls,
+    /// Certificate authority of the mesh.
+    pub connect: crate::connect::Connect,
     /// Resolver of tokens.
     pub acl: Arc<acl::Resolver>,
     pub(crate) acl_initialized: acl::Initialized,
@@ -55,6 +57,7 @@ impl Services {
             primary,
             calls,
             waiters,
+            connect: crate::connect::Connect::default(),
             acl,
             acl_initialized: acl::Initialized::default(),
             acl_replica: acl::ReplicaStatus::default(),
@@ -64,16 +67,17 @@ impl Services {
 
     /// Registers the methods: those of bytes 0 and 4 in `rpc`, those of byte 7 in `insecure`.
     pub fn register(self: &Arc<Self>, rpc: &mut Registry, insecure: &mut Registry) {
+        crate::connect::register(rpc, insecure, self);
         acl::records::register(rpc, self);
         crate::config_entry::register(rpc, self);
         crate::intention::register(rpc, self);
-        let _ = (rpc, insecure);
     }
 
     /// Work of the leader, in the order in which Consul starts it.
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
         let mut duties = acl::records::duties(self);
         duties.push(crate::config_entry::duty(self));
+        duties.extend(crate::connect::duties(self));
         duties
     }
 

@@ -28,6 +28,7 @@ use crate::{
     gossip::{AskedPools, Leader, Own, PoolServices, Pools, Stock},
     grpc_ports::GrpcPorts,
     grpc_routes::GrpcRoutes,
+    mesh_tls,
     methods::{self, Registries},
     rpc_port::RpcPort,
     secure,
@@ -169,6 +170,7 @@ impl Server {
         let [rpc, insecure] =
             [rpc, insecure].map(|methods| methods::server(methods, &config.connection, &slow, &request_limits));
 
+        let mesh_tls = Box::pin(mesh_tls::start(&services, &tls, stock, grpc_ports.has_tls())).await;
         let members = pools.as_ref().map(|pools| Leader {
             pool: pools.lan.clone(),
             store: Arc::clone(&store),
@@ -242,6 +244,7 @@ impl Server {
             tokio::spawn(Arc::clone(&lot).run()),
             tokio::spawn(Arc::clone(&feed).run()),
             tokio::spawn(methods::remove_expired(slow)),
+            tokio::spawn(mesh_tls),
             tokio::spawn(files::watch(tls.clone(), files::EVERY)),
         ];
         let reporting = cluster.clone().map(|cluster| tokio::spawn(cluster.report_health(health.clone())));

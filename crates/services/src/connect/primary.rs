@@ -1,0 +1,129 @@
+//! Roots of the primary datacenter: the first one, and rotation.
+//!
+//! A new key is stored beside the old one, then one entry switches root and configuration, then the old key is deleted. A leader that
+//! stops in between leaves an authority that signs.
+use std::sync::Arc;
+
+use proconsul_ca::{Certificate, PrivateKey, Signer};
+use proconsul_msgpack::{GoStr, Time};
+use proconsul_netrpc::Fault;
+use proconsul_structs::{
+    GoDuration, Secret,
+    connect_ca::{CaConfiguration, CaConsulProviderState, CaRoot},
+};
+
+use super::{
+    StoredCa,
+    authority::Authority,
+    fault, now, off_runtime,
+    provider::{self, HOUR, Provider, terms},
+    stored::with_line_end,
+    writes,
+};
+use crate::Services;
+
+/// Time in which peers that know only the old root accept leaves of the new one.
+const CROSS_SIGNED_TTL: GoDuration = GoDuration(7 * 24 * HOUR);
+
+/// Stores a configuration, and makes its provider's root the active one.
+pub(super) async fn adopt(
+    services: &Services,
+    stored: &StoredCa,
+    provider: &Provider,
+    config: CaConfiguration,
+) -> Result<(), Fault> {
+    let kept = kept_root(stored, provider);
+    let known = Certificate::parse(kept.unwrap_or(&provider.root_cert)).ok();
+    let is_active = known.zip(stored.active()).is_some_and(|(known, active)| active.id == *known.fingerprint());
+    let needs_bridge = stored.active().is_some() && !is_active && !config.force_without_cross_signing;
+    let predecessor = needs_bridge.then(|| cross_signer(services, stored)).transpose()?;
+    let pem = match kept {
+        Some(pem) => pem.clone(),
+        None => store_root(services, provider, stored.trust_domain()?).await?,
+    };
+    if is_active {
+        return writes::set_config(services, config).await;
+    }
+    let certificate = Certificate::parse(&pem).map_err(fault)?;
+    let mut root = root_record(&certificate, &pem, &config)?;
+    if let Some(predecessor) = predecessor {
+        let terms = terms(writes::next_serial(services).await?, CROSS_SIGNED_TTL);
+        let bridge = off_runtime(move || predecessor.signer.cross_sign(&certificate, terms)).await?;
+        root.intermediate_certs = Some(vec![bridge.into()]);
+    }
+    let id = root.id.clone();
+    writes::activate(services, stored, root, config).await?;
+    tracing::info!(%id, cross_signed = needs_bridge, "the service mesh has a new root certificate");
+    forget_old_key(services, stored, provider).await;
+    Ok(())
+}
+
+/// Returns the root that the store has for this provider, if it can still sign.
+fn kept_root<'a>(stored: &'a StoredCa, provider: &Provider) -> Option<&'a GoStr> {
+    let state = stored.state(provider, true)?;
+    let signer = provider::signer(&state.root_cert, &state.private_key).ok()?;
+    (signer.certificate().terms.not_after >= now()).then_some(&state.root_cert)
+}
+
+/// Returns the present authority, if it can sign its successor.
+fn cross_signer(services: &Services, stored: &StoredCa) -> Result<Arc<Authority>, Fault> {
+    match Authority::of(services, stored) {
+        Ok(authority) if authority.provider.cross_signs => Ok(authority),
+        Ok(_) => Err(fault(
+            "The current CA Provider does not support cross-signing. You can try again with \
+             ForceWithoutCrossSigningSet but this may cause disruption - see documentation for more.",
+        )),
+        Err(cause) => Err(fault(format!(
+            "the current CA cannot cross-sign the new root ({cause}); with ForceWithoutCrossSigning the root is replaced \
+             anyway, and connections fail until all proxies know it"
+        ))),
+    }
+}
+
+/// Stores the provider's key and root, and generates those that the operator did not give. Returns the root.
+async fn store_root(services: &Services, provider: &Provider, trust_domain: String) -> Result<GoStr, Fault> {
+    let (given, kind) = (provider.given_key()?, provider.key_kind()?);
+    let key = off_runtime(move || given.map_or_else(|| PrivateKey::generate(kind), Ok)).await?;
+    let private_key = Secret::new(key.reveal_pem().map_err(fault)?);
+    let empty = CaConsulProviderState { id: provider.state_id(true), ..CaConsulProviderState::default() };
+    // A cluster's serial numbers begin above the index of this entry.
+    writes::set_state(services, empty.clone()).await?;
+    let mut root_cert = provider.root_cert.clone();
+    if root_cert.is_empty() {
+        let terms = terms(writes::next_serial(services).await?, provider.root_ttl);
+        root_cert =
+            off_runtime(move || Signer::new_root(key, &trust_domain, terms)).await?.certificate().to_pem().into();
+    }
+    writes::set_state(services, CaConsulProviderState { private_key, root_cert: root_cert.clone(), ..empty }).await?;
+    Ok(root_cert)
+}
+
+fn root_record(certificate: &Certificate, pem: &GoStr, config: &CaConfiguration) -> Result<CaRoot, Fault> {
+    let (key_type, private_key_bits) = certificate.key_kind().map_err(fault)?.name();
+    Ok(CaRoot {
+        id: certificate.fingerprint().into(),
+        name: "Consul CA Primary Cert".into(),
+        serial_number: certificate.terms.serial,
+        signing_key_id: certificate.key_id().into(),
+        external_trust_domain: config.cluster_id.clone(),
+        not_before: Time::from_unix(certificate.terms.not_before, 0),
+        not_after: Time::from_unix(certificate.terms.not_after, 0),
+        root_cert: with_line_end(pem).into(),
+        active: true,
+        private_key_type: key_type.into(),
+        private_key_bits,
+        ..CaRoot::default()
+    })
+}
+
+/// Deletes the key that signed `before`, unless the successor uses its record. A failure does not undo the rotation.
+async fn forget_old_key(services: &Services, before: &StoredCa, successor: &Provider) {
+    let id_of = |provider: &Provider| before.state(provider, true).map(|state| state.id.clone());
+    let old = before.config().and_then(Provider::of).ok().and_then(|provider| id_of(&provider));
+    if old != id_of(successor)
+        && let Some(old) = old
+        && let Err(fault) = writes::delete_state(services, old).await
+    {
+        tracing::warn!(%fault, "the key of the former root certificate is still stored");
+    }
+}

@@ -1,0 +1,74 @@
+//! `ConnectCA.ConfigurationSet`.
+use std::sync::Arc;
+
+use proconsul_msgpack::Value;
+use proconsul_netrpc::Fault;
+use proconsul_structs::{
+    RpcInfo, Secret,
+    connect_ca::{CaConfiguration, CaRequest},
+};
+
+use super::{
+    StoredCa, during,
+    duty::configured,
+    fault, now, primary,
+    provider::{INTERMEDIATE_TTL_DEFAULT, Provider},
+    secondary, writes,
+};
+use crate::{Access, Elsewhere, Services};
+
+const INTERMEDIATE_TTL_KEY: &str = "IntermediateCertTTL";
+
+pub(super) async fn set(services: Arc<Services>, request: CaRequest) -> Result<Value, Fault> {
+    services.context.rights(request.token()).await?.demand(Access::OperatorWrite)?;
+    let config = request.config.ok_or_else(|| fault("missing CA configuration"))?;
+    let changing = Arc::clone(&services.connect.changing).lock_owned().await;
+    // A task finishes the rotation even if the client goes.
+    let change = tokio::spawn(async move {
+        let _changing = changing;
+        change(&services, config).await
+    });
+    change.await.map_err(fault)?.map(|()| Value::Nil)
+}
+
+async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), Fault> {
+    let stored = with_intermediate_ttl(services, configured(services).await?).await?;
+    let old = stored.config()?;
+    if config.state.reveal().as_ref().is_some_and(|state| !state.is_empty()) && config.state != old.state {
+        return Err(fault("CA Provider State is read-only"));
+    }
+    if (&config.provider, &config.config) == (&old.provider, &old.config) {
+        return Ok(());
+    }
+    config.cluster_id = old.cluster_id.clone();
+    config.state = Secret::default();
+    let provider = Provider::of(&config)?;
+    provider
+        .check_keys()
+        .and_then(|()| provider.check_validity(now()))
+        .map_err(during("error configuring provider"))?;
+    if services.is_primary() {
+        return Box::pin(primary::adopt(services, &stored, &provider, config)).await;
+    }
+    match Box::pin(secondary::adopt(services, &stored, &provider, config)).await {
+        Err(cause) if Elsewhere::of(&cause).is_none() => {
+            Err(during("Error updating secondary datacenter CA config")(cause))
+        }
+        done_or_deposed => done_or_deposed,
+    }
+}
+
+/// Spells out the lifetime of intermediates in the stored configuration, as Consul does before it compares or refuses a new one.
+async fn with_intermediate_ttl(services: &Services, stored: StoredCa) -> Result<StoredCa, Fault> {
+    let mut config = stored.config()?.clone();
+    let values = config.config.reveal_mut().get_or_insert_default();
+    if values.contains_key(INTERMEDIATE_TTL_KEY.as_bytes()) {
+        return Ok(stored);
+    }
+    values.insert(INTERMEDIATE_TTL_KEY.into(), INTERMEDIATE_TTL_DEFAULT.to_string().as_str().into());
+    // The default may break the bounds where the key was written in another letter case.
+    if Provider::of(&config).is_ok() {
+        writes::set_config(services, config).await?;
+    }
+    Ok(StoredCa::current(services))
+}

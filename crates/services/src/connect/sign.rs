@@ -1,0 +1,179 @@
+//! Leaves and intermediates for callers.
+use std::{fmt::Display, sync::Arc};
+
+use futures_util::future::try_join;
+use proconsul_ca::{Csr, Identity, Names, SpiffeId, serial_text};
+use proconsul_msgpack::{GoStr, Time};
+use proconsul_netrpc::Fault;
+use proconsul_structs::{
+    RpcInfo, Token,
+    connect_ca::{CaSignRequest, IssuedCert},
+    raft::RaftIndex,
+    service::ServiceKind,
+};
+use proconsul_types::GoQuoted;
+
+use super::{authority::Authority, fault, now, off_runtime, provider::terms, writes};
+use crate::{Access, Rights, Services};
+
+const NO_LEAF_ID: &str = "SPIFFE ID in CSR must be a service, mesh-gateway, or agent ID";
+
+/// Reason why no leaf is signed. gRPC has a status code for each.
+#[derive(Debug, thiserror::Error)]
+pub enum SignError {
+    /// The request is malformed, or for a name that this datacenter does not give out.
+    #[error("{0}")]
+    Invalid(String),
+    /// The token is unknown.
+    #[error(transparent)]
+    Unauthenticated(Fault),
+    /// The token lacks the right to the name.
+    #[error(transparent)]
+    Denied(Fault),
+    /// Too many requests wait. Agents know this text, and try again.
+    #[error("Rate limit reached, try again later")]
+    RateLimited,
+    /// The authority cannot sign, or the URI is no SPIFFE ID.
+    #[error(transparent)]
+    Failed(#[from] Fault),
+}
+
+impl From<SignError> for Fault {
+    fn from(error: SignError) -> Self {
+        fault(error)
+    }
+}
+
+fn invalid(cause: impl Display) -> SignError {
+    SignError::Invalid(cause.to_string())
+}
+
+/// Signs the leaf that a request in PEM asks for, if the token has the right to its name. Only the leader can.
+///
+/// # Errors
+/// See [`SignError`].
+pub async fn sign(services: &Services, csr: &[u8], token: Option<&Token>) -> Result<IssuedCert, SignError> {
+    let csr = Csr::parse(csr).map_err(invalid)?;
+    let rights = services.context.rights(token).await.map_err(SignError::Unauthenticated)?;
+    let id = requested_id(&csr.names)?;
+    authorize(&id, &rights, &services.context.datacenter)?;
+    sign_unchecked(services, csr, id).await
+}
+
+/// As [`sign`], for a caller whose right to `id` is established. The leaf has `id` as its only URI.
+///
+/// # Errors
+/// See [`SignError`].
+pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> Result<IssuedCert, SignError> {
+    let authority = Authority::ready(services).await?;
+    let id = within(&authority.trust_domain, id)?;
+    csr.names = Names { uris: vec![id.to_string()], emails: Vec::new(), ..csr.names };
+    let mut issued = naming(id)?;
+    let _turn = services.connect.limiter.admit(authority.provider.limit).await?;
+    let csr = csr.verify().map_err(invalid)?;
+    // Both entries travel in one round of replication.
+    let (serial, index) = try_join(writes::next_serial(services), writes::next_leaf_index(services)).await?;
+    // The root may have been rotated during these waits.
+    let authority = Authority::ready(services).await?;
+    authority.check_unexpired(now())?;
+    let (pem, terms) = authority.leaf(csr, serial).await?;
+    issued.cert_pem = pem.into();
+    issued.serial_number = serial_text(serial).into();
+    issued.valid_after = Time::from_unix(terms.not_before, 0);
+    issued.valid_before = Time::from_unix(terms.not_after, 0);
+    issued.raft_index = RaftIndex { create_index: index, modify_index: index };
+    Ok(issued)
+}
+
+fn requested_id(names: &Names) -> Result<SpiffeId, SignError> {
+    match (names.uris.as_slice(), names.emails.as_slice()) {
+        ([uri], []) => Ok(SpiffeId::parse(uri).map_err(fault)?),
+        ([_], _) => Err(invalid("CSR SAN does not allow specifying email addresses")),
+        (uris, _) => Err(invalid(format!("CSR SAN contains an invalid number of URIs: {}", uris.len()))),
+    }
+}
+
+/// Checks the scope of a name, the caller's right to it, and its datacenter. As in Consul, an agent may name any datacenter.
+fn authorize(id: &SpiffeId, rights: &Rights, here: &GoStr) -> Result<(), SignError> {
+    let partition = &id.partition;
+    let (allowed, datacenter) = match &id.identity {
+        Identity::Service { namespace, .. } if namespace != "default" || partition != "default" => {
+            return Err(invalid(format!(
+                "Non default partition or namespace is supported in Enterprise only.\
+                 Provided namespace is {namespace} and partition is {partition}"
+            )));
+        }
+        Identity::MeshGateway { .. } if partition != "default" => {
+            return Err(invalid(format!(
+                "Non default partition is supported in Enterprise only.Provided partition is {partition}"
+            )));
+        }
+        Identity::Authority => return Err(invalid(NO_LEAF_ID)),
+        Identity::Service { name, datacenter, .. } => {
+            (rights.demand(Access::ServiceWrite(&name.as_str().into())), Some(datacenter))
+        }
+        Identity::Agent { node, .. } => (rights.demand(Access::NodeWrite(&node.as_str().into())), None),
+        Identity::MeshGateway { datacenter } => (rights.demand(Access::MeshWrite), Some(datacenter)),
+        Identity::Server { datacenter } => (rights.demand(Access::AclWrite), Some(datacenter)),
+    };
+    allowed.map_err(SignError::Denied)?;
+    match datacenter.filter(|named| here != named.as_str()) {
+        Some(other) => Err(invalid(format!("SPIFFE ID in CSR from a different datacenter: {other}, we are {here}"))),
+        None => Ok(()),
+    }
+}
+
+/// Checks the trust domain of a name. An agent's is replaced: it asks for its first certificate before it knows the right one.
+fn within(trust_domain: &str, mut id: SpiffeId) -> Result<SpiffeId, SignError> {
+    if matches!(id.identity, Identity::Agent { .. }) {
+        trust_domain.clone_into(&mut id.host);
+    }
+    if id.host.eq_ignore_ascii_case(trust_domain) {
+        return Ok(id);
+    }
+    Err(invalid(format!("SPIFFE ID in CSR from a different trust domain: {}, we are {trust_domain}", id.host)))
+}
+
+/// Begins a reply with the fields that name the holder.
+fn naming(id: SpiffeId) -> Result<IssuedCert, SignError> {
+    let (uri, blank) = (id.to_string().into(), IssuedCert::default());
+    match id.identity {
+        Identity::Service { name, .. } => Ok(IssuedCert { service: name.into(), service_uri: uri, ..blank }),
+        Identity::Agent { node, .. } => Ok(IssuedCert { agent: node.into(), agent_uri: uri, ..blank }),
+        Identity::MeshGateway { .. } => Ok(IssuedCert { kind: ServiceKind::MeshGateway, kind_uri: uri, ..blank }),
+        Identity::Server { .. } => Ok(IssuedCert { server_uri: uri, ..blank }),
+        Identity::Authority => Err(invalid(NO_LEAF_ID)),
+    }
+}
+
+/// `ConnectCA.SignIntermediate`.
+pub(super) async fn intermediate(services: Arc<Services>, request: CaSignRequest) -> Result<GoStr, Fault> {
+    if !services.is_primary() {
+        return Err(fault("not the primary datacenter"));
+    }
+    services.context.rights(request.token()).await?.demand(Access::OperatorWrite)?;
+    let csr = Csr::parse(&request.csr).map_err(fault)?;
+    let authority = Authority::ready(&services).await?;
+    check_intermediate_uris(&csr.names.uris, &authority.trust_domain)?;
+    let csr = csr.verify().map_err(fault)?;
+    authority.check_unexpired(now())?;
+    let terms = terms(writes::next_serial(&services).await?, authority.provider.intermediate_ttl);
+    off_runtime(move || authority.signer.intermediate(&csr, terms)).await.map(GoStr::from)
+}
+
+/// Allows one URI of the trust domain, or none: a secondary datacenter with AWS's provider cannot ask for one.
+fn check_intermediate_uris(uris: &[String], trust_domain: &str) -> Result<(), Fault> {
+    let id = match uris {
+        [] => return Ok(()),
+        [uri] => SpiffeId::parse(uri).map_err(fault)?,
+        _ => return Err(fault(format!("incoming CSR has unexpected number of URIs: {}", uris.len()))),
+    };
+    if id.host.eq_ignore_ascii_case(trust_domain) && !matches!(id.identity, Identity::Agent { .. }) {
+        return Ok(());
+    }
+    let theirs = id.to_string();
+    Err(fault(format!(
+        "incoming CSR domain {} is not valid for our domain \"spiffe://{trust_domain}\"",
+        GoQuoted(&theirs)
+    )))
+}
