@@ -6,6 +6,8 @@ mod dry_run; // reports of what a default of `deny` would refuse
 mod kept; // rights by token
 mod secrets; // secrets as keys of maps
 mod shared; // values that all users of one key share
+#[cfg(test)]
+mod tests;
 mod token_rights; // rules, then the default policy
 mod upkeep; // background work
 
