@@ -76,4 +76,5 @@ pub use tables::{
     NodeWithServices, PeerIndexes, Record, ResourceMissing, ResourceQuery, Tables, WILDCARD, limits, tags_by_name,
     validate_metadata,
 };
+pub use tables::{ChainRead, check_template_limits, is_http, query_name, same_instances, validate_metadata_filter};
 pub use watch::{Change, Changes, RecordTable, Watch, WatchIndex, WatchKey, WatchSet};

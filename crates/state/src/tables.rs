@@ -21,6 +21,7 @@ mod saved; // saving and restoring
 mod scan; // full scans of the catalog, for snapshots and counts
 mod services; // service instances
 mod sessions; // sessions, which lock keys
+mod topology; // services that call each other by registration
 mod transaction; // state of one entry while it is applied
 mod txn; // transactions of several steps
 mod usage; // usage counts
@@ -34,15 +35,20 @@ pub use dump::NodeWithAll;
 pub use index::{Indexes, PeerIndexes};
 pub use kinds::KindName;
 pub use kv::{EmptyKey, KvRead};
-pub use metadata::validate as validate_metadata;
+pub use metadata::{validate as validate_metadata, validate_filter as validate_metadata_filter};
+pub use records::config_graph::{ChainRead, is_http};
 pub use records::entry_rules;
+pub use records::prepared_queries::{check_template_limits, query_name};
 pub use records::{BadKey, Record};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
+pub use same::instances as same_instances;
 pub use services::{NodeServicesRead, NodeWithServices, tags_by_name};
 
 /// Limits of the tables, and well-known addresses.
 pub mod limits {
     pub use super::metadata::{META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
+    pub use super::records::config_graph::SPLITS_BYTES_MAX;
+    pub use super::records::prepared_queries::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX};
     pub use super::sessions::LOCK_DELAY_MAX;
     pub use super::txn::{TXN_RESULT_BYTES_MAX, TXN_RESULTS_MAX};
     pub use super::virtual_ip::{TAGGED_ADDRESS_VIRTUAL_IP, VIRTUAL_IP_OFFSET_END, VIRTUAL_IP_START};
@@ -71,6 +77,7 @@ pub struct Tables {
     gateways: CopyOnWrite<gateways::Gateways>,
     coordinates: CopyOnWrite<coordinates::CoordinateTable>,
     records: CopyOnWrite<records::RecordTables>,
+    queries: CopyOnWrite<records::prepared_queries::QueryLookup>,
     resources: CopyOnWrite<resources::ResourceTable>,
     chunking: CopyOnWrite<ChunkingState>,
     /// Modify indexes of tables, services and nodes.

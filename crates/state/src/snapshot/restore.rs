@@ -81,6 +81,7 @@ impl Restore {
     pub fn finish(mut self) -> Result<Snapshot, RestoreError> {
         self.records.end()?;
         self.snapshot.tables.derive_gateways();
+        self.snapshot.tables.index_restored_queries();
         self.snapshot.tables.derive_indexes();
         Ok(self.snapshot)
     }

@@ -9,6 +9,7 @@ mod derive; // derives the services behind a gateway
 use super::Tables;
 use super::keys::compose;
 use super::services::Instance;
+use super::transaction::folded;
 use crate::peer::Peer;
 use crate::radix::Radix;
 use crate::watch::{Watch, WatchSet};
@@ -42,7 +43,7 @@ impl Gateways {
     }
 
     /// Services behind a gateway, the `*` of its entry included.
-    fn of(&self, gateway: &[u8]) -> impl Iterator<Item = &Arc<GatewayService>> {
+    pub(super) fn of(&self, gateway: &[u8]) -> impl Iterator<Item = &Arc<GatewayService>> {
         self.by_gateway.values_below(&compose(&[gateway]))
     }
 
@@ -124,18 +125,16 @@ impl Tables {
         self.indexes.gateway_services.max(self.passed_over_index(Peer::LOCAL))
     }
 
-    /// Protocol of a service: from its own settings, else from those of all proxies. Watches both. The index is that of config
-    /// entries.
+    /// Protocol of a service, in lower case. Its own settings hide those of all proxies even if they name no protocol. Watches
+    /// both. The index is that of config entries.
     pub fn protocol_of(&self, service: &[u8], watches: &mut WatchSet) -> (u64, GoStr) {
         let (index, own) = self.record::<ConfigEntry>(&[b"service-defaults", service], watches);
         let (_, all) = self.proxy_defaults(watches);
-        let own = match own.as_deref() {
-            Some(ConfigEntry::ServiceDefaults(own)) => own.protocol.clone(),
-            _ => GoStr::EMPTY,
+        let said = match own.as_deref() {
+            Some(ConfigEntry::ServiceDefaults(own)) => Some(&own.protocol),
+            _ => all.as_ref().map(|all| &all.protocol),
         };
-        let all = all.map_or(GoStr::EMPTY, |all| all.protocol.clone());
-        let said = [own, all].into_iter().find(|protocol| !protocol.is_empty());
-        (index, said.unwrap_or(DEFAULT_PROTOCOL))
+        (index, said.filter(|name| !name.is_empty()).map_or(DEFAULT_PROTOCOL, |name| folded(name)))
     }
 
     /// The settings of all proxies. Watches them. The index is that of config entries.

@@ -20,12 +20,23 @@ const MESH_GATEWAY_KEY: &str = "consul-wan-federation";
 /// # Errors
 /// Consul's text. Of several errors, it names the first in the order of keys.
 pub fn validate(kind: &ServiceKind, meta: &BTreeMap<GoStr, GoStr>) -> Result<(), String> {
+    validate_pairs(meta, |key| *kind == ServiceKind::MeshGateway && *key == MESH_GATEWAY_KEY)
+}
+
+/// Checks metadata that a query asks for. Reserved keys are allowed.
+///
+/// # Errors
+/// Consul's text.
+pub fn validate_filter(meta: &BTreeMap<GoStr, GoStr>) -> Result<(), String> {
+    validate_pairs(meta, |_| true)
+}
+
+fn validate_pairs(meta: &BTreeMap<GoStr, GoStr>, may_be_reserved: impl Fn(&GoStr) -> bool) -> Result<(), String> {
     if meta.len() > META_PAIRS_MAX {
         return Err(format!("Node metadata cannot contain more than {META_PAIRS_MAX} key/value pairs"));
     }
-    let allowed = |key: &GoStr| *kind == ServiceKind::MeshGateway && *key == MESH_GATEWAY_KEY;
     for (key, value) in meta {
-        if let Err(fault) = validate_pair(key, value, allowed(key)) {
+        if let Err(fault) = validate_pair(key, value, may_be_reserved(key)) {
             return Err(format!("Couldn't load metadata pair ('{key}', '{value}'): {fault}"));
         }
     }

@@ -7,7 +7,7 @@
 mod acl; // tokens, policies, roles, binding rules, auth methods
 mod autopilot; // configuration of the autopilot
 mod config_entries; // config entries
-mod config_graph; // checks of a config entry against the others
+pub(super) mod config_graph; // discovery chains, and checks of a config entry against the others
 mod connect_ca; // certificate authority of the mesh
 mod entry_hash; // hash of a config entry
 pub mod entry_rules; // rules for config entries that endpoints share
@@ -15,7 +15,7 @@ mod federation; // federation states of datacenters
 mod intentions; // intentions, in either form
 mod key; // keys of records
 mod peering; // peerings, their trust bundles and secrets
-mod prepared_queries; // prepared queries
+pub(super) mod prepared_queries; // prepared queries
 mod refusal; // parts of the texts of refusals
 mod system_metadata; // metadata that servers keep about themselves
 

@@ -7,8 +7,23 @@
 
 use crate::fold;
 use proconsul_structs::check::HealthCheck;
+use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::NodeService;
+
+/// True if two lists have the same instances, nodes and checks, in the same order. Indexes do not count.
+pub fn instances(old: &[CheckServiceNode], new: &[CheckServiceNode]) -> bool {
+    pairwise(old, new, |old, new| {
+        let [old_checks, new_checks] = [old, new].map(|one| one.checks.as_deref().unwrap_or_default());
+        pairwise(old.node.as_slice(), new.node.as_slice(), |old, new| node(old, new))
+            && pairwise(old.service.as_slice(), new.service.as_slice(), |old, new| service(old, new))
+            && pairwise(old_checks, new_checks, |old, new| check(old, new))
+    })
+}
+
+fn pairwise<T>(old: &[T], new: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
+    old.len() == new.len() && old.iter().zip(new).all(|(old, new)| same(old, new))
+}
 
 pub(super) fn node(old: &Node, new: &Node) -> bool {
     let as_old = Node {

@@ -8,6 +8,7 @@ mod row;
 
 use super::keys::of_peer;
 use super::kinds::index_word;
+use super::topology::Callers;
 use super::transaction::Transaction;
 use super::usage::Counts;
 use super::virtual_ip::{Release, TAGGED_ADDRESS_VIRTUAL_IP};
@@ -31,6 +32,7 @@ pub(super) struct ServiceTable {
     pub(super) by_node: Radix<Instance>,
     pub(super) by_service: Radix<Instance>,
     pub(super) by_destination: Radix<Instance>,
+    pub(super) callers: Callers,
     counts: Counts,
 }
 
@@ -95,12 +97,14 @@ impl ServiceTable {
             self.counts.names += 1;
         }
         self.counts.count(&row, 1);
+        self.callers.count(&row, 1);
         self.by_service.insert(&of_peer(peer, [&row.service_name, &row.node, &row.service_id]), instance.clone());
         if let Some(destination) = destination_of(&row) {
             self.by_destination.insert(&of_peer(peer, [destination, &row.node, &row.service_id]), instance.clone());
         }
         if let Some(old) = self.by_node.insert(&of_peer(peer, [&row.node, &row.service_id]), instance) {
             self.counts.count(&old.row, -1);
+            self.callers.count(&old.row, -1);
         }
     }
 
@@ -112,6 +116,7 @@ impl ServiceTable {
             self.by_destination.remove(&of_peer(peer, [destination, &row.node, &row.service_id]));
         }
         self.counts.count(row, -1);
+        self.callers.count(row, -1);
         if peer.is_local() && !self.has_instance_of(peer, &row.service_name) {
             self.counts.names -= 1;
         }
@@ -170,6 +175,7 @@ impl Transaction<'_> {
         self.add_kind_names(&instance.row);
         self.instance_changed(&instance.row);
         if let Some(old) = &old {
+            self.touch_links_of_instance(&old.row);
             self.names_removed(&old.row, Some(&instance.row));
         }
         self.update_gateways_of_instances(old.iter().chain([&instance]));
@@ -246,6 +252,7 @@ impl Transaction<'_> {
         self.touch_services(peer);
         self.changes.note(Change::AllServices(peer.folded()));
         self.touch_node(peer, &row.node);
+        self.touch_links_of_instance(row);
         self.touch_names_of(row);
         self.note_names_of(row);
     }

@@ -222,7 +222,7 @@ impl Transaction<'_> {
             self.put_gateway_row(row);
         }
         // Also needed if no service is behind the gateway, before or now.
-        self.touch_gateway(gateway);
+        self.touch_gateway(gateway, &kind);
         self.update_service_addresses(old, new)
     }
 
@@ -311,11 +311,12 @@ impl Transaction<'_> {
     }
 
     fn gateway_row_changed(&mut self, row: &GatewayService) {
-        self.touch_gateway(&row.gateway.name);
+        self.touch_gateway(&row.gateway.name, &row.gateway_kind);
         self.changes.note(Change::GatewayServices(folded(&row.service.name)));
     }
 
-    fn touch_gateway(&mut self, gateway: &GoStr) {
+    fn touch_gateway(&mut self, gateway: &GoStr, kind: &ServiceKind) {
+        self.touch_links_of_gateway(kind);
         self.tables.indexes.gateway_services = self.index;
         self.changes.note(Change::GatewayServices(folded(gateway)));
         self.changes.note(Change::AllGatewayServices);

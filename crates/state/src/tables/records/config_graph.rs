@@ -1,6 +1,6 @@
-//! Checks of a config entry's change against the other entries.
+//! Discovery chains, and the checks of a config entry's change against the other entries. One walk of the entries serves both.
 //!
-//! Consul makes these checks after the change is in the log, so every server must reach the same verdict. That includes the
+//! Consul makes the checks after the change is in the log, so every server must reach the same verdict. That includes the
 //! gaps: a change that breaks a chain which Consul does not look at is accepted. Of several broken chains Consul names any; this
 //! module names the first by name.
 //!
@@ -8,11 +8,16 @@
 //! Source: `config_entry.go`.
 
 mod affected; // chains, listeners and intentions that a change may break
-mod chain; // verdict on one discovery chain
+mod chain; // walk of one discovery chain
+mod compile; // a walked chain as proxies get it
+mod endpoints; // compiled resolvers and targets
 mod exports; // rules for services that peers may call
+mod overrides; // settings of one caller, and their hash
+mod read; // chains as answers
 mod references; // rules between two entries, without a chain
 mod resolution; // redirects, subsets and failover
 mod scope; // entries that count for one chain
+mod splits; // nested splitters as one
 mod target; // ends of a chain
 mod view; // entries before and after a change
 
@@ -21,6 +26,9 @@ use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind};
 use super::refusal::Verdict;
 use super::{RecordTables, refused};
 use affected::Affected;
+pub use chain::is_http;
+pub use read::ChainRead;
+pub use splits::SPLITS_BYTES_MAX;
 pub(super) use view::Proposal;
 use view::View;
 

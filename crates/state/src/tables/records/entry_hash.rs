@@ -150,7 +150,7 @@ fn byte_list(bytes: &[u8]) -> u64 {
     bytes.iter().map(|byte| fnv([*byte])).fold(0, pair)
 }
 
-fn field(name: impl AsRef<[u8]>, hash: u64) -> u64 {
+pub(super) fn field(name: impl AsRef<[u8]>, hash: u64) -> u64 {
     pair(fnv(name), hash)
 }
 
@@ -158,6 +158,6 @@ fn pair(first: u64, second: u64) -> u64 {
     fnv([first.to_le_bytes(), second.to_le_bytes()].as_flattened())
 }
 
-fn fnv(bytes: impl AsRef<[u8]>) -> u64 {
+pub(super) fn fnv(bytes: impl AsRef<[u8]>) -> u64 {
     bytes.as_ref().iter().fold(FNV_OFFSET, |hash, byte| hash.wrapping_mul(FNV_PRIME) ^ u64::from(*byte))
 }

@@ -1,4 +1,4 @@
-//! Verdict on one discovery chain: a router, then splitters, then resolvers. Source: `discoverychain/compile.go`.
+//! Walk of one discovery chain: a router, then splitters, then resolvers. Source: `discoverychain/compile.go`.
 //!
 //! Each splitter is visited once, however many paths lead to it. The order of visits decides which fault a refusal names.
 
@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::ServiceRoute;
+use proconsul_structs::discovery_chain::DiscoveryGraphNodeType::{self, Resolver, Router, Splitter};
 use proconsul_types::WireText;
 
 use super::DEFAULT;
@@ -15,16 +16,28 @@ use super::target::{Target, or};
 use super::view::View;
 use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 
+/// Datacenter in which Consul checks every change, whatever the name of its own is.
+const CHECKED_IN: &[u8] = b"dc1";
+
 /// Discovery chain without a fault.
 pub(super) struct Chain<'a> {
     pub(super) resolution: Resolution<'a>,
-    /// Splitters to which each step leads.
-    edges: BTreeMap<Step<'a>, Vec<Step<'a>>>,
+    /// Hops from each step: one for each of its routes or splits, in their order.
+    edges: BTreeMap<Step<'a>, Vec<Hop<'a>>>,
+}
+
+/// Place to which a route or split leads.
+#[derive(Clone, Copy)]
+pub(super) enum Hop<'a> {
+    /// Splitter of a service.
+    Splitter(&'a [u8]),
+    /// Target after all redirects.
+    End(Target<'a>),
 }
 
 /// Place at which traffic divides.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step<'a> {
+pub(super) enum Step<'a> {
     /// Start of the chain: its router, if it has one.
     Start,
     /// Splitter of a service.
@@ -32,10 +45,17 @@ enum Step<'a> {
 }
 
 impl<'a> Chain<'a> {
-    /// Walks the chain of a service, and refuses it at the first fault.
+    /// Walks the chain of a service to check a change.
     pub(super) fn of(view: View<'a>, service: &'a GoStr) -> Result<Self, WireText> {
+        Self::walk(Scope::of(view, service), CHECKED_IN)
+    }
+
+    /// Walks a chain as callers in a datacenter see it, and refuses it at the first fault.
+    pub(super) fn walk(scope: Scope<'a>, datacenter: &'a [u8]) -> Result<Self, WireText> {
+        let service = scope.service;
         refuse_if!(service.is_empty(), "serviceName is required");
-        let mut chain = Self { resolution: Resolution::new(Scope::of(view, service)), edges: BTreeMap::new() };
+        refuse_if!(datacenter.is_empty(), "evaluateInDatacenter is required");
+        let mut chain = Self { resolution: Resolution::new(scope, datacenter), edges: BTreeMap::new() };
         let router = chain.resolution.scope.router();
         if let Some(router) = router {
             chain.resolution.check_protocol(&router.name)?;
@@ -54,7 +74,12 @@ impl<'a> Chain<'a> {
 
     /// True if the chain has a router or a splitter.
     pub(super) fn divides_traffic(&self) -> bool {
-        !self.edges.is_empty() || self.resolution.scope.router().is_some()
+        self.edges.keys().any(|step| *step != Step::Start) || self.resolution.scope.router().is_some()
+    }
+
+    /// Hops from a step. The last one from the start takes all traffic that matches no route.
+    pub(super) fn hops(&self, from: Step<'a>) -> &[Hop<'a>] {
+        self.edges.get(&from).map_or(&[], Vec::as_slice)
     }
 
     /// Adds all that is behind one route, depth first.
@@ -63,11 +88,11 @@ impl<'a> Chain<'a> {
         let mut pending = vec![(Step::Start, interned, to.subset.is_empty())];
         while let Some((from, to, may_split)) = pending.pop() {
             let Some(splitter) = self.resolution.scope.splitter(to.service).filter(|_| may_split) else {
-                self.resolution.add(to)?;
+                self.edges.entry(from).or_default().push(Hop::End(self.resolution.add(to)?));
                 continue;
             };
             let step = Step::Splitter(to.service);
-            self.edges.entry(from).or_default().push(step);
+            self.edges.entry(from).or_default().push(Hop::Splitter(to.service));
             self.edges.entry(step).or_insert_with(|| {
                 pending.extend(splitter.splits.iter().flatten().rev().map(|split| {
                     let next = Target::of(or(split.service.as_bytes(), to.service), &split.service_subset);
@@ -81,31 +106,56 @@ impl<'a> Chain<'a> {
 
     /// Checks that no splitter leads back to itself. Takes each edge once, the last of a step first.
     fn check_acyclic(&self) -> Verdict {
-        let mut untaken = self.edges.clone();
+        let mut untaken: BTreeMap<_, _> = self.edges.iter().map(|(step, hops)| (*step, hops.iter())).collect();
         let (mut path, mut on_path) = (vec![Step::Start], BTreeSet::new());
         while let Some(step) = path.last() {
-            if let Some(next) = untaken.get_mut(step).and_then(Vec::pop) {
-                path.push(next);
-                refuse_if!(!on_path.insert(next), "detected circular reference: [{}]", self.describe(&path));
-            } else {
-                on_path.remove(step);
-                path.pop();
+            match untaken.get_mut(step).and_then(DoubleEndedIterator::next_back) {
+                Some(Hop::End(_)) => {}
+                Some(&Hop::Splitter(service)) => {
+                    let next = Step::Splitter(service);
+                    path.push(next);
+                    refuse_if!(!on_path.insert(next), "detected circular reference: [{}]", self.describe(&path));
+                }
+                None => {
+                    on_path.remove(step);
+                    path.pop();
+                }
             }
         }
         Ok(())
     }
 
     fn describe(&self, path: &[Step<'a>]) -> String {
-        let steps = path.iter().filter_map(|step| match step {
-            Step::Start => self.resolution.scope.router().map(|router| ("router", router.name.clone())),
-            Step::Splitter(service) => Some(("splitter", GoStr::from(*service))),
+        let keys = path.iter().filter_map(|step| match step {
+            Step::Start => self.resolution.scope.router().map(|it| node_key(&Router, &qualified(&it.name))),
+            Step::Splitter(service) => Some(Hop::Splitter(service).key()),
         });
-        steps.map(|(kind, name)| format!("{kind}:{name}.{DEFAULT}.{DEFAULT}")).collect::<Vec<_>>().join(" -> ")
+        keys.map(|key| key.to_string()).collect::<Vec<_>>().join(" -> ")
     }
 }
 
+impl Hop<'_> {
+    /// Key of the compiled node.
+    pub(super) fn key(self) -> GoStr {
+        match self {
+            Self::Splitter(service) => node_key(&Splitter, &qualified(service)),
+            Self::End(target) => node_key(&Resolver, &target.id()),
+        }
+    }
+}
+
+/// Key of a node in a compiled chain.
+pub(super) fn node_key(kind: &DiscoveryGraphNodeType, name: &[u8]) -> GoStr {
+    [&GoStr::from(kind), name].join(&b':').into()
+}
+
+/// Name of a service with namespace and partition.
+pub(super) fn qualified(service: &[u8]) -> GoStr {
+    [service, DEFAULT.as_bytes(), DEFAULT.as_bytes()].join(&b'.').into()
+}
+
 /// True for the protocols whose requests a proxy can tell apart.
-pub(super) fn is_http(protocol: &[u8]) -> bool {
+pub fn is_http(protocol: &[u8]) -> bool {
     matches!(protocol, b"http" | b"http2" | b"grpc")
 }
 

@@ -29,30 +29,44 @@ pub(super) struct Resolution<'a> {
     pub(super) scope: Scope<'a>,
     /// Protocol of the first service; empty before it.
     pub(super) protocol: GoStr,
+    /// Datacenter of targets that name none.
+    pub(super) datacenter: &'a [u8],
     named: BTreeMap<GoStr, Target<'a>>,
-    primary: BTreeMap<GoStr, Target<'a>>,
-    standby: BTreeSet<GoStr>,
+    /// End of the redirects of each target that was followed.
+    ends: BTreeMap<GoStr, Target<'a>>,
+    /// Ends of routes and splits.
+    pub(super) primary: BTreeMap<GoStr, Primary<'a>>,
+    standby: BTreeMap<GoStr, Target<'a>>,
+}
+
+/// End of a route or split.
+pub(super) struct Primary<'a> {
+    pub(super) target: Target<'a>,
+    /// Failover that holds for the target's subset.
+    pub(super) failover: Option<&'a ServiceResolverFailover>,
+    /// Ids of the failover's ends, in order.
+    pub(super) standbys: Vec<GoStr>,
 }
 
 impl<'a> Resolution<'a> {
-    pub(super) fn new(scope: Scope<'a>) -> Self {
-        Self {
-            scope,
-            protocol: GoStr::EMPTY,
-            named: BTreeMap::new(),
-            primary: BTreeMap::new(),
-            standby: BTreeSet::new(),
-        }
+    pub(super) fn new(scope: Scope<'a>, datacenter: &'a [u8]) -> Self {
+        let (named, ends, primary, standby) = Default::default();
+        Self { scope, protocol: GoStr::EMPTY, datacenter, named, ends, primary, standby }
     }
 
     /// Targets of the chain to which no failover leads.
     pub(super) fn regular_targets(&self) -> impl Iterator<Item = Target<'a>> {
-        self.primary.iter().filter(|(id, _)| !self.standby.contains(*id)).map(|(_, target)| *target)
+        self.primary.iter().filter(|(id, _)| !self.standby.contains_key(*id)).map(|(_, end)| end.target)
+    }
+
+    /// All targets of the chain, each once.
+    pub(super) fn targets(&self) -> impl Iterator<Item = Target<'a>> {
+        self.regular_targets().chain(self.standby.values().copied())
     }
 
     /// Completes a target. Ids are ambiguous (names may have dots, and a peer's has no subset): the first target keeps its id.
     pub(super) fn intern(&mut self, target: Target<'a>) -> Target<'a> {
-        let target = target.completed();
+        let target = target.completed(self.datacenter);
         *self.named.entry(target.id()).or_insert(target)
     }
 
@@ -71,47 +85,68 @@ impl<'a> Resolution<'a> {
         Ok(())
     }
 
-    /// Adds the destination of a route or split, and its failover. The failover of a failover does not count.
-    pub(super) fn add(&mut self, target: Target<'a>) -> Verdict {
+    /// Adds the destination of a route or split, and returns its end.
+    pub(super) fn add(&mut self, target: Target<'a>) -> Result<Target<'a>, WireText> {
         let start = self.intern(target);
-        let end = self.follow(start)?;
-        let is_new = self.primary.insert(end.id(), end).is_none();
-        let Some(resolver) = self.scope.resolver(end.service).filter(|_| is_new) else { return Ok(()) };
+        let target = self.follow(start)?;
+        let id = target.id();
+        if self.primary.contains_key(&id) {
+            return Ok(target);
+        }
+        let failover = self.failover(target)?;
+        let standbys = failover.map_or(Ok(Vec::new()), |failover| self.add_standbys(target, failover))?;
+        self.primary.insert(id, Primary { target, failover, standbys });
+        Ok(target)
+    }
+
+    fn failover(&self, end: Target<'a>) -> Result<Option<&'a ServiceResolverFailover>, WireText> {
+        let Some(resolver) = self.scope.resolver(end.service) else { return Ok(None) };
         let failover = resolver.failover.as_ref().and_then(|all| all.get(end.subset).or(all.get(WILDCARD.as_bytes())));
         let groups = [resolver.redirect.as_ref().map(|to| &to.sameness_group), failover.map(|to| &to.sameness_group)];
         let names_group = groups.iter().flatten().any(|group| !group.is_empty());
         refuse_if!(names_group, "sameness group missing for service {}", quoted(end.service));
-        let others: Vec<_> =
-            failover.into_iter().flat_map(standbys).map(|to| self.intern(to.inheriting(end))).collect();
-        for other in others.into_iter().filter(|other| other.id() != end.id()) {
-            let standby = self.follow(other)?;
-            self.standby.insert(standby.id());
-        }
-        Ok(())
+        Ok(failover)
     }
 
-    /// Follows redirects and default subsets to their end. No target is passed twice.
+    /// Adds the ends of a failover, and returns their ids. Their own failover does not count.
+    fn add_standbys(&mut self, end: Target<'a>, failover: &'a ServiceResolverFailover) -> Result<Vec<GoStr>, WireText> {
+        let others: Vec<_> = standbys(failover).into_iter().map(|to| self.intern(to.inheriting(end))).collect();
+        let mut ids = Vec::new();
+        for other in others.into_iter().filter(|other| *other != end) {
+            let standby = self.follow(other)?;
+            self.standby.insert(standby.id(), standby);
+            ids.push(standby.id());
+        }
+        Ok(ids)
+    }
+
+    /// Follows redirects and default subsets to their end. The whole chain passes no target twice.
     fn follow(&mut self, mut target: Target<'a>) -> Result<Target<'a>, WireText> {
         let (mut passed, mut path) = (BTreeSet::new(), Vec::new());
-        while !self.primary.contains_key(&target.id()) {
+        let end = loop {
+            let id = target.id();
+            if let Some(end) = self.ends.get(&id) {
+                break *end;
+            }
             if target.peer.is_empty() {
                 self.check_protocol(target.service)?;
             }
-            path.push(target.id().to_string());
-            refuse_if!(!passed.insert(target.id()), "detected circular resolver redirect: [{}]", path.join(" -> "));
+            path.push(id.to_string());
+            refuse_if!(!passed.insert(id), "detected circular resolver redirect: [{}]", path.join(" -> "));
             let resolver = self.scope.resolver(target.service);
             match resolver.and_then(|resolver| self.next_hop(target, resolver)) {
                 Some(next) => target = next,
-                None => return self.check_end(target, resolver).map(|()| target),
+                None => break self.check_end(target, resolver).map(|()| target)?,
             }
-        }
-        Ok(target)
+        };
+        self.ends.extend(passed.into_iter().map(|id| (id, end)));
+        Ok(end)
     }
 
     fn next_hop(&mut self, from: Target<'a>, resolver: &'a ServiceResolver) -> Option<Target<'a>> {
         let redirect = resolver.redirect.as_ref().filter(|to| to.sameness_group.is_empty());
         let redirected = redirect.map(|to| self.intern(target_of!(to).inheriting(from)));
-        redirected.filter(|to| to.id() != from.id()).or_else(|| {
+        redirected.filter(|to| *to != from).or_else(|| {
             let takes_default = from.subset.is_empty() && !resolver.default_subset.is_empty();
             takes_default.then(|| self.intern(Target::of(from.service, &resolver.default_subset).inheriting(from)))
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{
-    ConfigEntry, ConfigEntryKind, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter,
+    ConfigEntry, ConfigEntryKind, ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter,
 };
 
 use super::target::or;
@@ -19,6 +19,8 @@ pub(super) struct Scope<'a> {
     pub(super) service: &'a GoStr,
     split: BTreeSet<&'a [u8]>,
     resolved: BTreeSet<&'a [u8]>,
+    /// False if routers and splitters are passed over.
+    may_divide: bool,
 }
 
 impl<'a> Scope<'a> {
@@ -27,15 +29,47 @@ impl<'a> Scope<'a> {
         let split =
             reachable(view, &ConfigEntryKind::ServiceSplitter, routed.into_iter().map(GoStr::as_bytes).collect());
         let resolved = reachable(view, &ConfigEntryKind::ServiceResolver, split.iter().copied().collect());
-        Self { view, service, split, resolved }
+        Self { view, service, split, resolved, may_divide: true }
+    }
+
+    /// Passes over routers and splitters from now on. True if the chain would have begun with one.
+    pub(super) fn forbid_division(&mut self) -> bool {
+        let would_divide = self.router().is_some() || self.splitter(self.service).is_some();
+        self.may_divide = false;
+        would_divide
+    }
+
+    /// Kinds and names of all entries that count, whether or not they exist.
+    pub(super) fn keys(&self) -> impl Iterator<Item = (ConfigEntryKind, &'a [u8])> {
+        use ConfigEntryKind as Kind;
+        let own = self.service.as_bytes();
+        [(Kind::ProxyDefaults, GLOBAL.as_bytes()), (Kind::ServiceRouter, own), (Kind::ServiceDefaults, own)]
+            .into_iter()
+            .chain(self.split.iter().map(|&name| (Kind::ServiceSplitter, name)))
+            .chain(
+                self.resolved.iter().flat_map(|&name| [(Kind::ServiceResolver, name), (Kind::ServiceDefaults, name)]),
+            )
+    }
+
+    /// Peers that the resolvers name.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &'a GoStr> {
+        let named = self.resolvers().flat_map(|resolver| {
+            let standbys = resolver.failover.iter().flatten().flat_map(|(_, it)| it.targets.iter().flatten());
+            resolver.redirect.iter().map(|to| &to.peer).chain(standbys.map(|to| &to.peer))
+        });
+        named.filter(|peer| !peer.is_empty())
+    }
+
+    pub(super) fn global(&self) -> Option<&'a ProxyDefaults> {
+        find!(self.view, ProxyDefaults, GLOBAL.as_bytes()).map(|nested| &**nested)
     }
 
     pub(super) fn router(&self) -> Option<&'a ServiceRouter> {
-        find!(self.view, ServiceRouter, self.service)
+        find!(self.view, ServiceRouter, self.service).filter(|_| self.may_divide)
     }
 
     pub(super) fn splitter(&self, service: &[u8]) -> Option<&'a ServiceSplitter> {
-        find!(self.view, ServiceSplitter, service).filter(|_| self.split.contains(service))
+        find!(self.view, ServiceSplitter, service).filter(|_| self.may_divide && self.split.contains(service))
     }
 
     pub(super) fn resolver(&self, service: &[u8]) -> Option<&'a ServiceResolver> {
@@ -53,7 +87,7 @@ impl<'a> Scope<'a> {
 
     /// Protocol of a service, in lower case. Its own defaults hide those of all proxies even if they name no protocol.
     pub(super) fn protocol(&self, service: &[u8]) -> GoStr {
-        let global = || find!(self.view, ProxyDefaults, GLOBAL.as_bytes()).map(|all| &all.protocol);
+        let global = || self.global().map(|all| &all.protocol);
         let named = self.defaults(service).map(|own| &own.protocol).or_else(global);
         named.filter(|name| !name.is_empty()).map_or_else(|| GoStr::from("tcp"), |name| folded(name))
     }

@@ -5,11 +5,8 @@ use proconsul_msgpack::GoStr;
 use super::DEFAULT;
 use crate::tables::transaction::folded;
 
-/// Datacenter in which Consul checks every chain, whatever the name of its own is.
-const DATACENTER: &str = "dc1";
-
 /// Destination of traffic. An empty part is one that an entry leaves open.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Target<'a> {
     pub(super) service: &'a [u8],
     pub(super) subset: &'a [u8],
@@ -25,12 +22,12 @@ impl<'a> Target<'a> {
     }
 
     /// Fills the open parts of the location. A peer replaces all of it.
-    pub(super) fn completed(self) -> Self {
+    pub(super) fn completed(self, datacenter: &'a [u8]) -> Self {
         let default = DEFAULT.as_bytes();
         if !self.peer.is_empty() {
             return Self { namespace: default, partition: default, datacenter: &[], ..self };
         }
-        let datacenter = or(self.datacenter, DATACENTER.as_bytes());
+        let datacenter = or(self.datacenter, datacenter);
         Self { namespace: or(self.namespace, default), partition: or(self.partition, default), datacenter, ..self }
     }
 
@@ -55,6 +52,15 @@ impl<'a> Target<'a> {
             ([], _) => [subset, service, namespace, partition, datacenter].join(&b'.'),
             _ => [service, namespace, partition, b"external", peer].join(&b'.'),
         })
+    }
+
+    /// Server name by which proxies ask for a completed target. A peer's targets have none.
+    pub(super) fn sni(self, trust_domain: &[u8]) -> GoStr {
+        let Self { service, subset, namespace, partition, datacenter, peer: [] } = self else { return GoStr::EMPTY };
+        let (partition, scheme) =
+            if partition == DEFAULT.as_bytes() { (&[][..], "internal") } else { (partition, "internal-v1") };
+        let labels = [subset, service, namespace, partition, datacenter, scheme.as_bytes(), trust_domain];
+        labels.into_iter().filter(|label| !label.is_empty()).collect::<Vec<_>>().join(&b'.').into()
     }
 
     /// Parts that the target's certificate names.

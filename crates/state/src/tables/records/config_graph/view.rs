@@ -33,6 +33,10 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
+    pub(super) fn of(records: &'a RecordTables) -> Self {
+        Self { records, proposal: None }
+    }
+
     pub(super) fn after(records: &'a RecordTables, proposal: &'a Proposal<'a>) -> Self {
         Self { records, proposal: Some(proposal) }
     }

@@ -1,0 +1,159 @@
+//! Templates: prepared queries whose texts are filled in from the name that a caller asks for.
+
+use std::borrow::Cow;
+use std::fmt::Arguments;
+use std::sync::Arc;
+
+use proconsul_bexpr::{GoRegex, GoRegexError};
+use proconsul_hil::{Scope, TemplateError};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::List;
+use proconsul_structs::prepared_query::{PreparedQuery, QueryTemplateType, ServiceQuery};
+
+/// Length of a template's regular expression in bytes, at most.
+pub const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
+/// Length of all texts with interpolations in one template, before and after they are filled in, at most.
+pub const TEMPLATE_TEXT_BYTES_MAX: usize = 256 * 1024;
+
+/// Fault of a template.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Flaw {
+    /// Consul refuses the template too, with this text.
+    #[error("{0}")]
+    Malformed(String),
+    /// The template exceeds a limit that Consul lacks.
+    #[error("{0}")]
+    TooLarge(String),
+}
+
+impl Flaw {
+    fn of(error: &TemplateError, context: Arguments<'_>) -> Self {
+        let text = format!("{context}: {error}");
+        if error.exceeds_limit() { Self::TooLarge(text) } else { Self::Malformed(text) }
+    }
+}
+
+/// Checked template, with its regular expression compiled.
+#[derive(Debug)]
+pub(super) struct Template {
+    query: Arc<PreparedQuery>,
+    pattern: Option<GoRegex>,
+}
+
+impl PartialEq for Template {
+    fn eq(&self, other: &Self) -> bool {
+        self.query == other.query
+    }
+}
+
+impl Template {
+    /// Checks the syntax, and that the template can be filled in for its own name.
+    pub(super) fn compile(query: &Arc<PreparedQuery>) -> Result<Self, Flaw> {
+        if let QueryTemplateType::Unknown(word) = &query.template.template_type {
+            return Err(Flaw::Malformed(format!("Bad Template.Type '{word}'")));
+        }
+        let mut bytes = 0;
+        each_interpolated(&mut query.service.clone(), |path, text| {
+            count(&mut bytes, text)?;
+            parse(path, text).map(drop)
+        })?;
+        let template = Self { query: Arc::clone(query), pattern: pattern(&query.template.regexp)? };
+        template.render(&query.name, &GoStr::EMPTY)?;
+        Ok(template)
+    }
+
+    /// Fills the template in for a name, and for the network segment of the caller's agent.
+    pub(super) fn render(&self, name: &GoStr, segment: &GoStr) -> Result<PreparedQuery, Flaw> {
+        let full = &*name.to_str_lossy();
+        let groups = self.pattern.as_ref().map(|pattern| pattern.submatches(full)).unwrap_or_default();
+        let scope = Asked { full, prefix: &self.query.name.to_str_lossy(), segment: &segment.to_str_lossy(), groups };
+        let (mut query, mut bytes) = (PreparedQuery::clone(&self.query), 0);
+        each_interpolated(&mut query.service, |path, text| {
+            let failed = |error| Flaw::of(&error, format_args!("Bad evaluation for '{text}' in Service.{path}"));
+            *text = parse(path, text)?.render(&scope).map_err(failed)?.into();
+            count(&mut bytes, text)
+        })?;
+        if query.template.remove_empty_tags {
+            query.service.tags.get_or_insert_default().retain(|tag| !tag.is_empty());
+        }
+        Ok(query)
+    }
+}
+
+/// Variables of one rendering.
+struct Asked<'a> {
+    full: &'a str,
+    prefix: &'a str,
+    segment: &'a str,
+    groups: Vec<&'a str>,
+}
+
+impl Scope for Asked<'_> {
+    fn variable(&self, name: &str) -> Option<Cow<'_, str>> {
+        Some(Cow::Borrowed(match name {
+            "name.full" => self.full,
+            "name.prefix" => self.prefix,
+            // As in Consul, letter case counts here, though not in the search for the template.
+            "name.suffix" => self.full.strip_prefix(self.prefix).unwrap_or(self.full),
+            "agent.segment" => self.segment,
+            _ => return None,
+        }))
+    }
+
+    fn call(&self, function: &str, argument: i64) -> Option<Cow<'_, str>> {
+        let group = usize::try_from(argument).ok().and_then(|number| self.groups.get(number).copied());
+        (function == "match").then(|| group.unwrap_or_default().into())
+    }
+}
+
+fn parse(path: Arguments<'_>, text: &GoStr) -> Result<proconsul_hil::Template, Flaw> {
+    proconsul_hil::Template::parse(&text.to_str_lossy())
+        .map_err(|error| Flaw::of(&error, format_args!("Bad format '{text}' in Service.{path}")))
+}
+
+fn count(bytes: &mut usize, text: &GoStr) -> Result<(), Flaw> {
+    *bytes += text.len();
+    if *bytes > TEMPLATE_TEXT_BYTES_MAX {
+        return Err(Flaw::TooLarge(format!("the template's texts are longer than {TEMPLATE_TEXT_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+fn pattern(source: &GoStr) -> Result<Option<GoRegex>, Flaw> {
+    if source.len() > TEMPLATE_REGEXP_BYTES_MAX {
+        return Err(Flaw::TooLarge(format!("Bad Regexp: it is longer than {TEMPLATE_REGEXP_BYTES_MAX} bytes")));
+    }
+    (!source.is_empty()).then(|| GoRegex::new(source)).transpose().map_err(|error| {
+        let text = format!("Bad Regexp: {error}");
+        if error == GoRegexError::TooBig { Flaw::TooLarge(text) } else { Flaw::Malformed(text) }
+    })
+}
+
+/// Visits each text that has a `$`, with its path, in the order of Consul's fields.
+fn each_interpolated(
+    query: &mut ServiceQuery,
+    mut visit: impl FnMut(Arguments<'_>, &mut GoStr) -> Result<(), Flaw>,
+) -> Result<(), Flaw> {
+    let mut visit =
+        |path: Arguments<'_>, text: &mut GoStr| if text.contains(&b'$') { visit(path, text) } else { Ok(()) };
+    visit(format_args!("Service"), &mut query.service)?;
+    visit(format_args!("SamenessGroup"), &mut query.sameness_group)?;
+    for (n, name) in numbered(&mut query.failover.datacenters) {
+        visit(format_args!("Failover.Datacenters[{n}]"), name)?;
+    }
+    for (n, target) in numbered(&mut query.failover.targets) {
+        visit(format_args!("Failover.Targets[{n}].Peer"), &mut target.peer)?;
+        visit(format_args!("Failover.Targets[{n}].Datacenter"), &mut target.datacenter)?;
+    }
+    numbered(&mut query.ignore_check_ids).try_for_each(|(n, id)| visit(format_args!("IgnoreCheckIDs[{n}]"), id))?;
+    visit(format_args!("Near"), &mut query.near)?;
+    numbered(&mut query.tags).try_for_each(|(n, tag)| visit(format_args!("Tags[{n}]"), tag))?;
+    for (field, meta) in [("NodeMeta", &mut query.node_meta), ("ServiceMeta", &mut query.service_meta)] {
+        meta.iter_mut().flatten().try_for_each(|(key, value)| visit(format_args!("{field}[{key}]"), value))?;
+    }
+    visit(format_args!("Peer"), &mut query.peer)
+}
+
+fn numbered<T>(list: &mut List<T>) -> impl Iterator<Item = (usize, &mut T)> {
+    list.iter_mut().flatten().enumerate()
+}
