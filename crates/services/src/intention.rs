@@ -56,7 +56,8 @@ fn demand_mesh(services: &Services) -> Result<(), Fault> {
     Ok(())
 }
 
-fn in_mesh<Request>(services: &Services, _: &mut Request) -> Result<Route, Fault> {
+/// Router that refuses every call while there is no service mesh.
+pub(crate) fn in_mesh<Request>(services: &Services, _: &mut Request) -> Result<Route, Fault> {
     demand_mesh(services).map(|()| Route::AsSent)
 }
 

@@ -16,10 +16,12 @@ mod config_entry; // ConfigEntry: settings of the mesh by kind and name
 pub mod connect; // ConnectCA: the certificate authority of the service mesh
 mod context; // server state and traits that services depend on
 mod coordinate; // Coordinate: network coordinates of nodes
+mod discovery_chain; // DiscoveryChain: compiled routes, splits and resolvers
 pub mod duties; // duties of a leader that this server lacks
 mod echo; // errors that repeat the caller's input
 pub mod events; // events of state changes, by topic and subject
 mod features; // settings of ACLs and of the service mesh
+mod federation; // FederationState: mesh gateways of each datacenter
 mod filter; // fields that filter expressions can select
 mod fragments; // cache of encoded list elements
 pub mod gossip; // trait for the gossip of a server
@@ -31,6 +33,7 @@ pub mod members; // members of the datacenter's pool as catalog entries
 mod near; // sorts answers by network distance
 mod operator; // Operator: Raft, autopilot and usage counts
 mod own_calls; // calls that a server makes itself
+mod prepared_query; // PreparedQuery: stored searches for healthy instances
 mod read_waiters; // tasks that wait for a change in the store
 mod reads; // catalog reads for other parts of this process
 mod replication; // rounds that copy records from the primary datacenter
@@ -42,6 +45,7 @@ mod status; // Status: leader and peers
 #[cfg(test)]
 mod stub; // test stub of a leader that does not write
 mod timed; // records the duration of calls
+mod topology; // methods of Internal that tell which services call which
 mod txn; // Txn: transactions
 mod visible; // ACL filters for the catalog
 mod write; // methods that append to the log
@@ -60,6 +64,7 @@ use gossip::Gossip;
 pub use internal::MANUAL_VIRTUAL_IPS_MAX;
 pub use operator::{Consensus, ConsensusFuture, SoleServer, register_consensus};
 pub use own_calls::{Entrance, OwnCalls};
+pub use prepared_query::QUERY_NOT_FOUND;
 use proconsul_netrpc::Registry;
 pub use read_waiters::{ReadWaiters, WAITING_MAX, Waiter};
 pub use reads::{Reader, Reads};

@@ -71,6 +71,10 @@ impl Services {
         acl::records::register(rpc, self);
         crate::config_entry::register(rpc, self);
         crate::intention::register(rpc, self);
+        crate::discovery_chain::register(rpc, self);
+        crate::federation::register(rpc, self);
+        crate::prepared_query::register(rpc, self);
+        crate::topology::register(rpc, self);
     }
 
     /// Work of the leader, in the order in which Consul starts it.
@@ -78,6 +82,7 @@ impl Services {
         let mut duties = acl::records::duties(self);
         duties.push(crate::config_entry::duty(self));
         duties.extend(crate::connect::duties(self));
+        duties.extend(crate::federation::duties(self));
         duties
     }
 

@@ -144,7 +144,7 @@ fn also(request: &ServiceSpecificRequest, at: &Snapshot) -> u64 {
 }
 
 /// Node name of an instance, and the peer that it was imported from.
-fn node_and_peer(one: &CheckServiceNode) -> (&GoStr, &GoStr) {
+pub(crate) fn node_and_peer(one: &CheckServiceNode) -> (&GoStr, &GoStr) {
     static UNNAMED: GoStr = GoStr::EMPTY;
     one.node.as_ref().map_or((&UNNAMED, &UNNAMED), |node| (&node.node, &node.peer_name))
 }

@@ -1,0 +1,111 @@
+//! Datacenters and peers that are asked when a query finds no instance here.
+use std::collections::HashMap;
+
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    methods::prepared_query::ExecuteRemote,
+    prepared_query::{
+        PreparedQuery, PreparedQueryExecuteRemoteRequest, PreparedQueryExecuteRequest,
+        PreparedQueryExecuteResponse as Response, QueryFailoverOptions,
+    },
+};
+
+use crate::Services;
+
+/// Most targets that one execution asks. Each call carries the whole query.
+const FAILOVERS_MAX: usize = 256;
+
+/// Place in which a query is run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Target<'a> {
+    Datacenter(&'a GoStr),
+    /// The instances that this datacenter has imported from a peer.
+    Peer(&'a GoStr),
+}
+
+/// Asks one target after another until one has instances. `reply` is the local answer; a target that fails is passed over.
+pub(super) async fn run(
+    services: &Services,
+    query: &PreparedQuery,
+    request: &PreparedQueryExecuteRequest,
+    mut reply: Response,
+) -> Response {
+    let here = &services.context.datacenter;
+    let mut others = services.context.datacenters.as_ref().map(|all| all.by_distance()).unwrap_or_default();
+    others.retain(|name| name != here);
+    for (failovers, target) in (1..).zip(targets(&query.service.failover, &others)) {
+        reply = match services.calls.call::<ExecuteRemote>(&remote_request(query, request, target, here)).await {
+            Ok(answer) => Response { failovers, ..answer },
+            Err(fault) => {
+                tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");
+                Response { failovers, nodes: None, ..reply }
+            }
+        };
+        if reply.nodes.as_ref().is_some_and(|nodes| !nodes.is_empty()) {
+            break;
+        }
+    }
+    reply
+}
+
+fn remote_request(
+    query: &PreparedQuery,
+    request: &PreparedQueryExecuteRequest,
+    target: Target<'_>,
+    here: &GoStr,
+) -> PreparedQueryExecuteRemoteRequest {
+    let (datacenter, peer) = match target {
+        Target::Datacenter(name) => (name.clone(), GoStr::EMPTY),
+        Target::Peer(name) => (here.clone(), name.clone()),
+    };
+    let mut query = query.clone();
+    query.service.peer = peer;
+    let (limit, connect, query_options) = (request.limit, request.connect, request.query_options.clone());
+    PreparedQueryExecuteRemoteRequest { datacenter, query, limit, connect, query_options }
+}
+
+/// Targets in order: the nearest datacenters, then the listed places. `others` has the known datacenters, the nearest first.
+fn targets<'a>(options: &'a QueryFailoverOptions, others: &'a [GoStr]) -> Vec<Target<'a>> {
+    let nearest = usize::try_from(options.nearest_n).unwrap_or(0);
+    let ranks: HashMap<&GoStr, usize> = others.iter().zip(0..).collect();
+    let farther = |name: &'a GoStr| (*ranks.get(name)? >= nearest).then_some(Target::Datacenter(name));
+    let listed = options.datacenters.iter().flatten().filter_map(farther);
+    let mixed = options.targets.iter().flatten().filter_map(|to| {
+        let is_known = to.datacenter.is_empty() || ranks.contains_key(&to.datacenter);
+        if to.peer.is_empty() { farther(&to.datacenter) } else { is_known.then_some(Target::Peer(&to.peer)) }
+    });
+    others.iter().take(nearest).map(Target::Datacenter).chain(listed).chain(mixed).take(FAILOVERS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_structs::prepared_query::QueryFailoverTarget;
+
+    use super::*;
+
+    fn order(nearest_n: i64, datacenters: &[&str], places: &[(&str, &str)]) -> Vec<String> {
+        let place = |&(name, peer): &(&str, &str)| QueryFailoverTarget { datacenter: name.into(), peer: peer.into() };
+        let options = QueryFailoverOptions {
+            nearest_n,
+            datacenters: Some(datacenters.iter().copied().map(GoStr::from).collect()),
+            targets: Some(places.iter().map(place).collect()),
+            ..QueryFailoverOptions::default()
+        };
+        let shown = |target| match target {
+            Target::Datacenter(name) => name.to_string(),
+            Target::Peer(name) => format!("peer {name}"),
+        };
+        let others = ["near", "mid", "far"].map(GoStr::from);
+        targets(&options, &others).into_iter().map(shown).collect()
+    }
+
+    #[test]
+    fn the_nearest_come_first_and_unknown_datacenters_are_left_out() {
+        assert_eq!(order(0, &[], &[]), [""; 0]);
+        assert_eq!(order(9, &[], &[]), ["near", "mid", "far"]);
+        assert_eq!(order(1, &["far", "near", "lost", "", "mid"], &[]), ["near", "far", "mid"]);
+        let places = [("", "a"), ("far", ""), ("lost", "b"), ("", ""), ("mid", "c")];
+        assert_eq!(order(0, &[], &places), ["peer a", "far", "peer c"]);
+        assert_eq!(order(0, &["far"; 1000], &[]).len(), FAILOVERS_MAX);
+    }
+}

@@ -1,0 +1,37 @@
+//! Services that intentions let a service call, or be called by.
+use std::collections::BTreeSet;
+
+use proconsul_entries::intentions::{Decisions, Target};
+use proconsul_msgpack::GoStr;
+use proconsul_state::{RecordTable, Watch};
+use proconsul_structs::service::ServiceKind;
+
+use super::Survey;
+
+/// Names that a transparent proxy could call. A virtual address counts as a service: a resolver alone may stand behind it.
+pub(super) fn callees(survey: &mut Survey<'_>, target: Target) -> BTreeSet<GoStr> {
+    if target == Target::Destination {
+        return names_of(survey, &[ServiceKind::Destination]);
+    }
+    let mut names = names_of(survey, &[ServiceKind::Typical]);
+    survey.watches.add(|| Watch::Records(RecordTable::VirtualIps));
+    let addresses = survey.note((survey.at.indexes.virtual_ips, survey.at.all_virtual_ips()));
+    names.extend(addresses.map(|address| address.service.service_name.name));
+    names
+}
+
+/// Names that could call a service.
+pub(super) fn callers(survey: &mut Survey<'_>) -> BTreeSet<GoStr> {
+    names_of(survey, &[ServiceKind::Typical, ServiceKind::IngressGateway])
+}
+
+/// Keeps the other services with which at least some requests are allowed. The servers' own service is not in the mesh.
+pub(super) fn among(mut names: BTreeSet<GoStr>, own: &GoStr, decisions: &Decisions<'_>) -> BTreeSet<GoStr> {
+    names.retain(|name| name != own && name != "consul" && decisions.decide(name, true).allowed);
+    names
+}
+
+fn names_of(survey: &mut Survey<'_>, kinds: &[ServiceKind]) -> BTreeSet<GoStr> {
+    let rows = kinds.iter().flat_map(|kind| survey.read(|at, watches| at.names_of_kind(kind, watches)));
+    rows.map(|row| row.name.clone()).collect()
+}
