@@ -1,7 +1,9 @@
 //! Trait and types of catalog lookups.
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use proconsul_structs::{Shared, health::CheckServiceNode, node::Node, service::ServiceNode};
+use proconsul_structs::{
+    Shared, health::CheckServiceNode, node::Node, prepared_query::PreparedQueryExecuteResponse, service::ServiceNode,
+};
 
 /// Lookup of a service's instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +33,20 @@ pub struct NodeLookup {
     pub datacenter: String,
     /// The peer that it was imported from; empty: none.
     pub peer: String,
+}
+
+/// Execution of a prepared query.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct QueryLookup {
+    /// The query's name or id.
+    pub query: String,
+    /// Datacenter that has the query.
+    pub datacenter: String,
+    /// The client's network, if the request's options name one.
+    pub subnet: Option<IpAddr>,
+    /// True if an alias led here. The client's address then does not count.
+    pub is_alias: bool,
 }
 
 /// Reason why a lookup has no answer.
@@ -73,4 +89,12 @@ pub trait Catalog {
     /// # Errors
     /// They cannot be looked up.
     fn instances_at(&self, address: &str) -> Result<Vec<Shared<ServiceNode>>, LookupError>;
+
+    /// The result of a prepared query; `None` if there is no such query.
+    ///
+    /// # Errors
+    /// It cannot be executed.
+    fn prepared_query(&self, _: &QueryLookup) -> Result<Option<PreparedQueryExecuteResponse>, LookupError> {
+        Ok(None)
+    }
 }

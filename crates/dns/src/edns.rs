@@ -1,4 +1,6 @@
 //! Options of a message: EDNS, and the client's network (ECS) that a resolver passes on.
+use std::net::IpAddr;
+
 use crate::Unreadable;
 
 const ADDRESS_OPTION: u16 = 8;
@@ -17,6 +19,8 @@ pub struct Edns {
 pub struct Subnet {
     family: u16,
     prefix_len: u8,
+    /// Length of the prefix for which an answer holds; 0: it holds for every client.
+    scope: u8,
     address: Vec<u8>,
 }
 
@@ -35,16 +39,27 @@ impl Subnet {
         }
         let mut address = address.to_vec();
         address.resize(len.into(), 0);
-        Ok(Self { family, prefix_len: *prefix_len, address })
+        Ok(Self { family, prefix_len: *prefix_len, scope: 0, address })
     }
 
-    /// Writes the option with scope 0, by which the answer holds for every client. The address has only the bytes that the prefix needs.
+    /// Returns the address; `None` for an unknown client.
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        let four = <[u8; 4]>::try_from(&*self.address).map(IpAddr::from);
+        four.or_else(|_| <[u8; 16]>::try_from(&*self.address).map(IpAddr::from)).ok()
+    }
+
+    /// Returns the option of an answer, which may hold for this network only.
+    pub(crate) fn answered(&self, is_specific: bool) -> Self {
+        Self { scope: if is_specific { self.prefix_len } else { 0 }, ..self.clone() }
+    }
+
+    /// Writes the option. The address has only the bytes that the prefix needs.
     pub(crate) fn write(&self, to: &mut Vec<u8>) {
         let whole = self.prefix_len.div_ceil(8);
         to.extend(ADDRESS_OPTION.to_be_bytes());
         to.extend((4 + u16::from(whole)).to_be_bytes());
         to.extend(self.family.to_be_bytes());
-        to.extend([self.prefix_len, 0]);
+        to.extend([self.prefix_len, self.scope]);
         let kept = self.address.iter().zip(0..whole).map(|(byte, at)| {
             let bits = self.prefix_len.saturating_sub(at * 8).min(8);
             byte & !(0xFF_u16 >> bits) as u8

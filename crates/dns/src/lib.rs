@@ -14,7 +14,7 @@ mod text; // error texts for messages that cannot be read
 mod trim; // truncation of answers that are too long for their transport
 mod write; // encoder of messages
 
-pub use catalog::{Catalog, LookupError, NodeLookup, ServiceLookup};
+pub use catalog::{Catalog, LookupError, NodeLookup, QueryLookup, ServiceLookup};
 pub use read::{Question, Request};
 pub use record::record_type;
 pub use respond::{Moment, Transport, respond};

@@ -4,7 +4,7 @@ mod nodes; // records of nodes
 mod reverse; // reverse lookups
 mod services; // records of instances
 
-use std::collections::HashMap;
+use std::{collections::HashMap, net::IpAddr};
 
 use crate::{
     Catalog, LookupError, Request, Settings, name,
@@ -50,6 +50,8 @@ pub fn respond<C: Catalog>(
         shuffle: Shuffle::new(now.seed),
         resolved: HashMap::new(),
         has_edns: request.edns.is_some(),
+        subnet: request.edns.as_ref().and_then(|edns| edns.subnet.as_ref()?.address()),
+        is_specific: false,
     };
     let mut response = reply(request, !settings.disable_compression);
     match zone_of(settings, request) {
@@ -156,6 +158,10 @@ struct Responder<'a, C> {
     /// Records of names that were resolved, by name and depth: many instances may share one name.
     resolved: HashMap<(String, u8), Vec<Record>>,
     has_edns: bool,
+    /// The client's network, from the request's options.
+    subnet: Option<IpAddr>,
+    /// True if the answer holds only for the client's network: a prepared query may sort by it.
+    is_specific: bool,
 }
 
 impl<C: Catalog> Responder<'_, C> {
@@ -187,10 +193,11 @@ impl<C: Catalog> Responder<'_, C> {
         Record { name: domain.to_owned(), ttl: soa.min_ttl, data: Data::Soa(Box::new(data)) }
     }
 
-    /// Adds options to the answer if the request has any. Answers hold for every client alike.
-    fn add_options(request: &Request, response: &mut Message) {
+    /// Adds options to the answer if the request has any.
+    fn add_options(&self, request: &Request, response: &mut Message) {
         if let Some(edns) = &request.edns {
-            let data = Data::Opt { udp_size: edns.udp_size, subnet: edns.subnet.clone() };
+            let subnet = edns.subnet.as_ref().map(|subnet| subnet.answered(self.is_specific));
+            let data = Data::Opt { udp_size: edns.udp_size, subnet };
             response.additional.push(Record { name: ".".into(), ttl: 0, data });
         }
     }

@@ -140,7 +140,7 @@ impl Surfaces {
         let resource_watches = Arc::new(Watches::default());
         let resources = Resources::new(&deps.context, Arc::clone(&resource_watches)).in_cluster(cluster.clone());
         let resources = ResourceServiceServer::new(resources);
-        let dns = DnsServiceServer::new(Dns::new(deps));
+        let dns = DnsServiceServer::new(Dns::new(services, &deps.dns));
         let read_waiters = Arc::new(ReadWaiters::default());
         deps.context.store.follow(&read_waiters);
         let connect_ca = ConnectCaServiceServer::new(ConnectCa::new(services, &read_waiters));

@@ -3,7 +3,7 @@ use std::net::IpAddr;
 
 use super::{DEPTH_MAX, Failure, Query, Responder, Sections};
 use crate::{
-    Catalog, NodeLookup, Place, Request, ServiceLookup, Target, name,
+    Catalog, NodeLookup, Place, QueryLookup, Request, ServiceLookup, Target, name,
     record::{Code, Data, Message, Record, bits, record_type},
     target,
 };
@@ -37,7 +37,7 @@ impl<C: Catalog> Responder<'_, C> {
                 });
             }
         }
-        Self::add_options(request, response);
+        self.add_options(request, response);
     }
 
     /// Looks up the object that a name refers to, and adds its records.
@@ -74,8 +74,11 @@ impl<C: Catalog> Responder<'_, C> {
                 let (datacenter, peer) = self.datacenter_and_peer(place);
                 self.node(query, &NodeLookup { node, datacenter, peer }, to)
             }
-            // There are no prepared queries yet: none has this name.
-            Target::Query { .. } => Err(Failure::NotFound),
+            Target::Query { name, datacenter } => {
+                let (datacenter, is_alias) =
+                    (self.datacenter(Place { datacenter, peer: None }), query.depth < DEPTH_MAX);
+                self.prepared(query, &QueryLookup { query: name, datacenter, subnet: self.subnet, is_alias }, to)
+            }
             Target::Address(address) => {
                 let (data, its_type) = match address {
                     IpAddr::V4(address) => (Data::A(address), record_type::A),

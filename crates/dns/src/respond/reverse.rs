@@ -27,7 +27,7 @@ impl<C: Catalog> Responder<'_, C> {
                 response.authority.push(self.soa(&question.name));
             }
         }
-        Self::add_options(request, response);
+        self.add_options(request, response);
     }
 
     fn node_at(&self, asked: Option<IpAddr>) -> Option<String> {

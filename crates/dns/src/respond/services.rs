@@ -1,14 +1,14 @@
 //! Records of instances.
 use std::{collections::HashSet, net::IpAddr};
 
-use proconsul_structs::{health::CheckServiceNode, node::Node, service::NodeService};
+use proconsul_structs::{GoDuration, health::CheckServiceNode, node::Node, service::NodeService};
 
 use super::{
     Failure, Query, Responder, Sections,
     nodes::{canonical_name, metadata},
 };
 use crate::{
-    Catalog, ServiceLookup,
+    Catalog, QueryLookup, ServiceLookup,
     addresses::{self, address, address_data, to_hex, weight},
     name,
     record::{Data, Record, record_type},
@@ -46,11 +46,37 @@ impl<C: Catalog> Responder<'_, C> {
         to: &mut Sections,
     ) -> Result<(), Failure> {
         let mut found = self.catalog.instances(lookup)?;
+        self.shuffle.list(&mut found);
+        self.add_instances(query, &found, self.settings.ttl_of(&lookup.service), to)
+    }
+
+    /// Answers with the instances that a prepared query finds, in its order. Its time to live goes before the service's.
+    pub(super) fn prepared(
+        &mut self,
+        query: Query<'_>,
+        lookup: &QueryLookup,
+        to: &mut Sections,
+    ) -> Result<(), Failure> {
+        let result = self.catalog.prepared_query(lookup)?.ok_or(Failure::NotFound)?;
+        let ttl = match GoDuration::parse_as_go(&result.dns.ttl) {
+            Ok(GoDuration(nanoseconds)) => (nanoseconds / 1_000_000_000) as u32,
+            Err(_) => self.settings.ttl_of(&result.service.to_str_lossy()),
+        };
+        let found = result.nodes.unwrap_or_default();
+        self.is_specific |= !lookup.is_alias && !found.is_empty();
+        self.add_instances(query, &found, ttl, to)
+    }
+
+    fn add_instances(
+        &mut self,
+        query: Query<'_>,
+        found: &[CheckServiceNode],
+        ttl: u32,
+        to: &mut Sections,
+    ) -> Result<(), Failure> {
         if found.is_empty() {
             return Err(Failure::NotFound);
         }
-        self.shuffle.list(&mut found);
-        let ttl = self.settings.ttl_of(&lookup.service);
         let instances = found.iter().filter_map(Instance::of);
         if query.record_type == record_type::SRV {
             self.add_srv_records(query, instances, ttl, to);

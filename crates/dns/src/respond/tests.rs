@@ -6,11 +6,12 @@ use proconsul_structs::{
     check::HealthCheck,
     health::CheckServiceNode,
     node::Node,
+    prepared_query::{PreparedQueryExecuteResponse, QueryDnsOptions},
     service::{NodeService, ServiceNode},
 };
 
 use super::*;
-use crate::{Domains, NodeLookup, ServiceLookup};
+use crate::{Domains, NodeLookup, QueryLookup, ServiceLookup};
 
 /// A catalog of a few nodes and services. `denied` cannot be looked up, and `dc1` is the only datacenter.
 #[derive(Default)]
@@ -35,6 +36,21 @@ fn known(name: &str, datacenter: &str) -> Result<(), LookupError> {
 }
 
 impl Catalog for Few {
+    /// A query's name is `<service>-<time to live>`. An instance in the client's network comes first.
+    fn prepared_query(&self, lookup: &QueryLookup) -> Result<Option<PreparedQueryExecuteResponse>, LookupError> {
+        let Some((service, ttl)) = lookup.query.split_once('-') else { return Ok(None) };
+        let datacenter = lookup.datacenter.clone();
+        let mut nodes = self.instances(&ServiceLookup { service: service.into(), datacenter, ..Default::default() })?;
+        nodes.sort_by_key(|one| one.node.as_ref().unwrap().address.to_string().parse().ok() != lookup.subnet);
+        let dns = QueryDnsOptions { ttl: ttl.into() };
+        Ok(Some(PreparedQueryExecuteResponse {
+            service: service.into(),
+            nodes: Some(nodes),
+            dns,
+            ..Default::default()
+        }))
+    }
+
     fn instances(&self, lookup: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError> {
         known(&lookup.service, &lookup.datacenter)?;
         let named =
@@ -302,4 +318,35 @@ fn a_name_that_does_not_exist_is_answered_as_recorded() {
     expected.extend(b"\xc0\x1b\0\x06\0\x01\0\0\0\0\0\x26\x02ns\xc0\x1b\x0ahostmaster\xc0\x1b");
     expected.extend(b"****\0\0\x0e\x10\0\0\x02\x58\0\x01\x51\x80\0\0\0\0");
     assert_eq!(written, expected);
+}
+
+#[test]
+fn a_prepared_query_has_its_own_time_to_live_or_that_of_its_service() {
+    let mut settings = Settings::default();
+    settings.service_ttl.extend([("web".to_owned(), std::time::Duration::from_secs(7))]);
+    let ask = |name: &str| lines(&settings, &few(), name, record_type::A);
+    assert_eq!(ask("web-1m.query.consul")[1], "= web-1m.query.consul. 60 A 10.0.0.1");
+    assert_eq!(ask("web-0s.query.dc1.consul")[1], "= web-0s.query.dc1.consul. 0 A 10.0.0.1");
+    assert_eq!(ask("web-.query.consul")[1], "= web-.query.consul. 7 A 10.0.0.1");
+    assert_eq!(ask("denied-1s.query.consul"), ["Server Failure"]);
+    for name in ["unknown.query.consul", "empty-1s.query.consul", "web-1s.query.dc9.consul"] {
+        assert_eq!(ask(name)[0], "Non-Existent Domain", "{name}");
+    }
+}
+
+#[test]
+fn the_order_of_a_prepared_query_stays_and_holds_only_for_the_clients_network() {
+    let catalog =
+        Few((1..=5).map(|n| instance(node(&format!("n{n}"), &format!("10.0.0.{n}")), "web", "", 80)).collect());
+    let ask = |name| {
+        let mut request = request(name, record_type::A, None);
+        request.edns = crate::edns::Edns::read(4096, &[0, 8, 0, 8, 0, 1, 32, 0, 10, 0, 0, 4]).ok();
+        respond(&Settings::default(), &catalog, Transport::Tcp, &request, NOW)
+    };
+    let read = Read::from_vec(&ask("web-1s.query.consul")).unwrap();
+    let addresses: Vec<_> = read.answers().iter().map(|record| record.data().to_string()).collect();
+    assert_eq!(addresses, [4, 1, 2, 3, 5].map(|n| format!("10.0.0.{n}")));
+    for (name, scope) in [("web-1s.query.consul", 32), ("empty-1s.query.consul", 0), ("web.service.consul", 0)] {
+        assert!(ask(name).ends_with(&[32, scope, 10, 0, 0, 4]), "{name}");
+    }
 }

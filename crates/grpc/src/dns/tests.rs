@@ -2,11 +2,17 @@ use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;
 use proconsul_services::{
-    Access, Appended, Authorizer, Authorizers, Leadership, LeadershipFacts, Log, Rights,
+    Access, Appended, Authorizer, Authorizers, Features, Leadership, LeadershipFacts, Log, Rights,
     blocking::{Lot, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
-use proconsul_structs::{Token, catalog::RegisterRequest, check::HealthCheck, service::NodeService};
+use proconsul_structs::{
+    Token,
+    catalog::RegisterRequest,
+    check::HealthCheck,
+    prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest, QueryTemplateType},
+    service::NodeService,
+};
 
 use super::*;
 
@@ -24,7 +30,7 @@ impl Leadership for Nobody {
     }
 
     fn leads(&self) -> bool {
-        false
+        true
     }
 }
 
@@ -51,6 +57,10 @@ impl Authorizers for Some_ {
 }
 
 fn service(with_rules: bool) -> Dns {
+    with_features(with_rules, Features::default())
+}
+
+fn with_features(with_rules: bool, features: Features) -> Dns {
     let store = Arc::new(Store::new());
     for (index, (name, status)) in
         [("web", "passing"), ("hidden", "passing"), ("ill", "critical")].into_iter().enumerate()
@@ -77,7 +87,7 @@ fn service(with_rules: bool) -> Dns {
     let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
     let context = Context::new("dc1".into(), store, lot, Arc::new(Nobody), Arc::new(Nobody));
     let context = if with_rules { context.with_authorizers(Arc::new(Some_)) } else { context };
-    Dns::of(Arc::new(context), Arc::new(Settings::default()))
+    Dns::new(&Services::new(context, features), &Arc::new(Settings::default()))
 }
 
 /// Query for addresses of a name, given by its labels.
@@ -171,4 +181,34 @@ async fn what_the_caller_may_not_see_does_not_exist() {
     assert_eq!(code(&["hidden", "virtual", "consul"], None).await, 2);
     assert_eq!(code(&["web", "service", "consul"], Some("unknown")).await, 2);
     assert_eq!(code(&["7f000001", "addr", "consul"], Some("unknown")).await, 0, "that asks for no rights");
+}
+
+#[tokio::test]
+async fn a_call_without_a_token_has_the_one_for_dns() {
+    let mut features = Features::default();
+    features.acl.tokens.dns = Token::new("unknown");
+    let dns = with_features(true, features);
+    for (token, code) in [(None, 2), (Some(""), 2), (Some("own"), 0)] {
+        assert_eq!(outcome(&dns, &["web", "service", "consul"], token).await.0, code, "{token:?}");
+    }
+}
+
+#[tokio::test]
+async fn prepared_queries_are_executed_also_behind_an_alias() {
+    let dns = service(true);
+    let store = &dns.services.context.store;
+    let mut query = PreparedQuery { id: "00000000-0000-0000-0000-000000000001".into(), ..PreparedQuery::default() };
+    query.template.template_type = QueryTemplateType::NamePrefixMatch;
+    query.service.service = "${name.full}".into();
+    let request = PreparedQueryRequest { op: PreparedQueryOp::Create, query: Some(query.into()), ..Default::default() };
+    store.apply(10, &Entry::PreparedQuery(Box::new(request)));
+    let service = Some(NodeService { service: "alias".into(), id: "alias".into(), ..NodeService::default() });
+    let alias =
+        RegisterRequest { node: "n2".into(), address: "web.query.consul".into(), service, ..Default::default() };
+    store.apply(11, &Entry::Register(Box::new(alias)));
+    let found = (0, Some([10, 0, 0, 1]));
+    for (name, expected) in [("web", found), ("alias", found), ("ill", (3, None)), ("hidden", (3, None))] {
+        assert_eq!(outcome(&dns, &[name, "query", "consul"], None).await, expected, "{name}");
+    }
+    assert_eq!(outcome(&dns, &["web", "query", "consul"], Some("unknown")).await.0, 2);
 }
