@@ -68,6 +68,9 @@ pub(crate) enum Command {
     /// Show and change the servers of a cluster, ours or Consul's.
     #[command(subcommand)]
     Operator(Box<crate::operator::Command>),
+    /// Manage tokens, policies, roles and logins of a cluster, ours or Consul's.
+    #[command(subcommand)]
+    Acl(crate::acl::Command),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.

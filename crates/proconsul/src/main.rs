@@ -1,4 +1,5 @@
 //! The `proconsul` command: Consul's server RPC system, and tools to examine one.
+mod acl; // proconsul acl
 mod address; // addresses of servers, as people write them
 mod admin; // proconsul conns, streams, slow and top
 mod bench; // proconsul bench
@@ -10,6 +11,7 @@ mod doctor; // proconsul doctor
 mod exit; // exit codes
 mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, event and rtt
 mod grpc_proxy; // proconsul grpc-proxy
+mod input; // texts from files, the standard input and flags
 mod number; // numbers on the command line
 mod operator; // proconsul operator
 mod print; // tables for people, JSON for programs
@@ -38,6 +40,7 @@ fn main() -> ExitCode {
         cli::Command::Top(arguments) => admin::top(&arguments, json),
         cli::Command::Gossip(command) => gossip::run(&command, json),
         cli::Command::Operator(command) => operator::run(&command, json),
+        cli::Command::Acl(command) => acl::run(&command, json),
         cli::Command::Routes => {
             routes::run(json);
             Ok(())

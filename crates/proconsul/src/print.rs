@@ -15,6 +15,17 @@ pub(crate) fn json(value: &Value, compact: bool) -> String {
     if compact { format!("{value}") } else { format!("{value:#}") }
 }
 
+/// Formats a value as Go's `json.MarshalIndent` does, which escapes the characters that mean something in HTML.
+pub(crate) fn go_json(value: &Value, indent: &str) -> String {
+    let indented = |line: &str| {
+        let rest = line.trim_start_matches(' ');
+        indent.repeat((line.len() - rest.len()) / 2) + rest
+    };
+    let text = json(value, false).lines().map(indented).collect::<Vec<_>>().join("\n");
+    let escape = |text: String, special: char| text.replace(special, &format!("\\u{:04x}", u32::from(special)));
+    ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(text, escape)
+}
+
 /// Prints one line.
 pub(crate) fn line(text: &str) {
     let _ = try_line(text);

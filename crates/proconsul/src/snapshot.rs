@@ -66,13 +66,21 @@ pub(crate) struct ServerArguments {
     /// ACL token, which for snapshots needs acl:write. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = crate::rpc::secret)]
     pub(crate) token: Option<Token>,
+    /// File with the ACL token.
+    #[arg(long, value_name = "FILE", value_parser = token_in_file, conflicts_with = "token")]
+    pub(crate) token_file: Option<Token>,
 }
 
 impl ServerArguments {
-    /// Token of the flag, or else of the environment.
+    /// Token of the flags, or else of the environment.
     pub(crate) fn token(&self) -> Token {
-        self.token.clone().unwrap_or_else(|| std::env::var("CONSUL_HTTP_TOKEN").map(Token::new).unwrap_or_default())
+        let given = self.token.as_ref().or(self.token_file.as_ref());
+        given.cloned().unwrap_or_else(|| std::env::var("CONSUL_HTTP_TOKEN").map(Token::new).unwrap_or_default())
     }
+}
+
+fn token_in_file(path: &str) -> Result<Token, String> {
+    crate::input::file_or_stdin(path.as_ref()).map(|text| Token::new(text.trim())).map_err(|error| format!("{error:#}"))
 }
 
 /// Arguments of `proconsul snapshot save`.

@@ -28,7 +28,8 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
     if filled.errors > 0 {
         bail!("{} of {keys} keys were not written", filled.errors);
     }
-    let server = ServerArguments { server: arguments.server.clone(), tls: arguments.tls.clone(), token: None };
+    let server =
+        ServerArguments { server: arguments.server.clone(), tls: arguments.tls.clone(), token: None, token_file: None };
     let before = cpu::of(arguments.pid)?;
     let began = Instant::now();
     let file = save(&server).await?;

@@ -1,0 +1,63 @@
+//! `proconsul acl`: Consul's commands for access control, over the server port.
+//!
+//! Source: Consul 1.21.4, flags and output of `consul acl`.
+mod auth_method; // acl auth-method
+mod binding_rule; // acl binding-rule
+mod expanded; // text of a token with all its rules
+mod flags; // flags that many subcommands have
+mod grants; // flags for links, identities and templated policies
+mod ids; // whole ids from their first characters
+mod json; // records as Consul's commands print them in JSON
+mod policy; // acl policy
+mod role; // acl role
+mod sheet; // records as text
+mod templated_policy; // acl templated-policy
+mod token; // acl token and acl bootstrap
+
+use anyhow::Result;
+use clap::Subcommand;
+use tokio::runtime;
+
+/// Subcommands of `proconsul acl`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create the first management token of a cluster.
+    Bootstrap(Box<token::Bootstrap>),
+    /// Manage policies: named sets of rules.
+    #[command(subcommand)]
+    Policy(Box<policy::Command>),
+    /// Manage roles: named sets of policies and identities.
+    #[command(subcommand)]
+    Role(Box<role::Command>),
+    /// Manage tokens, by which callers are known.
+    #[command(subcommand)]
+    Token(Box<token::Command>),
+    /// Manage auth methods, which give tokens for proofs of identity.
+    #[command(subcommand)]
+    AuthMethod(Box<auth_method::Command>),
+    /// Manage binding rules, which choose the rights of a login.
+    #[command(subcommand)]
+    BindingRule(Box<binding_rule::Command>),
+    /// Show the built-in templates of policies. No server is called.
+    #[command(subcommand)]
+    TemplatedPolicy(Box<templated_policy::Command>),
+}
+
+pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
+    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let output = match command {
+            Command::Bootstrap(arguments) => Box::pin(token::bootstrap(arguments)).await,
+            Command::Policy(command) => Box::pin(policy::run(command)).await,
+            Command::Role(command) => Box::pin(role::run(command)).await,
+            Command::Token(command) => Box::pin(token::run(command)).await,
+            Command::AuthMethod(command) => Box::pin(auth_method::run(command)).await,
+            Command::BindingRule(command) => Box::pin(binding_rule::run(command)).await,
+            Command::TemplatedPolicy(command) => templated_policy::run(command),
+        }?;
+        // An empty list prints no line.
+        if json || !output.text.is_empty() {
+            output.print(json);
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,159 @@
+//! `proconsul acl binding-rule`.
+use anyhow::{Context, Result, ensure};
+use clap::{Args, Subcommand};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    List, Shared,
+    acl::{
+        AclBindingRule, AclBindingRuleDeleteRequest, AclBindingRuleGetRequest, AclBindingRuleListRequest,
+        AclBindingRuleSetRequest, AclTemplatedPolicyVariables, BindType,
+    },
+    methods::acl::{BindingRuleDelete, BindingRuleList, BindingRuleRead, BindingRuleSet},
+};
+
+use super::{
+    flags::{Common, Switch, assign},
+    grants, ids,
+    sheet::{Sheet, variable},
+};
+use crate::operator::Output;
+
+/// Subcommands of `proconsul acl binding-rule`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a binding rule.
+    Create {
+        /// Auth method whose logins the rule applies to.
+        #[arg(long, value_name = "NAME", requires = "bind_name")]
+        method: GoStr,
+        #[command(flatten)]
+        fields: Fields,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Print a binding rule.
+    Read(One),
+    /// Change a binding rule; fields without a flag stay.
+    Update {
+        /// Empty the fields that have no flag.
+        #[arg(long, switch())]
+        no_merge: bool,
+        #[command(flatten)]
+        fields: Fields,
+        #[command(flatten)]
+        one: One,
+    },
+    /// Delete a binding rule. Tokens of earlier logins keep their rights.
+    Delete(One),
+    /// List binding rules.
+    List {
+        /// Auth method whose rules are listed. Default: all.
+        #[arg(long, value_name = "NAME")]
+        method: Option<GoStr>,
+        #[command(flatten)]
+        common: Common,
+    },
+}
+
+/// Arguments of a subcommand that names one binding rule.
+#[derive(Debug, Args)]
+pub(crate) struct One {
+    /// Id, or enough of its first characters.
+    #[arg(long)]
+    id: GoStr,
+    #[command(flatten)]
+    common: Common,
+}
+
+/// Fields of a binding rule that can change.
+#[derive(Debug, Args)]
+pub(crate) struct Fields {
+    /// Note for people.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<GoStr>,
+    /// Filter expression that a login's attributes must pass. Default: all pass.
+    #[arg(long, value_name = "EXPRESSION")]
+    selector: Option<GoStr>,
+    /// Kind of grant: service (the default), node, role, policy or templated-policy.
+    #[arg(long, value_name = "TYPE")]
+    bind_type: Option<GoStr>,
+    /// Name of the grant; ${…} inserts an attribute of the login.
+    #[arg(long, value_name = "NAME")]
+    bind_name: Option<GoStr>,
+    /// Variable of a templated policy; ${…} inserts an attribute of the login.
+    #[arg(long, value_name = "name=VALUE", value_parser = grants::variable::<'='>, overrides_with = "bind_vars")]
+    bind_vars: Option<AclTemplatedPolicyVariables>,
+}
+
+pub(super) async fn run(command: &Command) -> Result<Output> {
+    let empty =
+        |id, auth_method| AclBindingRule { id, auth_method, bind_type: BindType::Service, ..Default::default() };
+    match command {
+        Command::Create { method, fields, common } => store(common, empty(GoStr::EMPTY, method.clone()), fields).await,
+        Command::Read(one) => one.common.one(&read(one).await?, describe),
+        Command::Update { no_merge, fields, one } => {
+            let old = read(one).await?;
+            store(&one.common, if *no_merge { empty(old.id, old.auth_method) } else { old }, fields).await
+        }
+        Command::Delete(one) => {
+            let (datacenter, write_request) = one.common.write();
+            let request =
+                AclBindingRuleDeleteRequest { binding_rule_id: read(one).await?.id, datacenter, write_request };
+            one.common.remote.call::<BindingRuleDelete>(&request).await?;
+            Ok(one.common.deleted("Binding rule", &request.binding_rule_id))
+        }
+        Command::List { method, common } => {
+            common.all(&list(common, method.clone().unwrap_or_default()).await?, describe_listed)
+        }
+    }
+}
+
+async fn list(common: &Common, auth_method: GoStr) -> Result<List<Shared<AclBindingRule>>> {
+    let (datacenter, query_options) = common.read();
+    let request = AclBindingRuleListRequest { auth_method, datacenter, query_options };
+    Ok(common.remote.call::<BindingRuleList>(&request).await?.binding_rules)
+}
+
+async fn read(One { id, common }: &One) -> Result<AclBindingRule> {
+    let binding_rule_id = ids::complete("rule", id, || list(common, GoStr::EMPTY), |rule| &rule.id).await?;
+    let (datacenter, query_options) = common.read();
+    let request = AclBindingRuleGetRequest { binding_rule_id, datacenter, query_options };
+    let reply = common.remote.call::<BindingRuleRead>(&request).await?;
+    reply.binding_rule.as_deref().cloned().with_context(|| format!("Binding rule not found with ID \"{id}\""))
+}
+
+async fn store(common: &Common, mut rule: AclBindingRule, fields: &Fields) -> Result<Output> {
+    assign(&mut rule.description, &fields.description);
+    assign(&mut rule.selector, &fields.selector);
+    assign(&mut rule.bind_type, &fields.bind_type);
+    assign(&mut rule.bind_name, &fields.bind_name);
+    assign(&mut rule.bind_vars, &fields.bind_vars);
+    if rule.bind_type != BindType::TemplatedPolicy {
+        ensure!(fields.bind_vars.is_none(), "--bind-vars needs --bind-type templated-policy");
+        rule.bind_vars = None;
+    }
+    let (datacenter, write_request) = common.write();
+    let request = AclBindingRuleSetRequest { binding_rule: rule, datacenter, write_request };
+    common.one(&common.remote.call::<BindingRuleSet>(&request).await?, describe)
+}
+
+fn describe(sheet: &mut Sheet, rule: &AclBindingRule) {
+    sheet.field("ID", &rule.id);
+    details(sheet, rule, "     -");
+}
+
+fn describe_listed(sheet: &mut Sheet, rule: &AclBindingRule) {
+    sheet.under(format!("{}:", rule.id), |sheet| details(sheet, rule, "   -"));
+}
+
+fn details(sheet: &mut Sheet, rule: &AclBindingRule, bullet: &str) {
+    sheet.field("AuthMethod", &rule.auth_method);
+    sheet.field("Description", &rule.description);
+    sheet.field("BindType", &rule.bind_type);
+    sheet.field("BindName", &rule.bind_name);
+    if let Some(name) = variable(&rule.bind_vars) {
+        sheet.field("BindVars", format!("\n{bullet} Name: {name}"));
+    }
+    sheet.field("Selector", &rule.selector);
+    sheet.meta(None, rule.raft_index);
+}
