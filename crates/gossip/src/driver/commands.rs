@@ -101,6 +101,11 @@ impl Pool {
         members.into_iter().map(Unread::read).filter(|member| member.tag(tag) == value).collect()
     }
 
+    /// Key with which this member encrypts, in base64; `None`: it has no keys.
+    pub fn primary_key(&self) -> Option<String> {
+        self.0.shared.serf.lock().installed_keys().into_iter().next()
+    }
+
     /// A member by name.
     pub fn member(&self, name: &str) -> Option<Member> {
         self.0.shared.serf.lock().member(name)

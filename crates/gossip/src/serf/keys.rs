@@ -130,7 +130,7 @@ impl Serf {
     }
 
     /// Installed keys in base64, the primary one first.
-    pub(super) fn installed_keys(&self) -> Vec<String> {
+    pub(crate) fn installed_keys(&self) -> Vec<String> {
         self.list.config().keyring.keys().iter().map(|key| STANDARD.encode(key.reveal())).collect()
     }
 }
