@@ -1,25 +1,120 @@
-//! `hashicorp.consul.acl.ACLService`: login and logout. Both answer that access rules are off.
+//! `hashicorp.consul.acl.ACLService`: login and logout, at the leader of the datacenter that the message names.
+use std::sync::Arc;
+
+use proconsul_netrpc::Fault;
 use proconsul_proto_public::pbacl::{
-    LoginRequest, LoginResponse, LogoutRequest, LogoutResponse, acl_service_server::AclService,
+    LoginRequest, LoginResponse, LoginToken, LogoutRequest, LogoutResponse,
+    acl_service_server::{AclService, SERVICE_NAME},
 };
-use proconsul_types::WireText;
+use proconsul_services::{
+    Services,
+    acl::login::{self, LoginError, LogoutError},
+};
+use proconsul_structs::{Secret, Token, acl::AclLoginParams};
+use proconsul_types::{GrpcListener, WireText};
+use prost::Message;
 use tonic::{Request, Response, Status, async_trait};
 
-/// Service of a server without access rules.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Acl;
+use crate::{
+    Cluster, OtherDatacenters,
+    other_datacenters::{unary_reply, unary_request},
+};
 
-fn disabled() -> Status {
-    Status::failed_precondition(WireText::ACL_DISABLED.as_str())
+pub(crate) struct Acl {
+    pub(crate) services: Arc<Services>,
+    pub(crate) others: Option<Arc<dyn OtherDatacenters>>,
+    pub(crate) cluster: Option<Cluster>,
 }
 
 #[async_trait]
 impl AclService for Acl {
-    async fn login(&self, _: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
-        Err(disabled())
+    async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
+        let request = request.into_inner();
+        self.check_enabled()?;
+        if let Some(reply) = self.pass_on("Login", &request.datacenter, &request).await? {
+            return Ok(Response::new(reply));
+        }
+        self.check_available()?;
+        let login = AclLoginParams {
+            auth_method: request.auth_method.into(),
+            bearer_token: Secret::new(request.bearer_token),
+            meta: Some(request.meta.into_iter().map(|(key, value)| (key.into(), value.into())).collect()),
+        };
+        let token = login::log_in(&self.services, &login).await.map_err(|error| match &error {
+            LoginError::UnknownMethod(_) => Status::invalid_argument(error.to_string()),
+            LoginError::UnusableMethod(fault) => internal("failed to load auth method", fault),
+            LoginError::Unverified(_) => Status::unauthenticated(error.to_string()),
+            LoginError::NotCreated(fault) => internal("failed to create token", fault),
+            _ => Status::permission_denied(error.to_string()),
+        })?;
+        let token =
+            LoginToken { accessor_id: token.accessor_id.to_string(), secret_id: token.secret_id.reveal().to_string() };
+        Ok(Response::new(LoginResponse { token: Some(token) }))
     }
 
-    async fn logout(&self, _: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
-        Err(disabled())
+    async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
+        let mut request = request.into_inner();
+        self.check_enabled()?;
+        if request.token.is_empty() {
+            return Err(Status::invalid_argument("token is required"));
+        }
+        if let Some(reply) = self.pass_on("Logout", &request.datacenter, &request).await? {
+            return Ok(Response::new(reply));
+        }
+        self.check_available()?;
+        match login::log_out(&self.services, &Token::new(request.token.as_str())).await {
+            Ok(()) | Err(LogoutError::UnknownToken) => Ok(Response::new(LogoutResponse {})),
+            Err(LogoutError::Global) => {
+                request.datacenter = self.services.primary.to_string();
+                self.logout(Request::new(request)).await
+            }
+            Err(LogoutError::NotDeleted(fault)) => Err(internal("failed to delete token", &fault)),
+            Err(refusal) => Err(Status::permission_denied(refusal.to_string())),
+        }
     }
+}
+
+impl Acl {
+    fn check_enabled(&self) -> Result<(), Status> {
+        if !self.services.features.acl.enabled {
+            return Err(Status::failed_precondition(WireText::ACL_DISABLED.as_str()));
+        }
+        Ok(())
+    }
+
+    fn check_available(&self) -> Result<(), Status> {
+        if !login::is_available(&self.services) {
+            return Err(Status::failed_precondition("token replication is required for auth methods to function"));
+        }
+        Ok(())
+    }
+
+    /// Makes the call at the server that must answer it; `None` if that is this one.
+    async fn pass_on<M, Reply>(&self, method: &str, datacenter: &str, message: &M) -> Result<Option<Reply>, Status>
+    where
+        M: Message + Clone + Default + 'static,
+        Reply: Message + Default + 'static,
+    {
+        let context = &self.services.context;
+        let request = || unary_request(&format!("/{SERVICE_NAME}/{method}"), message.clone());
+        let answer = if !datacenter.is_empty() && context.datacenter != datacenter {
+            let others =
+                self.others.as_ref().ok_or_else(|| Status::unknown(WireText::NO_PATH_TO_DATACENTER.as_str()))?;
+            others.call(datacenter, request()?)
+        } else if let Some(cluster) = &self.cluster
+            && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
+        {
+            leader.call(request()?)
+        } else {
+            return Ok(None);
+        };
+        let Ok(answer) = answer.await;
+        unary_reply(answer).await.map(Some)
+    }
+}
+
+/// Logs a cause that Consul does not tell the caller.
+fn internal(step: &'static str, cause: &Fault) -> Status {
+    tracing::warn!(step, %cause, "a login or logout failed");
+    Status::internal(step)
 }

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use http::{Request, Response};
 use prost::Message;
 use tonic::{
+    Code, Status, Streaming,
     body::Body,
     codec::{Codec, EncodeBody},
     codegen::BoxFuture,
@@ -21,4 +22,22 @@ pub trait OtherDatacenters: Send + Sync + 'static {
 pub(crate) fn one_message<M: Message + Default + 'static>(message: M) -> Body {
     let encoder = ProstCodec::<M, M>::default().encoder();
     Body::new(EncodeBody::new_client(encoder, tokio_stream::once(Ok(message)), None, None))
+}
+
+/// Request of a unary method, for another server.
+pub(crate) fn unary_request<M: Message + Default + 'static>(path: &str, message: M) -> Result<Request<Body>, Status> {
+    let head = Request::post(path).header("content-type", "application/grpc").header("te", "trailers");
+    head.body(one_message(message)).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Reads another server's answer to a unary method.
+pub(crate) async fn unary_reply<M: Message + Default + 'static>(answer: Response<Body>) -> Result<M, Status> {
+    let (head, body) = answer.into_parts();
+    if let Some(status) = Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok) {
+        return Err(status);
+    }
+    let mut messages = Streaming::new_response(ProstCodec::<M, M>::default().decoder(), body, head.status, None, None);
+    let reply = messages.message().await?;
+    messages.trailers().await?;
+    reply.ok_or_else(|| Status::internal("the other server answered without a message"))
 }

@@ -132,7 +132,11 @@ impl Surfaces {
         let routing = Routing { context: Arc::clone(&deps.context), cluster: cluster.clone() };
         let new = |listener| Surface::new(listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
         let (health, health_service) = Health::new();
-        let acl = AclServiceServer::new(Acl);
+        let acl = AclServiceServer::new(Acl {
+            services: Arc::clone(services),
+            others: others.clone(),
+            cluster: cluster.clone(),
+        });
         let peer_streams = PeerStreamServiceServer::new(PeerStreams::new(&deps.context));
         let discovery = ServerDiscoveryServiceServer::new(ServerDiscovery::new(&deps.context, Arc::clone(&consensus)));
         let dataplane = DataplaneServiceServer::new(Dataplane::new(&deps.context));

@@ -5,6 +5,7 @@ pub(crate) mod gate; // steps that ACL methods share
 pub(crate) mod grants; // links and identities of tokens and roles
 mod identity; // a token with its roles and policies
 mod initialization; // records that a new leader makes sure of
+pub mod login; // auth methods, binding rules, login and logout
 pub(crate) mod names; // ids and names of records
 mod own_rights; // methods by which a token learns its own rights
 mod policies; // methods of policies

@@ -33,6 +33,7 @@ pub struct Services {
     pub acl: Arc<acl::Resolver>,
     pub(crate) acl_initialized: acl::Initialized,
     pub(crate) acl_replica: acl::ReplicaStatus,
+    pub(crate) validators: acl::login::Validators,
     waiters: Arc<ReadWaiters>,
 }
 
@@ -61,6 +62,7 @@ impl Services {
             acl,
             acl_initialized: acl::Initialized::default(),
             acl_replica: acl::ReplicaStatus::default(),
+            validators: acl::login::Validators::default(),
             features,
         })
     }
@@ -75,6 +77,7 @@ impl Services {
         crate::federation::register(rpc, self);
         crate::prepared_query::register(rpc, self);
         crate::topology::register(rpc, self);
+        acl::login::register(rpc, self);
     }
 
     /// Work of the leader, in the order in which Consul starts it.

@@ -13,7 +13,11 @@ fn shut(leads: bool) -> Surface {
     let limits = Arc::new(RequestLimits::new(rates, move || leads));
     let (_, health) = Health::new();
     Surface::new(External, Arc::default(), limits)
-        .with(AclServiceServer::new(Acl))
+        .with(AclServiceServer::new(Acl {
+            services: Services::new((*crate::test_server::context()).clone(), Features::default()),
+            others: None,
+            cluster: None,
+        }))
         .with_waiting(ConnectCaServiceServer::new(ConnectCa), &["Sign", "WatchRoots"])
         .with(health)
 }
