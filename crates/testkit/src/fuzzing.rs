@@ -2,13 +2,14 @@
 //!
 //! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/corpus.rs` runs them on every toolchain, with the corpora in `fuzz/corpus`
 //! and with truncated and changed copies of these inputs.
+mod acl_rules; // ACL rules
 mod bexpr; // filter expressions
 mod certificate; // certificates of peers and files
 mod decode; // recordings of conversations
 mod detection; // the first bytes of a connection
 mod dns; // DNS queries and answers
 mod gossip; // gossip between members of a pool
-mod hcl; // configuration files, ACL rules
+mod hcl; // configuration files
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
@@ -18,6 +19,7 @@ mod snapshot; // snapshot files and the state in them
 mod structures; // structures of the wire protocol
 mod yamux; // input of a yamux session
 
+pub use acl_rules::acl_rules;
 pub use bexpr::bexpr;
 pub use certificate::certificate;
 pub use decode::{conversation, recording};
@@ -53,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     ("snapshot_archive", snapshot_archive),
     ("dns_query", dns_query),
     ("hcl", hcl),
+    ("acl_rules", acl_rules),
     ("gossip_packets", gossip_packets),
     ("gossip_stream", gossip_stream),
     ("gossip_snapshot", gossip_snapshot),

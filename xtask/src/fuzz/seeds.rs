@@ -20,6 +20,7 @@ const SEEDS_MAX: usize = 64;
 const RECORDINGS: &[&str] = &["tests/golden/base.jsonl", "tests/golden/limits.jsonl"];
 const ENCODINGS: &str = "tests/golden/wire/encodings.jsonl";
 const EXPRESSIONS: &str = "crates/bexpr/tests/corpus.txt";
+const POLICIES: &str = "crates/acl/tests/recorded.jsonl";
 const HCL_TEXTS: &str = "crates/hcl/tests/golden.jsonl";
 
 /// Input byte that decides into which pieces a target cuts its data. Any value will do.
@@ -57,6 +58,14 @@ pub(super) fn write() -> Result<()> {
         lines(EXPRESSIONS)?.iter().filter(|line| !line.is_empty() && !line.starts_with('#')).enumerate().step_by(18)
     {
         corpora.add("bexpr", &format!("expression-{number:04}"), line.clone().into_bytes());
+    }
+    for (number, line) in lines(POLICIES)?.iter().enumerate().step_by(9) {
+        let line: Value = serde_json::from_str(line).context(POLICIES)?;
+        corpora.add(
+            "acl_rules",
+            &format!("rules-{number:03}"),
+            line["policies"][0].as_str().unwrap_or_default().into(),
+        );
     }
     for (number, line) in lines(HCL_TEXTS)?.iter().enumerate().step_by(5) {
         let line: Value = serde_json::from_str(line).context(HCL_TEXTS)?;
