@@ -170,6 +170,10 @@ impl Server {
         let [rpc, insecure] =
             [rpc, insecure].map(|methods| methods::server(methods, &config.connection, &slow, &request_limits));
 
+        if cluster.is_none() {
+            // The first client finds the management token. After a failure the leader's duty tries again, and warns.
+            let _retried = Box::pin(proconsul_services::acl::initialize(&services)).await;
+        }
         let mesh_tls = Box::pin(mesh_tls::start(&services, &tls, stock, grpc_ports.has_tls())).await;
         let members = pools.as_ref().map(|pools| Leader {
             pool: pools.lan.clone(),

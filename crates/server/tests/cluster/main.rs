@@ -8,4 +8,5 @@ mod mixed; // restraint among Consul servers
 mod port;
 mod reads; // default, consistent and stale reads
 mod replication; // writes, snapshots, duties, TLS
+mod rights; // tokens on followers and between datacenters
 mod support; // clusters and calls
