@@ -10,6 +10,6 @@ mod untyped; // entries from and to untyped maps
 mod validate; // checks of one entry by itself
 
 pub use normalize::{ENTRY_BYTES_MAX, normalize, same_content, stored_hash};
-pub use syntax::REGEX_STEPS_MAX;
+pub use syntax::{REGEX_STEPS_MAX, json::check as check_json};
 pub use untyped::from_document;
 pub use validate::validate;

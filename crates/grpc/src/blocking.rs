@@ -28,9 +28,19 @@ pub(crate) async fn read<T>(
     asked: &Asked,
     look: impl Fn(&Snapshot, &mut WatchSet) -> Found<T>,
 ) -> Result<Response<T>, Status> {
+    try_read(context, waiters, asked, |snapshot, watches| Ok(look(snapshot, watches))).await
+}
+
+/// As [`read`], for a look that can fail. Its error ends the wait.
+pub(crate) async fn try_read<T>(
+    context: &Context,
+    waiters: &Arc<ReadWaiters>,
+    asked: &Asked,
+    look: impl Fn(&Snapshot, &mut WatchSet) -> Result<Found<T>, Status>,
+) -> Result<Response<T>, Status> {
     context.lot.count_query();
     if asked.min_query_index == 0 {
-        let found = look(&context.store.snapshot(), &mut WatchSet::off());
+        let found = look(&context.store.snapshot(), &mut WatchSet::off())?;
         return Ok(with_facts(context, found));
     }
     let until = Instant::now() + context.lot.times().wait_for(asked.max_query_time);
@@ -39,7 +49,7 @@ pub(crate) async fn read<T>(
     loop {
         let mut watches = WatchSet::new();
         let snapshot = context.store.snapshot();
-        let found = look(&snapshot, &mut watches);
+        let found = look(&snapshot, &mut watches)?;
         if found.is_missing && was_missing {
             past = found.index.max(1);
         }
@@ -53,7 +63,7 @@ pub(crate) async fn read<T>(
         }
         let is_late = timeout_at(until, waiter.changed()).await.is_err();
         if is_late || waiter.has_ended() {
-            return Ok(with_facts(context, look(&context.store.snapshot(), &mut WatchSet::off())));
+            return Ok(with_facts(context, look(&context.store.snapshot(), &mut WatchSet::off())?));
         }
     }
 }

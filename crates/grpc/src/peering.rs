@@ -2,7 +2,7 @@
 //! their requests and are not implemented beyond that, until clusters replicate to each other.
 #[cfg(test)]
 mod tests;
-mod validate; // checks of names, metadata and tokens
+pub(crate) mod validate; // checks of names, metadata and tokens
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -16,10 +16,8 @@ use proconsul_proto::pbpeering::{
 };
 use proconsul_services::{Access, Context, ReadWaiters};
 use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
-use proconsul_structs::{
-    config_entry::{ConfigEntry, ExportedServices},
-    peering as message,
-};
+use proconsul_structs::peering as message;
+use proconsul_types::GoQuoted;
 use prost::Message;
 use tonic::{Request, Response, Status, async_trait, metadata::MetadataMap};
 use uuid::Uuid;
@@ -74,7 +72,7 @@ impl Peerings {
 
 /// Finds a peering by its name, ignoring case, with the index of its newest change.
 fn stored(snapshot: &Snapshot, name: &str, watches: &mut WatchSet) -> (u64, Option<Arc<Peering>>) {
-    snapshot.record::<Peering>(&[name.to_lowercase().as_bytes()], watches)
+    snapshot.record_with_own_index(name.as_bytes(), watches)
 }
 
 /// Adds an empty stream status, as this server has no streams to peers.
@@ -185,21 +183,14 @@ impl PeeringService for Peerings {
         }
         let options =
             self.demand(request.metadata(), Access::ServiceWrite(&asked.service_name.as_str().into())).await?;
-        self.read(&options, |snapshot, watches| {
-            let (mut index, mut bundles) = snapshot.records::<PeeringTrustBundle>(watches);
-            if asked.kind != MESH_GATEWAY {
-                let names: [&[u8]; 2] = [b"exported-services", b"default"];
-                let (exported, entry) = snapshot.record::<ConfigEntry>(&names, watches);
-                index = index.max(exported);
-                let peers = match entry.as_deref() {
-                    Some(ConfigEntry::ExportedServices(exports)) => peers_of(exports, &asked.service_name),
-                    _ => Vec::new(),
-                };
-                bundles.retain(|bundle| peers.contains(&bundle.peer_name.as_bytes()));
-            }
+        blocking::try_read(&self.context, &self.waiters, &options, |snapshot, watches| {
+            let (index, bundles) = match asked.kind.as_str() {
+                MESH_GATEWAY => snapshot.records(watches),
+                _ => bundles_of_callers(snapshot, &asked.service_name, &self.context.datacenter, watches)?,
+            };
             let bundles = bundles.iter().map(|bundle| PeeringTrustBundle::clone(bundle)).collect();
             let answer = TrustBundleListByServiceResponse { bundles, obsolete_index: index };
-            Found { index, is_missing: false, answer }
+            Ok(Found { index, is_missing: false, answer })
         })
         .await
     }
@@ -212,7 +203,7 @@ impl PeeringService for Peerings {
         validate::partition(&asked.partition)?;
         let options = self.demand(request.metadata(), Access::ServiceWriteAny).await?;
         self.read(&options, |snapshot, watches| {
-            let (index, bundle) = snapshot.record::<PeeringTrustBundle>(&[asked.name.as_bytes()], watches);
+            let (index, bundle) = snapshot.record_with_own_index::<PeeringTrustBundle>(asked.name.as_bytes(), watches);
             let is_missing = bundle.is_none();
             let obsolete_index = if is_missing { 0 } else { index };
             let bundle = bundle.as_deref().cloned();
@@ -222,10 +213,20 @@ impl PeeringService for Peerings {
     }
 }
 
-/// Lists the peers that a service is exported to, by its own name or else by the wildcard.
-fn peers_of<'e>(exports: &'e ExportedServices, service: &str) -> Vec<&'e [u8]> {
-    let named = |name: &[u8]| exports.services.iter().flatten().rfind(|exported| exported.name.as_bytes() == name);
-    let exported = named(service.as_bytes()).or_else(|| named(b"*"));
-    let consumers = exported.into_iter().flat_map(|exported| exported.consumers.iter().flatten());
-    consumers.map(|consumer| consumer.peer.as_bytes()).filter(|peer| !peer.is_empty()).collect()
+/// Trust bundles of the peers that may call a service, by its own name or through the chain of another.
+fn bundles_of_callers(
+    snapshot: &Snapshot,
+    service: &str,
+    datacenter: &[u8],
+    watches: &mut WatchSet,
+) -> Result<(u64, Vec<Arc<PeeringTrustBundle>>), Status> {
+    let (_, chains) = snapshot.chain_sources(&service.into(), datacenter, |_| true, watches).map_err(|cause| {
+        Status::unknown(format!(
+            "error executing trust bundle list blocking query: error listing trust bundles from store: failed to list all \
+             discovery chains referring to {}: {cause}",
+            GoQuoted(service)
+        ))
+    })?;
+    let (index, bundles) = snapshot.trust_bundles_for(&chains, watches);
+    Ok((index.max(1), bundles))
 }

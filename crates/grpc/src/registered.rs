@@ -151,10 +151,7 @@ impl Surfaces {
         let internal = new(Internal)
             .with(acl.clone())
             .with(routing.around(connect_ca.clone()))
-            .with_waiting(
-                routing.around(ConfigEntryServiceServer::new(ConfigEntries)),
-                &["GetResolvedExportedServices"],
-            )
+            .with(routing.around(ConfigEntryServiceServer::new(ConfigEntries::new(&deps.context, &read_waiters))))
             .with_waiting(routing.around(peer_streams.clone()), &["StreamResources"])
             .with_waiting(
                 routing.around(PeeringServiceServer::new(Peerings::new(&deps.context, &read_waiters))),

@@ -19,6 +19,8 @@ pub struct Features {
     pub peering_disabled: bool,
     /// `config_entries.bootstrap`, normalized and validated: entries that a leader creates if they are missing.
     pub bootstrap_entries: Vec<ConfigEntry>,
+    /// `locality`: region and zone of this server, which peers are told.
+    pub locality: Option<proconsul_structs::node::Locality>,
     /// `default_intention_policy`: true for `allow`; `None`: as `acl.default_policy`.
     pub default_intention_allow: Option<bool>,
 }

@@ -20,6 +20,7 @@ mod discovery_chain; // DiscoveryChain: compiled routes, splits and resolvers
 pub mod duties; // duties of a leader that this server lacks
 mod echo; // errors that repeat the caller's input
 pub mod events; // events of state changes, by topic and subject
+mod exports; // Internal: services that cross peerings
 mod features; // settings of ACLs and of the service mesh
 mod federation; // FederationState: mesh gateways of each datacenter
 mod filter; // fields that filter expressions can select

@@ -78,6 +78,7 @@ impl Services {
         crate::prepared_query::register(rpc, self);
         crate::topology::register(rpc, self);
         acl::login::register(rpc, self);
+        crate::exports::register(rpc, self);
     }
 
     /// Work of the leader, in the order in which Consul starts it.

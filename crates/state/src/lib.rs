@@ -77,4 +77,5 @@ pub use tables::{
     validate_metadata,
 };
 pub use tables::{ChainRead, check_template_limits, is_http, query_name, same_instances, validate_metadata_filter};
+pub use tables::{Exports, PeeringFacts};
 pub use watch::{Change, Changes, RecordTable, Watch, WatchIndex, WatchKey, WatchSet};

@@ -6,6 +6,7 @@ mod comparison; // differences between two states of the tables
 mod coordinates; // network coordinates of nodes
 mod copy_on_write; // copy-on-write parts of the tables
 mod dump; // nodes with their services and checks
+mod exports; // services that peers see
 mod gateways; // services behind gateways
 mod health; // service instances with the checks that count for them
 mod index; // modify indexes
@@ -32,10 +33,12 @@ mod tests;
 
 pub use comparison::{Comparison, Difference};
 pub use dump::NodeWithAll;
+pub use exports::Exports;
 pub use index::{Indexes, PeerIndexes};
 pub use kinds::KindName;
 pub use kv::{EmptyKey, KvRead};
 pub use metadata::{validate as validate_metadata, validate_filter as validate_metadata_filter};
+pub use records::PeeringFacts;
 pub use records::config_graph::{ChainRead, is_http};
 pub use records::entry_rules;
 pub use records::prepared_queries::{check_template_limits, query_name};

@@ -6,7 +6,11 @@ use crate::refusal::{Verdict, refusal, require};
 const DIGITS: &[u8] = b"0123456789";
 const TOO_SHORT: &str = "unexpected end of JSON input";
 
-pub(crate) fn check(text: &[u8]) -> Verdict {
+/// Checks that a text is one JSON value.
+///
+/// # Errors
+/// It is not. The text is that of Go.
+pub fn check(text: &[u8]) -> Verdict {
     let (mut text, mut closers) = (Text(text), Vec::new());
     loop {
         if closers.last() == Some(&b'}') {

@@ -11,19 +11,20 @@ const META_KEY_BYTES_MAX: usize = 128;
 const META_VALUE_BYTES_MAX: usize = 512;
 
 /// Accepts the default partition only, as there are no others.
-pub(super) fn partition(partition: &str) -> Result<(), Status> {
-    match partition {
-        "" | "default" => Ok(()),
-        _ => Err(Status::invalid_argument("Partitions are a Consul Enterprise feature")),
-    }
+pub(crate) fn partition(partition: &str) -> Result<(), Status> {
+    default_only(partition, "Partitions")
 }
 
 /// Accepts the default namespace only, as there are no others.
 pub(super) fn namespace(namespace: &str) -> Result<(), Status> {
-    match namespace {
-        "" | "default" => Ok(()),
-        _ => Err(Status::invalid_argument("Namespaces are a Consul Enterprise feature")),
+    default_only(namespace, "Namespaces")
+}
+
+fn default_only(name: &str, feature: &str) -> Result<(), Status> {
+    if name.is_empty() || name.eq_ignore_ascii_case("default") {
+        return Ok(());
     }
+    Err(Status::invalid_argument(format!("{feature} are a Consul Enterprise feature")))
 }
 
 /// Checks that a peer's name is a DNS label in lower case.

@@ -41,6 +41,7 @@ use crate::radix::Radix;
 use crate::watch::{Change, RecordTable, Watch, WatchSet};
 use crate::{Entry, Outcome};
 pub use key::BadKey;
+pub use peering::PeeringFacts;
 
 /// Consul's name for the index at which the first token was created.
 pub(crate) const ACL_BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";

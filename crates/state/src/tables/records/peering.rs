@@ -12,6 +12,25 @@ use super::{Record, refused};
 use crate::Outcome;
 use crate::tables::transaction::Transaction;
 
+/// Facts that follow from the fields of a peering.
+pub trait PeeringFacts {
+    /// True unless either cluster has deleted the peering.
+    fn is_active(&self) -> bool;
+
+    /// True if this cluster opens the streams.
+    fn dials(&self) -> bool;
+}
+
+impl PeeringFacts for Peering {
+    fn is_active(&self) -> bool {
+        self.state() != PeeringState::Terminated && !has_deletion_time(self)
+    }
+
+    fn dials(&self) -> bool {
+        !self.peer_server_addresses.is_empty() || !self.manual_server_addresses.is_empty()
+    }
+}
+
 impl Transaction<'_> {
     pub(super) fn write_peering(&mut self, message: &message::PeeringWriteRequest) -> Result<Outcome, WireText> {
         let request = decode::<pbpeering::PeeringWriteRequest>(&message.0)?;
@@ -36,7 +55,7 @@ impl Transaction<'_> {
                     let name = GoQuoted(&peering.name).to_string();
                     return Err(refused(format!("A peering already exists with the ID {name} and a different name")));
                 }
-                if !is_active(&peering) {
+                if !peering.is_active() {
                     return Err(refused("cannot create a new peering marked for deletion"));
                 }
                 if peering.state() == PeeringState::Undefined {
@@ -44,7 +63,7 @@ impl Transaction<'_> {
                 }
             }
         }
-        if !is_active(&peering)
+        if !peering.is_active()
             && let Ok(key) = PeeringSecrets::key_of(&[peering.id.as_bytes()])
         {
             self.remove_record::<PeeringSecrets>(key);
@@ -58,7 +77,7 @@ impl Transaction<'_> {
     pub(super) fn delete_peering(&mut self, message: &message::PeeringDeleteRequest) -> Result<Outcome, WireText> {
         let request = decode::<pbpeering::PeeringDeleteRequest>(&message.0)?;
         let Some(held) = self.peering(&request.name) else { return Ok(Outcome::Nothing) };
-        if is_active(held) {
+        if held.is_active() {
             return Err(refused("cannot delete a peering without first marking for deletion"));
         }
         if let Ok(key) = held.key() {
@@ -136,7 +155,7 @@ impl Transaction<'_> {
             let id = GoQuoted(&request.peer_id).to_string();
             return Err(refused(format!("unknown peering {id} for secret")));
         };
-        let dials = should_dial(peering);
+        let dials = peering.dials();
         let held = self.stored::<PeeringSecrets>(&[request.peer_id.as_bytes()]).ok().flatten();
         let taken = matches!(change, Request::GenerateToken(_) | Request::ExchangeSecret(_))
             && self.tables.records.peering_secrets.values().any(|other| uses(other, new_secret(&change)));
@@ -249,8 +268,8 @@ fn check_complete(peering: &Peering) -> Result<(), WireText> {
 /// Checks a change of a stored peering. False if the change is to be ignored.
 fn accepts_update(peering: &Peering, held: &Peering) -> Result<bool, WireText> {
     use PeeringState::{Deleting, Terminated};
-    if should_dial(peering) != should_dial(held) {
-        let (old, new) = (should_dial(held), should_dial(peering));
+    if peering.dials() != held.dials() {
+        let (old, new) = (held.dials(), peering.dials());
         return Err(refused(format!("Cannot switch peering dialing mode from {old} to {new}")));
     }
     if peering.id != held.id {
@@ -264,10 +283,6 @@ fn accepts_update(peering: &Peering, held: &Peering) -> Result<bool, WireText> {
     }
 }
 
-fn should_dial(peering: &Peering) -> bool {
-    !peering.peer_server_addresses.is_empty() || !peering.manual_server_addresses.is_empty()
-}
-
 /// True if a peering has a deletion time. Go's zero time and the epoch mean none.
 fn has_deletion_time(peering: &Peering) -> bool {
     peering.deleted_at.is_some_and(|at| (at.seconds, at.nanos) != (0, 0) && at.seconds != GO_ZERO_SECONDS)
@@ -275,10 +290,6 @@ fn has_deletion_time(peering: &Peering) -> bool {
 
 /// Seconds between the epoch and Go's zero time.
 const GO_ZERO_SECONDS: i64 = -62_135_596_800;
-
-fn is_active(peering: &Peering) -> bool {
-    peering.state() != PeeringState::Terminated && !has_deletion_time(peering)
-}
 
 fn is_empty(remote: Option<&RemoteInfo>) -> bool {
     remote.is_none_or(|remote| {
