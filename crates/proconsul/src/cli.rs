@@ -71,6 +71,12 @@ pub(crate) enum Command {
     /// Manage tokens, policies, roles and logins of a cluster, ours or Consul's.
     #[command(subcommand)]
     Acl(crate::acl::Command),
+    /// Write, read, list and delete config entries.
+    #[command(subcommand)]
+    Config(Box<crate::config_entry::Command>),
+    /// Allow, deny and check connections between services.
+    #[command(subcommand)]
+    Intention(Box<crate::intention::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.

@@ -12,6 +12,7 @@ mod definitions; // rules for definitions of services and checks
 mod dns; // setters for the keys of dns_config
 mod duration; // durations in Go's notation
 mod elsewhere; // certificates on another machine
+mod entries; // config entries in files
 mod error; // errors and warnings
 mod files; // list of files, their language and their text
 mod flags; // flags that set a key
@@ -36,6 +37,7 @@ pub(crate) use {
     admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin},
     cluster::{Clustered, Mode},
     duration::parse as parse_duration,
+    entries::parse_entry,
     error::{ConfigError, PlacedProblem, Warning},
     files::{FILE_BYTES_MAX, Format},
     flags::{FLAGS, Flag, Flags, Form, parse_bool},

@@ -6,12 +6,14 @@ mod bench; // proconsul bench
 mod cli; // the command line
 mod completion; // proconsul completion
 mod config; // configuration files
+mod config_entry; // proconsul config
 mod decode; // proconsul decode
 mod doctor; // proconsul doctor
 mod exit; // exit codes
 mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, event and rtt
 mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
+mod intention; // proconsul intention
 mod number; // numbers on the command line
 mod operator; // proconsul operator
 mod print; // tables for people, JSON for programs
@@ -41,6 +43,8 @@ fn main() -> ExitCode {
         cli::Command::Gossip(command) => gossip::run(&command, json),
         cli::Command::Operator(command) => operator::run(&command, json),
         cli::Command::Acl(command) => acl::run(&command, json),
+        cli::Command::Config(command) => config_entry::run(&command, json),
+        cli::Command::Intention(command) => intention::run(&command, json),
         cli::Command::Routes => {
             routes::run(json);
             Ok(())

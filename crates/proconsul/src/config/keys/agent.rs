@@ -72,7 +72,7 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("default_query_time", Duration)
         .default("300s")
         .sets(set::default_query_time, "time that a blocking query waits if it has no time of its own"),
-    key("default_intention_policy", Text),
+    key("default_intention_policy", Text).sets(crate::config::entries::default_intention_policy, "allow or deny: decision where no intention applies; by default that of ACLs"),
     key("disable_anonymous_signature", Bool),
     key("disable_coordinates", Bool).default("false"),
     key("disable_host_node_id", Bool).default("true"),

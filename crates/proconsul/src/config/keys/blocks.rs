@@ -65,7 +65,8 @@ pub(super) static CLOUD: Keys = Keys(&[
     key("scada_address", Text),
 ]);
 
-pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)]);
+pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)
+    .sets(crate::config::entries::bootstrap, "config entries that each new leader creates if they are missing")]);
 
 pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
     key("tls", Bool).client_only(),
