@@ -4,6 +4,7 @@
 mod auth_method; // acl auth-method
 mod binding_rule; // acl binding-rule
 mod expanded; // text of a token with all its rules
+mod explain; // acl explain
 mod flags; // flags that many subcommands have
 mod grants; // flags for links, identities and templated policies
 mod ids; // whole ids from their first characters
@@ -23,6 +24,8 @@ use tokio::runtime;
 pub(crate) enum Command {
     /// Create the first management token of a cluster.
     Bootstrap(Box<token::Bootstrap>),
+    /// Show which rule of which policy allows or denies an access.
+    Explain(Box<explain::Arguments>),
     /// Manage policies: named sets of rules.
     #[command(subcommand)]
     Policy(Box<policy::Command>),
@@ -47,6 +50,7 @@ pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let output = match command {
             Command::Bootstrap(arguments) => Box::pin(token::bootstrap(arguments)).await,
+            Command::Explain(arguments) => Box::pin(explain::run(arguments)).await,
             Command::Policy(command) => Box::pin(policy::run(command)).await,
             Command::Role(command) => Box::pin(role::run(command)).await,
             Command::Token(command) => Box::pin(token::run(command)).await,
