@@ -330,7 +330,8 @@ pub fn is_unresolved(fault: &Fault) -> bool {
     fault.text == proconsul_types::WireText::ACL_UNRESOLVED.as_str()
 }
 
-fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
+/// Error for a missing access. `accessor`: `None` for the anonymous token.
+pub(crate) fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
     let accessor_id = accessor.map_or("anonymous".into(), GoStr::to_str_lossy);
     tracing::debug!(%accessor_id, permission = access.permission(), "an access is refused");
     let anonymous = accessor.is_none();

@@ -25,7 +25,10 @@ use futures_util::future::BoxFuture;
 use metrics::{Counter, Histogram};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Applied, Change, Follower, Record, RecordTable, Store, Tables, WatchSet};
+use proconsul_state::{
+    Applied, Change, Follower, Record, RecordTable, Store, Tables, WatchSet,
+    acl::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET},
+};
 use proconsul_structs::{
     Token,
     acl::{AclPolicy, AclToken},
@@ -44,9 +47,6 @@ use self::{
 };
 use super::{AclSettings, AclTokens, DownPolicy, Identity, Source};
 use crate::{Authorizers, Context, Leadership, OwnCalls, Rights, is_unresolved};
-
-/// Secret and accessor id of the token that stands for callers without one.
-const ANONYMOUS: (&str, &str) = ("anonymous", "00000000-0000-0000-0000-000000000002");
 
 /// Key of the servers' own token in the system metadata, and its accessor id.
 pub(super) const SERVER_TOKEN: &str = "server-management-token";
@@ -223,7 +223,7 @@ impl Resolver {
         let holder = self.holder(secret, at, watches, moment)?;
         let rights = match &holder {
             Holder::Stored(identity) | Holder::Cached(identity) => {
-                let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS.1);
+                let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS_ACCESSOR);
                 rights(accessor, self.compiler.rules(identity.sources(&self.datacenter))?, self.default.clone())
             }
             Holder::Unknown => {
@@ -256,9 +256,9 @@ impl Resolver {
     fn stored(&self, secret: Guess<'_>, at: &Tables) -> Option<Arc<AclToken>> {
         let stored = at.token_by_secret(secret.0, &mut WatchSet::off()).1.filter(|_| self.has_tokens);
         // Calls come before the first leader has stored the anonymous token.
-        let is_anonymous = self.is_primary() && secret.is(ANONYMOUS.0.as_bytes());
+        let is_anonymous = self.is_primary() && secret.is(ANONYMOUS_SECRET.as_bytes());
         stored.or_else(|| {
-            is_anonymous.then(|| Arc::new(AclToken { accessor_id: ANONYMOUS.1.into(), ..AclToken::default() }))
+            is_anonymous.then(|| Arc::new(AclToken { accessor_id: ANONYMOUS_ACCESSOR.into(), ..AclToken::default() }))
         })
     }
 
@@ -343,7 +343,7 @@ impl Follower for Resolver {
 
 /// Secret of a token, never empty.
 fn secret_of(token: Option<&Token>) -> Guess<'_> {
-    Guess(token.filter(|token| !token.is_anonymous()).map_or(ANONYMOUS.0.as_bytes(), |token| token.reveal()))
+    Guess(token.filter(|token| !token.is_anonymous()).map_or(ANONYMOUS_SECRET.as_bytes(), |token| token.reveal()))
 }
 
 fn server_token(at: &Tables) -> Token {

@@ -14,7 +14,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
 };
 
-use crate::{Access, Caller};
+use crate::{Access, Caller, rights::denied};
 
 /// Cache of the newest overview, valid until the catalog changes: computing one reads the whole catalog.
 ///
@@ -30,7 +30,10 @@ impl Overviews {
         self,
     ) -> impl Fn(Caller<'_>, DcSpecificRequest) -> Result<CatalogSummary, Fault> + Send + Sync {
         move |Caller { context, rights }, _| {
-            rights.demand(Access::OperatorRead)?;
+            // Consul's refusal names no token here.
+            if !rights.allows(Access::OperatorRead) {
+                return Err(denied(Some(&GoStr::EMPTY), Access::OperatorRead));
+            }
             let at = context.store.snapshot();
             let index = at.catalog_index(Peer::LOCAL);
             let mut newest = self.newest.lock();

@@ -5,15 +5,12 @@ use std::{
 };
 
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Record, Tables, WatchSet};
+use proconsul_state::{Record, Tables, WatchSet, acl::ANONYMOUS_SECRET};
 use proconsul_stream::{End, Ender};
 use proconsul_structs::{
     List, Token,
     acl::{AclLink, AclPolicy, AclRole},
 };
-
-/// Secret id of the token that stands for callers without one.
-const ANONYMOUS: &str = "anonymous";
 
 /// Number of subscriptions from which on ended ones are looked for.
 const PRUNED_MIN: usize = 64;
@@ -32,7 +29,7 @@ impl Tokens {
         if self.open.len() >= self.prune_at.max(PRUNED_MIN) {
             self.prune();
         }
-        self.open.push((token.cloned().unwrap_or_else(|| Token::new(ANONYMOUS)), version, ender));
+        self.open.push((token.cloned().unwrap_or_else(|| Token::new(ANONYMOUS_SECRET)), version, ender));
     }
 
     /// Drops ended subscriptions.
