@@ -59,10 +59,16 @@ fn the_log_names_the_accessor_and_never_the_secret() {
     };
     assert!(put("uncovered").status.success());
     assert!(err(&put("app/x")).contains("Permission denied"));
-    let reported = server.logged("would refuse");
-    assert!([ACCESSOR, "key:write", "uncovered"].iter().all(|part| reported.contains(part)), "{reported}");
-    assert!(server.logged("an access is refused").contains(ACCESSOR));
-    assert!(server.log_lines().iter().all(|line| !line.contains(SECRET) && !line.contains(MANAGEMENT)));
+    let mut log = String::new();
+    while !log.contains("an access is refused") {
+        log += &(server.logged("") + "\n");
+    }
+    let has = |parts: &[&str]| log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+    assert!(
+        has(&["would refuse", ACCESSOR, "key:write", "uncovered"]) && has(&["an access is refused", ACCESSOR]),
+        "{log}"
+    );
+    assert!(!has(&[SECRET]) && !has(&[MANAGEMENT]), "{log}");
 }
 
 #[test]
