@@ -98,8 +98,7 @@ impl Acl {
         let context = &self.services.context;
         let request = || unary_request(&format!("/{SERVICE_NAME}/{method}"), message.clone());
         let answer = if !datacenter.is_empty() && context.datacenter != datacenter {
-            let others =
-                self.others.as_ref().ok_or_else(|| Status::unknown(WireText::NO_PATH_TO_DATACENTER.as_str()))?;
+            let others = self.others.as_ref().ok_or_else(unknown_datacenter)?;
             others.call(datacenter, request()?)
         } else if let Some(cluster) = &self.cluster
             && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
@@ -109,8 +108,16 @@ impl Acl {
             return Ok(None);
         };
         let Ok(answer) = answer.await;
-        unary_reply(answer).await.map(Some)
+        match unary_reply(answer).await {
+            Err(status) if status.message() == WireText::NO_PATH_TO_DATACENTER.as_str() => Err(unknown_datacenter()),
+            reply => reply.map(Some),
+        }
     }
+}
+
+/// Consul's status for a datacenter without known servers. The text is that of its gRPC library.
+fn unknown_datacenter() -> Status {
+    Status::unavailable("resolver error: resolver produced no addresses")
 }
 
 /// Logs a cause that Consul does not tell the caller.

@@ -78,7 +78,9 @@ impl Http {
             Ok(Err(error)) => root_cause(&*error, &url),
             Err(_) => format!("no answer within {CALL_TIME_MAX:?}"),
         };
-        Err(format!("{verb} {}: {cause}", GoQuoted(url.as_str())))
+        // Parsing gives a slash to a configured URL without a path. Go shows it as it was written.
+        let shown = url.as_str().strip_suffix('/').filter(|_| verb == "Get" && url.path() == "/");
+        Err(format!("{verb} {}: {cause}", GoQuoted(shown.unwrap_or(url.as_str()))))
     }
 
     async fn exchange(&self, client: &Client, request: Request) -> Result<Answer, Box<dyn Error + Send + Sync>> {

@@ -10,6 +10,7 @@ mod detection; // the first bytes of a connection
 mod dns; // DNS queries and answers
 mod gossip; // gossip between members of a pool
 mod hcl; // configuration files
+mod login; // templates of bind names, bearer tokens
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
@@ -27,6 +28,7 @@ pub use detection::detection;
 pub use dns::dns_query;
 pub use gossip::{Seed, gossip_packets, gossip_seeds, gossip_snapshot, gossip_stream, gossip_tags};
 pub use hcl::hcl;
+pub use login::{bearer_tokens, interpolation};
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
@@ -45,6 +47,8 @@ pub const TARGETS: &[Target] = &[
     ("msgpack_value", msgpack_value),
     ("msgpack_request", msgpack_request),
     ("netrpc_header", netrpc_header),
+    ("bearer_tokens", bearer_tokens),
+    ("interpolation", interpolation),
     ("bexpr", bexpr),
     ("structures", structures),
     ("messages", messages),
