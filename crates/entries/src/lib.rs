@@ -1,5 +1,6 @@
 //! Config entries: defaults, validation and hashes.
 
+pub mod api_gateways; // routes bound to API gateways
 mod extensions; // arguments of Envoy extensions
 pub mod intentions; // intentions as callers see them, and decisions by them
 pub mod loose; // untyped values into structures
