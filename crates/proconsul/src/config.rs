@@ -6,6 +6,7 @@
 mod acl; // setters of the `acl` block
 mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
+mod auto_config; // auto_config.authorization
 mod check; // checks a file's content by the table of keys
 mod cluster; // keys, defaults and rules of a server without --dev
 mod definitions; // rules for definitions of services and checks
@@ -121,6 +122,7 @@ pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded
     settings.default_bind();
     settings.expand_addresses(&mut problems, &mut warnings);
     settings.gossip.check_ports(&settings.server, &mut problems);
+    auto_config::check(&settings, &mut problems);
     gateways::check(&settings.gossip, &settings.server, &mut problems);
     let cluster = settings.clustered(&mut problems, &mut warnings);
     if !problems.is_empty() {

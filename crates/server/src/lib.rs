@@ -3,6 +3,7 @@
 //! Start at [`Server::start`]. Other crates hold the command line, configuration files, method handlers and type bytes.
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
+mod agent_network; // gossip and TLS, as auto-config tells agents of them
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod duties; // work that only the leader does

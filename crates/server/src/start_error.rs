@@ -93,6 +93,12 @@ pub enum StartError {
         /// Cause, with the address or path.
         source: BindError,
     },
+    /// Auto-config is enabled, and cannot authorize agents.
+    #[error("auto_config.authorization.static is invalid")]
+    AutoConfig {
+        /// Cause.
+        source: proconsul_services::auto_config::InvalidSettings,
+    },
 }
 
 impl From<LoadError> for StartError {

@@ -11,6 +11,8 @@ pub struct Features {
     pub primary_datacenter: String,
     /// The `acl` block.
     pub acl: AclSettings,
+    /// The block `auto_config.authorization`.
+    pub auto_config: crate::auto_config::AutoConfigSettings,
     /// `connect.enabled = false`: there is no service mesh.
     pub connect_disabled: bool,
     /// Settings of the certificate authority.

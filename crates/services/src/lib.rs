@@ -4,8 +4,9 @@
 //! Start at [`register`]. Connections, calls and answers are `proconsul-netrpc`'s; the effect of log entries on the store is
 //! `proconsul-state`'s.
 pub mod acl; // ACL: tokens, policies and roles, and the rights that they give
+mod api_gateways; // leader's duty that binds routes to API gateways
 mod at_once; // methods that neither wait nor write
-mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
+pub mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
 pub mod autopilot; // health of servers, and the changes of membership that follow
 mod awaiting; // methods that run as a future

@@ -44,6 +44,7 @@ impl Services {
             "" => context.datacenter.clone(),
             name => name.into(),
         };
+        features.connect.trust_roots |= features.auto_config.enabled;
         let calls = OwnCalls::default();
         features.acl.default_allow |= features.acl.dry_run;
         let acl = acl::Resolver::new(&context, &features.acl, primary.clone(), calls.clone());
@@ -86,6 +87,7 @@ impl Services {
         let mut duties = acl::records::duties(self);
         duties.push(crate::config_entry::duty(self));
         duties.extend(crate::connect::duties(self));
+        duties.extend(crate::api_gateways::duty(self));
         duties.extend(crate::federation::duties(self));
         duties
     }

@@ -11,6 +11,7 @@ use super::{admin::AdminPort, *};
 
 mod acl; // the acl block
 mod addresses; // keys that hold addresses
+mod auto_config;
 mod cluster; // a server without --dev
 mod definitions; // services and checks
 mod dns; // dns_config and alt_domain

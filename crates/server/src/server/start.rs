@@ -21,6 +21,7 @@ use super::Server;
 use crate::{
     CONSUL_VERSION, Config, Setup, StartError,
     admin::{AdminSource, Bound, Facts},
+    agent_network::AgentNetwork,
     cluster::{Cluster, Replicated, node_id},
     duties::Duties,
     forwarding::{Forward, Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
@@ -132,7 +133,10 @@ impl Server {
             Arc::new(PoolServices { lan: lan.clone(), wan: wan.clone(), router: router.clone(), datacenter })
                 as Arc<dyn Gossip>
         });
-        let Registries { rpc, insecure } = Registries::new(&services, &id, of_pools.as_ref(), cluster.as_ref());
+        let Registries { rpc, mut insecure } = Registries::new(&services, &id, of_pools.as_ref(), cluster.as_ref());
+        let lan = pools.as_ref().zip(gossip.as_ref()).map(|(pools, gossip)| (pools.lan.clone(), gossip.lan.clone()));
+        proconsul_services::auto_config::serve(&mut insecure, &services, AgentNetwork { tls: tls.clone(), lan })
+            .map_err(|source| StartError::AutoConfig { source })?;
         let slow = Arc::new(SlowCalls::default());
         let leadership = Arc::clone(&log);
         let request_limits = Arc::new(RequestLimits::new(config.request_limits, move || leadership.leads()));

@@ -1,6 +1,9 @@
 //! Clusters of servers with data directories, in one process.
+mod api_gateways; // routes bound by the leader
+mod auto_config; // first configurations of agents
 mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time
+mod login; // auth methods, binding rules, logins
 mod membership; // servers that come and go
 mod mixed; // restraint among Consul servers
 #[allow(dead_code, reason = "the tests of the port use the rest")]

@@ -4,7 +4,7 @@ use super::{
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
     key,
 };
-use crate::config::{addresses, cluster, dns, gateways, gossip, settings as set};
+use crate::config::{addresses, auto_config, cluster, dns, gateways, gossip, settings as set};
 
 pub(super) static ADDRESSES: Keys = Keys(&[
     key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
@@ -276,7 +276,12 @@ pub(super) static REPORTING: Keys = Keys(&[key("license", Table(&LICENSE))]);
 
 pub(super) static OLD_RAFT_BOLTDB: Keys = Keys(&[key("nofreelistsync", Bool)]);
 
-static AUTHORIZATION: Keys = Keys(&[key("enabled", Bool), key("static", Table(&AUTHORIZER))]);
+static AUTHORIZATION: Keys = Keys(&[
+    key("enabled", Bool)
+        .default("false")
+        .sets(auto_config::enabled, "agents that show a JWT get their configuration, certificate and token"),
+    key("static", Table(&AUTHORIZER)),
+]);
 
 static SOA: Keys = Keys(&[
     key("refresh", Uint).default("3600").sets(dns::soa_refresh, "number of the zone's SOA record, in seconds"),
@@ -335,21 +340,45 @@ static AUDIT_SINK: Keys = Keys(&[
 static LICENSE: Keys = Keys(&[key("enabled", Bool).enterprise()]);
 
 static AUTHORIZER: Keys = Keys(&[
-    key("claim_assertions", Texts),
+    key("claim_assertions", Texts).sets(
+        auto_config::assertions,
+        "selectors that the claims must all satisfy; `${node}` is the name that the agent asks for",
+    ),
     key("allow_reuse", Bool),
-    key("jwt_supported_algs", Texts),
-    key("bound_audiences", Texts),
-    key("claim_mappings", TextMap),
-    key("list_claim_mappings", TextMap),
-    key("oidc_discovery_url", Text),
-    key("oidc_discovery_ca_cert", Text),
-    key("jwks_url", Text),
-    key("jwks_ca_cert", Text),
-    key("jwt_validation_pub_keys", Texts),
-    key("bound_issuer", Text),
-    key("expiration_leeway", Duration),
-    key("not_before_leeway", Duration),
-    key("clock_skew_leeway", Duration),
+    key("jwt_supported_algs", Texts).sets(
+        |to, value| auto_config::list(to, value, "JWTSupportedAlgs"),
+        "algorithms that count, with `oidc_discovery_url`",
+    ),
+    key("bound_audiences", Texts)
+        .sets(|to, value| auto_config::list(to, value, "BoundAudiences"), "values of which `aud` must have one"),
+    key("claim_mappings", TextMap)
+        .sets(|to, value| auto_config::map(to, value, "ClaimMappings"), "claims that assertions see as `value.NAME`"),
+    key("list_claim_mappings", TextMap).sets(
+        |to, value| auto_config::map(to, value, "ListClaimMappings"),
+        "claims that assertions see as `list.NAME`",
+    ),
+    key("oidc_discovery_url", Text)
+        .sets(|to, value| auto_config::single(to, value, "OIDCDiscoveryURL"), "OpenID provider that signs the JWTs"),
+    key("oidc_discovery_ca_cert", Text)
+        .sets(|to, value| auto_config::single(to, value, "OIDCDiscoveryCACert"), "roots for that URL, in PEM"),
+    key("jwks_url", Text)
+        .sets(|to, value| auto_config::single(to, value, "JWKSURL"), "URL of the keys that sign the JWTs"),
+    key("jwks_ca_cert", Text)
+        .sets(|to, value| auto_config::single(to, value, "JWKSCACert"), "roots for that URL, in PEM"),
+    key("jwt_validation_pub_keys", Texts)
+        .sets(|to, value| auto_config::list(to, value, "JWTValidationPubKeys"), "public keys of the signers, in PEM"),
+    key("bound_issuer", Text)
+        .sets(|to, value| auto_config::single(to, value, "BoundIssuer"), "value that `iss` must have"),
+    key("expiration_leeway", Duration).sets(
+        |to, value| auto_config::leeway(to, value, "ExpirationLeeway"),
+        "lifetime of a JWT without `exp`; 0: 150s",
+    ),
+    key("not_before_leeway", Duration).sets(
+        |to, value| auto_config::leeway(to, value, "NotBeforeLeeway"),
+        "lifetime of a JWT with only `exp`; 0: 150s",
+    ),
+    key("clock_skew_leeway", Duration)
+        .sets(|to, value| auto_config::leeway(to, value, "ClockSkewLeeway"), "tolerated difference of clocks; 0: 60s"),
 ]);
 
 static UI_HEADER: Keys = Keys(&[key("name", Text), key("value", Text)]);
