@@ -28,10 +28,12 @@ pub(crate) async fn start(
     stock: Stock,
     has_port: bool,
 ) -> impl Future<Output = ()> + use<> {
-    let serial = if matches!(stock, Stock::Restored) { Serial::Random } else { Serial::Logged };
+    let is_alone = !matches!(stock, Stock::Replicated);
+    // The indexes of such a server do not depend on its ports, and a restored one stays true to its file.
+    let serial = if is_alone { Serial::Random } else { Serial::Logged };
     let mut own_leaf = OwnLeaf::new(services, tls, serial).filter(|_| has_port);
     // After a failure the leader's duty tries again, and warns.
-    if !matches!(stock, Stock::Replicated)
+    if is_alone
         && connect::initialize(services).await.is_ok()
         && let Some(own_leaf) = &mut own_leaf
     {

@@ -12,13 +12,10 @@ fn shut(leads: bool) -> Surface {
     let rates = RequestRates { mode: LimitMode::Enforcing, read_rate: 0.0, write_rate: 0.0 };
     let limits = Arc::new(RequestLimits::new(rates, move || leads));
     let (_, health) = Health::new();
+    let services = Services::new((*crate::test_server::context()).clone(), Features::default());
     Surface::new(External, Arc::default(), limits)
-        .with(AclServiceServer::new(Acl {
-            services: Services::new((*crate::test_server::context()).clone(), Features::default()),
-            others: None,
-            cluster: None,
-        }))
-        .with_waiting(ConnectCaServiceServer::new(ConnectCa), &["Sign", "WatchRoots"])
+        .with(AclServiceServer::new(Acl { services: Arc::clone(&services), others: None, cluster: None }))
+        .with(ConnectCaServiceServer::new(ConnectCa::new(&services, &Arc::default())))
         .with(health)
 }
 

@@ -51,8 +51,7 @@ pub async fn initialize(services: &Services) -> Result<(), Fault> {
         return Authority::of(services, &stored).map(drop);
     }
     let config = stored.config()?;
-    let provider = Provider::of(config)?;
-    provider.check_keys().and_then(|()| provider.check_validity(now()))?;
+    let provider = Provider::usable(config)?;
     Box::pin(primary::adopt(services, &stored, &provider, config.clone())).await
 }
 

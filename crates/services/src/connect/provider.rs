@@ -10,6 +10,8 @@ use super::{during, fault, limit::Limit, now};
 
 /// Name of the built-in provider.
 pub(super) const BUILT_IN: &str = "consul";
+/// Names of Consul's other providers.
+pub(super) const EXTERNAL: [&str; 2] = ["vault", "aws-pca"];
 
 pub(super) const SECOND: i64 = 1_000_000_000;
 pub(super) const HOUR: i64 = 3600 * SECOND;
@@ -73,9 +75,19 @@ impl Provider {
         Self::read(config.config.reveal()).map_err(during("error configuring provider"))
     }
 
+    /// As [`of`](Self::of), for a configuration that is not in use yet. Refuses one that would lock the authority out.
+    pub(super) fn usable(config: &CaConfiguration) -> Result<Self, Fault> {
+        let provider = Self::of(config)?;
+        let checked = provider.check_keys().and_then(|()| provider.check_validity(now()));
+        checked.map(|()| provider).map_err(during("error configuring provider"))
+    }
+
     pub(super) fn read(config: &Map<Value>) -> Result<Self, Fault> {
         // Consul knows snake case only in files. A stored key in snake case must mean nothing to either server.
         let known = config.clone().into_iter().flatten().filter(|(key, _)| key.iter().all(u8::is_ascii_alphabetic));
+        // No field takes a list, but the decoder would read a list of one as its item.
+        let known =
+            known.map(|(key, value)| (key, if let Value::List(_) = value { Value::List(Vec::new()) } else { value }));
         let written: Written =
             loose::decode(&Value::Map(known.collect()), Mode::Document).map_err(during("error decoding config"))?;
         if written.private_key.reveal().is_empty() && !written.root_cert.is_empty() {
@@ -121,7 +133,7 @@ impl Provider {
     }
 
     /// Checks that the keys can sign. Consul finds that out when the first leaf fails.
-    pub(super) fn check_keys(&self) -> Result<(), Fault> {
+    fn check_keys(&self) -> Result<(), Fault> {
         self.key_kind()?;
         if self.root_cert.is_empty() {
             return self.given_key().map(drop);
@@ -130,7 +142,7 @@ impl Provider {
     }
 
     /// Checks that certificates signed from `now` on will be valid, whatever `SkipValidate` says.
-    pub(super) fn check_validity(&self, now: i64) -> Result<(), Fault> {
+    fn check_validity(&self, now: i64) -> Result<(), Fault> {
         if self.leaf_ttl.min(self.intermediate_ttl).min(self.root_ttl).0 / SECOND <= BACKDATING_SECS {
             return Err(fault("a certificate with a TTL of 1m or less has expired when it is signed"));
         }
@@ -164,10 +176,10 @@ impl Provider {
     }
 }
 
-pub(super) fn check_name(provider: &GoStr) -> Result<(), Fault> {
+fn check_name(provider: &GoStr) -> Result<(), Fault> {
     match &*provider.to_str_lossy() {
         BUILT_IN => Ok(()),
-        name @ ("vault" | "aws-pca") => Err(fault(format!(
+        name if EXTERNAL.contains(&name) => Err(fault(format!(
             "the CA provider \"{name}\" is not supported: proconsul has only the built-in provider \"{BUILT_IN}\""
         ))),
         name => Err(fault(format!("unknown CA provider {}", GoQuoted(name)))),

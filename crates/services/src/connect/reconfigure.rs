@@ -11,7 +11,7 @@ use proconsul_structs::{
 use super::{
     StoredCa, during,
     duty::configured,
-    fault, now, primary,
+    fault, primary,
     provider::{INTERMEDIATE_TTL_DEFAULT, Provider},
     secondary, writes,
 };
@@ -42,11 +42,7 @@ async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), 
     }
     config.cluster_id = old.cluster_id.clone();
     config.state = Secret::default();
-    let provider = Provider::of(&config)?;
-    provider
-        .check_keys()
-        .and_then(|()| provider.check_validity(now()))
-        .map_err(during("error configuring provider"))?;
+    let provider = Provider::usable(&config)?;
     if services.is_primary() {
         return Box::pin(primary::adopt(services, &stored, &provider, config)).await;
     }

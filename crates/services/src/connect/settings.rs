@@ -8,7 +8,7 @@ use uuid::fmt::Hyphenated;
 
 use super::{
     fault,
-    provider::{BUILT_IN, Provider, check_name},
+    provider::{BUILT_IN, EXTERNAL, Provider},
 };
 
 /// Keys of `connect.ca_config` with their names in the stored configuration. Other keys are stored as they are.
@@ -43,18 +43,29 @@ pub struct ConnectSettings {
 }
 
 impl ConnectSettings {
-    /// Checks that an authority can be founded with these settings.
+    /// Checks the settings as Consul does before it starts.
     ///
     /// # Errors
-    /// The provider is not the built-in one, or refuses the configuration.
+    /// The provider is unknown, the cluster id is no UUID, or the built-in provider is named and refuses the configuration.
     pub fn check(&self) -> Result<(), Fault> {
-        let config = self.first_configuration()?;
-        check_name(&config.provider)?;
-        Provider::read(config.config.reveal())?.check_keys()
+        let config = self.as_stored()?;
+        match self.ca_provider.as_str() {
+            BUILT_IN => Provider::read(config.config.reveal()).map(drop),
+            name if name.is_empty() || EXTERNAL.contains(&name) => Ok(()),
+            name => Err(fault(format!("{name} is not a valid CA provider"))),
+        }
     }
 
     /// Makes the configuration of a new cluster. Its id is empty unless the settings name one.
-    pub(super) fn first_configuration(&self) -> Result<CaConfiguration, Fault> {
+    ///
+    /// # Errors
+    /// This server could not sign with it. It is not stored then, so that mended settings count after a restart.
+    pub fn first_configuration(&self) -> Result<CaConfiguration, Fault> {
+        let config = self.as_stored()?;
+        Provider::usable(&config).map(|_| config)
+    }
+
+    fn as_stored(&self) -> Result<CaConfiguration, Fault> {
         let given = self.ca_config.reveal();
         let cluster_id = match given.get(b"cluster_id".as_slice()) {
             None => GoStr::EMPTY,
