@@ -77,6 +77,9 @@ pub(crate) enum Command {
     /// Allow, deny and check connections between services.
     #[command(subcommand)]
     Intention(Box<crate::intention::Command>),
+    /// Manage the certificates of the service mesh.
+    #[command(subcommand)]
+    Connect(Box<crate::connect::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.

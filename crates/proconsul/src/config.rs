@@ -9,6 +9,7 @@ mod admin; // listeners of the admin interface
 mod auto_config; // auto_config.authorization
 mod check; // checks a file's content by the table of keys
 mod cluster; // keys, defaults and rules of a server without --dev
+mod connect; // setters for the certificate authority
 mod definitions; // rules for definitions of services and checks
 mod dns; // setters for the keys of dns_config
 mod duration; // durations in Go's notation
@@ -123,7 +124,8 @@ pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded
     settings.expand_addresses(&mut problems, &mut warnings);
     settings.gossip.check_ports(&settings.server, &mut problems);
     auto_config::check(&settings, &mut problems);
-    gateways::check(&settings.gossip, &settings.server, &mut problems);
+    connect::finish(&mut settings, &mut problems, &mut warnings);
+    gateways::check(&settings, &mut problems);
     let cluster = settings.clustered(&mut problems, &mut warnings);
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });

@@ -7,6 +7,7 @@ mod cli; // the command line
 mod completion; // proconsul completion
 mod config; // configuration files
 mod config_entry; // proconsul config
+mod connect; // proconsul connect
 mod decode; // proconsul decode
 mod doctor; // proconsul doctor
 mod exit; // exit codes
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
         cli::Command::Streams(arguments) => admin::streams(&arguments, json),
         cli::Command::Slow(arguments) => admin::slow(&arguments, json),
         cli::Command::Top(arguments) => admin::top(&arguments, json),
+        cli::Command::Connect(command) => connect::run(&command, json),
         cli::Command::Gossip(command) => gossip::run(&command, json),
         cli::Command::Operator(command) => operator::run(&command, json),
         cli::Command::Acl(command) => acl::run(&command, json),

@@ -1,17 +1,15 @@
 //! Setters for the way through mesh gateways to other datacenters.
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go`.
-use proconsul_server::{Config, MeshGateways};
+use proconsul_server::MeshGateways;
 
-use super::{error::PlacedProblem, gossip::Gossip, settings::Settings, tls::Placed, tree::Value};
+use super::{error::PlacedProblem, settings::Settings, tls::Placed, tree::Value};
 
 /// Configuration of the way through mesh gateways while it is being loaded.
 #[derive(Debug, Default)]
 pub(super) struct Gateways {
     /// `connect.enable_mesh_gateway_wan_federation`, if it is on.
     enabled: Option<Placed<()>>,
-    /// `connect.enabled` is false.
-    connect_is_off: bool,
     /// The datacenters and the gateways of the primary one. Both are complete once addresses are expanded.
     pub(super) config: MeshGateways,
 }
@@ -30,17 +28,11 @@ pub(super) fn enable(to: &mut Settings, value: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Check of `connect.enabled`.
-pub(super) fn connect(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.gossip.gateways.connect_is_off = !value.is_on();
-    Ok(())
-}
-
 /// Reports keys that contradict the way through mesh gateways. Consul does not start with them either.
-pub(super) fn check(gossip: &Gossip, server: &Config, problems: &mut Vec<PlacedProblem>) {
+pub(super) fn check(Settings { gossip, server, features, .. }: &Settings, problems: &mut Vec<PlacedProblem>) {
     let Some(Placed { place, key, .. }) = &gossip.gateways.enabled else { return };
     for (contradicts, text) in [
-        (gossip.gateways.connect_is_off, "needs connect.enabled = true"),
+        (features.connect_disabled, "needs connect.enabled = true"),
         (server.node_name.contains('/'), "needs a node_name without slashes"),
         (
             !gossip.wan.retry_join.addresses.is_empty(),

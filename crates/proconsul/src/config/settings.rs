@@ -115,8 +115,8 @@ impl Settings {
             })
         } else {
             self.grpc_tls_port.as_ref().filter(is_open).map(|placed| {
-                let text = "has no certificate (tls.grpc, cert_file and key_file): the port shows one that is made at each start, which no \
-                            client can verify";
+                let text = "has no certificate (tls.grpc, cert_file and key_file): the port shows an automatic one, which no client \
+                            can verify without the mesh's roots";
                 (placed, text)
             })
         };

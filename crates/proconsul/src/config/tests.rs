@@ -13,6 +13,7 @@ mod acl; // the acl block
 mod addresses; // keys that hold addresses
 mod auto_config;
 mod cluster; // a server without --dev
+mod connect; // the certificate authority
 mod definitions; // services and checks
 mod dns; // dns_config and alt_domain
 mod files; // files and directories
@@ -86,6 +87,8 @@ dns_config {
   soa = { refresh = 1, retry = 2, expire = 3, min_ttl = 4 }
 }
 data_dir   = "/no/such/data"
+auto_encrypt { allow_tls = true }
+connect = { ca_provider = "consul", ca_config = { leaf_cert_ttl = "2h" } }
 rpc {
   http2_preface = false
 }
@@ -141,6 +144,7 @@ const ALL_JSON: &str = r#"{
     "enable_truncate": true, "disable_compression": true, "enable_additional_node_meta_txt": false,
     "soa": {"refresh": 1, "retry": 2, "expire": 3, "min_ttl": 4}
   },
+  "auto_encrypt": {"allow_tls": true}, "connect": {"ca_provider": "consul", "ca_config": {"leaf_cert_ttl": "2h"}},
   "data_dir": "/no/such/data", "rpc": {"http2_preface": false},
   "client_addr": "127.0.0.3", "addresses": {"grpc": "127.0.0.4", "grpc_tls": "127.0.0.5"},
   "ports": {"server": 18300, "grpc": 18502, "grpc_tls": -1, "admin": -1},
@@ -446,7 +450,7 @@ fn what_is_switched_off_or_left_at_its_default_is_no_harm() {
     let text = "acl {\n  enabled = false\n  default_policy = \"allow\"\n}\nencrypt = \"\"\n\
                 bootstrap_expect = 0\nlimits {\n  rpc_rate = -1\n}\nauto_encrypt {\n  tls = false\n  allow_tls = false\n}\n";
     let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.warnings.len(), 4, "{:?}", loaded.warnings);
+    assert_eq!(loaded.warnings.len(), 3, "{:?}", loaded.warnings);
     assert!(loaded.warnings.iter().all(|warning| !warning.harmful), "{:?}", loaded.warnings);
 }
 

@@ -1,5 +1,6 @@
 //! Clusters of real processes on the loopback, with their data on disk.
 mod calls; // reads and writes of keys, and a load of them
+mod connect; // proconsul connect ca
 mod descriptors; // clients that take all connections
 mod disk; // a full disk and damaged files
 mod faults; // kills, pauses, restarts and the loss of a quorum

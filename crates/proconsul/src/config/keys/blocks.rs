@@ -4,7 +4,7 @@ use super::{
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
     key,
 };
-use crate::config::{addresses, auto_config, cluster, dns, gateways, gossip, settings as set};
+use crate::config::{addresses, auto_config, cluster, connect, dns, gateways, gossip, settings as set};
 
 pub(super) static ADDRESSES: Keys = Keys(&[
     key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
@@ -72,13 +72,16 @@ pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
     key("tls", Bool).client_only(),
     key("dns_san", Texts),
     key("ip_san", Texts),
-    key("allow_tls", Bool).harmful("clients get no certificates from this server"),
+    key("allow_tls", Bool).default("false").sets(
+        connect::allow_tls,
+        "agents get their TLS certificates from the mesh's authority; implies `connect.enabled`",
+    ),
 ]);
 
 pub(super) static CONNECT: Keys = Keys(&[
-    key("enabled", Bool).default("true").checked(gateways::connect),
-    key("ca_provider", Text),
-    key("ca_config", Free),
+    key("enabled", Bool).default("true").sets(connect::enabled, "the service mesh, with its [certificate authority](connect-ca.md)"),
+    key("ca_provider", Text).default("consul").sets(connect::ca_provider, "provider of a new cluster's authority; only `consul` is supported"),
+    key("ca_config", Free).sets(connect::ca_config, "[configuration](connect-ca.md#configuration) of a new cluster's authority"),
     key("enable_mesh_gateway_wan_federation", Bool).default("false").sets(
         gateways::enable,
         "gossip with servers of other datacenters goes through mesh gateways; needs the certificates of `tls.internal_rpc`",

@@ -1,0 +1,82 @@
+//! Setters for the certificate authority of the service mesh.
+use proconsul_msgpack::Value as Stored;
+
+use super::{
+    error::{Place, PlacedProblem, Warning},
+    settings::{Settings, text},
+    tree::Value,
+};
+
+pub(super) fn enabled(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.features.connect_disabled = !value.is_on();
+    Ok(())
+}
+
+pub(super) fn allow_tls(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.features.connect.auto_encrypt = value.is_on();
+    Ok(())
+}
+
+pub(super) fn ca_provider(to: &mut Settings, value: &Value) -> Result<(), String> {
+    text(value).clone_into(&mut to.features.connect.ca_provider);
+    Ok(())
+}
+
+/// Setter of `connect.ca_config`. Later files replace single keys.
+pub(super) fn ca_config(to: &mut Settings, value: &Value) -> Result<(), String> {
+    match value {
+        Value::Map(entries) => {
+            let pairs = entries.iter().map(|entry| (entry.name.as_str().into(), stored(&entry.node.value)));
+            to.features.connect.ca_config.reveal_mut().extend(pairs);
+            Ok(())
+        }
+        Value::Blocks(parts) | Value::List(parts) => parts.iter().try_for_each(|part| ca_config(to, &part.value)),
+        other => Err(format!("is {}: it must be one object or block", other.what())),
+    }
+}
+
+/// Converts a scalar. The built-in provider takes nothing else, and its refusal must not repeat a key that stands in a list.
+fn stored(value: &Value) -> Stored {
+    match value {
+        Value::Null => Stored::Nil,
+        Value::Bool(yes) => Stored::Bool(*yes),
+        Value::Int(number) => Stored::Int(*number),
+        Value::Float(number) => Stored::F64(*number),
+        Value::Text(text) => text.as_str().into(),
+        Value::List(_) | Value::Blocks(_) | Value::Map(_) => Stored::Map(Vec::new()),
+    }
+}
+
+/// Applies and checks what depends on several keys.
+pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>, warnings: &mut Vec<Warning>) {
+    settings.features.connect_disabled &= !settings.features.connect.auto_encrypt;
+    let connect = &settings.features.connect;
+    let last_set = |prefix: &str| settings.set.iter().rfind(|(_, key)| key.to_lowercase().starts_with(prefix));
+    let mut warn = |(place, key): &(Place, String), text: String| {
+        warnings.push(Warning {
+            file: place.file.to_path_buf(),
+            line: place.line,
+            key: key.clone(),
+            text,
+            harmful: true,
+        });
+    };
+    if let Some(set @ (place, key)) = last_set("connect.ca_") {
+        if let Err(fault) = connect.check() {
+            problems.push(PlacedProblem::new(place, key, format!("is refused: {fault}")));
+        } else if let Err(fault) = connect.first_configuration() {
+            // The server may still follow a leader that has such an authority.
+            warn(set, format!("is NOT IN EFFECT, and this server founds no certificate authority: {fault}"));
+        }
+    }
+    if connect.auto_encrypt
+        && !settings.server.tls.internal_rpc.verify_incoming
+        && let Some(set) = last_set("auto_encrypt.allow_tls")
+    {
+        warn(
+            set,
+            "gives agents certificates that nothing checks: set tls.internal_rpc.verify_incoming once all have one"
+                .into(),
+        );
+    }
+}
