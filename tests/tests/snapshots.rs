@@ -1,4 +1,6 @@
 //! Snapshots of Consul. A restored store gives Consul's answers, type byte 5 saves and restores it, and broken files change nothing.
+#[path = "snapshots/connect.rs"]
+mod connect;
 mod support;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};

@@ -41,7 +41,7 @@ const CONNECTIONS_PER_CLIENT: u32 = 100;
 /// Streams that one session may have: `STREAMS_MAX` of the yamux crate.
 const STREAMS_PER_SESSION: u32 = 16_384;
 /// Checks that the Go floor server cannot pass: it has few methods, and never frees the queries of a vanished client.
-const NOT_IN_FLOOR: &str = "^(catalog|claims|coordinate|discovery|grpc|health|snapshot|txn|views)/|leader-is-an-address|list-keys|parked-clients-vanish";
+const NOT_IN_FLOOR: &str = "^(catalog|claims|connect|coordinate|discovery|grpc|health|snapshot|txn|views)/|leader-is-an-address|list-keys|parked-clients-vanish";
 /// Value of `--only` that selects the structures.
 const STRUCTS: &str = "structs";
 /// Longest time for a server to stop.

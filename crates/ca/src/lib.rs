@@ -12,6 +12,8 @@ mod private_key; // keys that sign
 mod public_key; // kinds of keys, and verification of signatures
 mod signer; // a CA's certificate with its key
 mod spiffe; // SPIFFE IDs
+#[cfg(test)]
+mod tests;
 mod text; // PEM and hexadecimal forms
 
 pub use {

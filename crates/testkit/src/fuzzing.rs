@@ -11,6 +11,7 @@ mod dns; // DNS queries and answers
 mod gossip; // gossip between members of a pool
 mod hcl; // configuration files
 mod login; // templates of bind names, bearer tokens
+mod mesh_certificate; // requests, certificates and names of the service mesh
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
@@ -29,6 +30,7 @@ pub use dns::dns_query;
 pub use gossip::{Seed, gossip_packets, gossip_seeds, gossip_snapshot, gossip_stream, gossip_tags};
 pub use hcl::hcl;
 pub use login::{bearer_tokens, interpolation};
+pub use mesh_certificate::mesh_certificate;
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
@@ -53,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     ("structures", structures),
     ("messages", messages),
     ("certificate", certificate),
+    ("mesh_certificate", mesh_certificate),
     ("recording", recording),
     ("conversation", conversation),
     ("snapshot_state", snapshot_state),

@@ -222,3 +222,31 @@ fn a_session_does_not_outlive_the_certificate_that_it_began_with() {
         assert_eq!(over.is_err(), kind == HandshakeKind::Resumed, "a full handshake has been looked at: {over:?}");
     }
 }
+
+#[test]
+fn roots_of_the_mesh_verify_clients_but_no_servers() {
+    let (lab, mesh) = (Lab::new(), Lab::new());
+    let tls = lab.load(|policy| (policy.verify_incoming, policy.verify_outgoing) = (true, true));
+    let agent = mesh.client();
+    let dials = || Client::new(&lab.ca).showing(&agent).dials(&tls, Incoming::TypeByte);
+    tls.set_mesh_roots(vec![mesh.ca.cert_pem.clone()]).expect("a root");
+    tls.reload().expect("the files are unchanged");
+    dials().both();
+    let dial = tls.outgoing(proconsul_tls::Outgoing::TypeByte { dc: "dc1" }).expect("a name").expect("TLS");
+    assert!(support::dial(&mesh.load(|_| {}), Incoming::TypeByte, &dial).client.is_err());
+    tls.set_mesh_roots(Vec::new()).expect("no roots");
+    told(dials(), AlertDescription::UnknownCA);
+}
+
+#[test]
+fn only_the_peering_name_gets_the_meshs_leaf_and_needs_no_certificate() {
+    let (lab, mesh) = (Lab::new(), Lab::new());
+    let tls = lab.load(|policy| policy.verify_incoming = true);
+    let before = tls.settings();
+    tls.update(proconsul_tls::Settings { grpc: before.internal_rpc.clone(), ..before }).expect("the same files");
+    tls.set_mesh_leaf("localhost", mesh.server()).expect("a pair");
+    let peering = tls.incoming_peering(Some("localhost")).expect("the peering name");
+    handshake(peering, Client::new(&mesh.ca).config(), "localhost").both();
+    assert!(tls.incoming_peering(Some("other")).is_none() && tls.incoming_peering(None).is_none());
+    told(Client::new(&lab.ca).dials(&tls, Incoming::Grpc), AlertDescription::CertificateRequired);
+}

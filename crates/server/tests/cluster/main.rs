@@ -1,6 +1,7 @@
 //! Clusters of servers with data directories, in one process.
 mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
+mod connect; // the certificate authority
 mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time
 mod login; // auth methods, binding rules, logins

@@ -2,6 +2,7 @@
 mod access; // access checks of each method
 mod catalog; // edge cases of the catalog's and health's arguments
 mod central; // central proxy settings
+mod connect; // the certificate authority
 mod edges; // edge cases that many methods share
 mod enforcement; // lists, cached answers and parked queries under real policies
 mod events; // recorded subscriptions

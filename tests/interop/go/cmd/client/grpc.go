@@ -242,7 +242,7 @@ func aclIsOff(ctx context.Context, c *grpc.ClientConn) error {
 	)
 }
 
-// authorityRefuses is what of the certificate authority does not need one.
+// authorityRefuses checks that the certificate authority refuses what is no request, and still tells its roots.
 func authorityRefuses(ctx context.Context, c *grpc.ClientConn) error {
 	client := pbconnectca.NewConnectCAServiceClient(c)
 	for csr, text := range map[string]string{
@@ -259,7 +259,7 @@ func authorityRefuses(ctx context.Context, c *grpc.ClientConn) error {
 	if err == nil {
 		_, err = roots.Recv()
 	}
-	return wantStatus(err, codes.Unimplemented, "method WatchRoots not implemented")
+	return err
 }
 
 // refusals are those that Go's server makes by itself, in its words.

@@ -1,0 +1,86 @@
+//! ConnectCA.
+mod leaves; // names, rights and limits of signing
+mod rotation; // configuration, rotation and pruning
+mod secondary; // intermediates from a primary datacenter
+
+use std::{sync::Arc, time::SystemTime};
+
+use proconsul_ca::{Certificate, KeyKind, Names, PrivateKey};
+use proconsul_msgpack::{Time, from_slice, to_vec};
+use proconsul_services::{
+    Features, Services,
+    connect::{self, StoredCa},
+};
+use proconsul_structs::{
+    connect_ca::{CaRoot, CaSignRequest, IssuedCert},
+    methods::connect_ca::{ConfigurationSet, Sign},
+};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::server::Server;
+
+const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
+const WEB: &str = "/ns/default/dc/dc1/svc/web";
+
+/// Server with an authority for [`DOMAIN`], without a rate limit.
+async fn founded(mut features: Features) -> Server {
+    let config = features.connect.ca_config.reveal_mut();
+    config.insert("cluster_id".into(), DOMAIN.trim_end_matches(".consul").into());
+    config.insert("csr_max_per_second".into(), 0_i64.into());
+    let server = Server::with_features(features);
+    connect::initialize(server.services()).await.unwrap();
+    server
+}
+
+/// Runs one duty until the result is dropped.
+fn run_duty(services: &Arc<Services>, name: &str) -> JoinSet<()> {
+    services.duties().into_iter().filter(|duty| duty.0 == name).map(|duty| duty.1).collect()
+}
+
+fn now() -> i64 {
+    Time::from(SystemTime::now()).unix().0
+}
+
+fn key() -> PrivateKey {
+    PrivateKey::generate(KeyKind::P256).unwrap()
+}
+
+fn named(path: &str) -> Names {
+    Names::of_uri(format!("spiffe://{DOMAIN}{path}"))
+}
+
+fn request(names: &Names) -> CaSignRequest {
+    CaSignRequest { csr: key().request(names).unwrap().into(), ..CaSignRequest::default() }
+}
+
+async fn sign(services: &Services, names: &Names) -> Result<IssuedCert, String> {
+    services.calls.call::<Sign>(&request(names)).await.map_err(|fault| fault.to_string())
+}
+
+async fn set(services: &Services, configuration: Value) -> Result<(), String> {
+    let request = from_slice(&to_vec(&json!({"Config": configuration})).unwrap()).unwrap();
+    services.calls.call::<ConfigurationSet>(&request).await.map(drop).map_err(|fault| fault.to_string())
+}
+
+async fn configure(services: &Services, config: Value) -> Result<(), String> {
+    set(services, json!({"Provider": "consul", "Config": config})).await
+}
+
+fn active(services: &Services) -> CaRoot {
+    StoredCa::current(services).active().unwrap().clone()
+}
+
+/// True if a new leaf leads to this root, through the certificates that come with it.
+async fn signs_under(services: &Services, root: &CaRoot) -> bool {
+    let names = named(&WEB.replace("dc1", &services.context.datacenter.to_string()));
+    let chain = sign(services, &names).await.unwrap().cert_pem.to_string();
+    let mut blocks = chain.split_inclusive("-----END CERTIFICATE-----\n").map(str::as_bytes);
+    let mut last = Certificate::parse(blocks.next().unwrap()).unwrap();
+    for issuer in blocks.collect::<Vec<_>>().into_iter().rev() {
+        if !last.is_signed_by(&root.root_cert) && last.is_signed_by(issuer) {
+            last = Certificate::parse(issuer).unwrap();
+        }
+    }
+    last.is_signed_by(&root.root_cert)
+}
