@@ -21,14 +21,15 @@ pub fn is_identity_name(name: &[u8]) -> bool {
 /// # Errors
 /// The template needs a name, which is missing or invalid. The text is Consul's.
 pub fn check_variables(template: &Template, variables: Option<&AclTemplatedPolicyVariables>) -> Result<(), String> {
-    let identities = [(&Template::SERVICE, "service"), (&Template::NODE, "node")];
+    // The text for nodes has two spaces behind the name.
+    let identities = [(&Template::SERVICE, ("service", " ")), (&Template::NODE, ("node", "  "))];
     let identity = identities.iter().find(|(of, _)| of.id == template.id).map(|(_, kind)| kind);
     let against_schema = |cause| Err(format!("1 error occurred:\n\t* {cause}\n\n"));
     match (variables.map(|variables| &variables.name), identity) {
         _ if !template.takes_name => Ok(()),
         (None, _) => against_schema("Invalid type. Expected: object, given: null"),
-        (Some(name), Some(kind)) if !is_identity_name(name) => Err(format!(
-            "{kind} identity {} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed",
+        (Some(name), Some((kind, gap))) if !is_identity_name(name) => Err(format!(
+            "{kind} identity {}{gap}has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed",
             GoQuoted(&name.to_str_lossy())
         )),
         (Some(name), _) if name.is_empty() => against_schema("name is required"),

@@ -81,6 +81,30 @@ fn a_record_keeps_when_it_was_made_and_moves_its_tables_index() {
 }
 
 #[test]
+fn a_token_takes_the_place_of_another_with_its_secret_and_gets_a_hash() {
+    let mut world = World::default();
+    world.done(&tokens(token(3, |token| token.expiration_time = Some(std::time::UNIX_EPOCH.into())), |_| {}));
+    assert_eq!(world.tables.tokens_by_expiry(false).count(), 1);
+    world.done(&tokens(token(3, |token| token.accessor_id = uuid(7)), |_| {}));
+    let held = world.tables.token_by_secret(&uuid(4), &mut off()).1.unwrap();
+    assert_eq!((&held.accessor_id, &held.hash), (&uuid(7), &Some(crate::acl::token_hash(&held))));
+    assert_eq!(world.tables.records::<AclToken>(&mut off()).1, [held]);
+    assert_eq!(world.tables.tokens_by_expiry(false).count(), 0);
+}
+
+#[test]
+fn a_builtin_policy_changes_only_to_the_builtin_rules() {
+    let set = |policy: AclPolicy| {
+        Entry::AclPolicySet(Box::new(AclPolicyBatchSetRequest { policies: Some(vec![policy.into()]) }))
+    };
+    let (mut world, current) = (World::default(), crate::acl::BuiltinPolicy::MANAGEMENT.record());
+    let older = set(AclPolicy { rules: text("acl = \"write\""), ..current.clone() });
+    world.done(&older);
+    world.done(&set(current));
+    assert_eq!(world.refused(&older), "Changing the Rules for the builtin global-management policy is not permitted");
+}
+
+#[test]
 fn tokens_have_their_rules() {
     let mut world = World::default();
     world.done(&policy(1, "read"));
