@@ -1,12 +1,13 @@
 //! Records as Consul's commands print them in JSON.
 use anyhow::Result;
-use proconsul_msgpack::{Shaped, to_vec};
+use proconsul_msgpack::{Shaped, Time, from_slice, to_vec};
 use proconsul_structs::{
+    GoDuration,
     acl::{
         AclAuthMethod, AclAuthMethodListStub, AclBindingRule, AclPolicy, AclPolicyListStub, AclRole, AclToken,
         AclTokenListStub, ExpandedTokenInfo,
     },
-    json::{Form, from_wire},
+    json::{Form, from_wire, to_wire},
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +18,7 @@ pub(super) trait ApiJson: Serialize + Shaped + Sized {
     const KEYS: &'static str;
 
     fn api_json(&self) -> Result<Value> {
-        Ok(arranged(from_wire(Self::shape(), Form::Cli, &to_vec(self)?)?, Self::KEYS))
+        Ok(arranged(from_wire(Self::shape(), Form::Wire, &to_vec(self)?)?, Self::KEYS))
     }
 }
 
@@ -56,7 +57,8 @@ fn take<'k>(object: &mut Value, marked: &'k str) -> Option<(&'k str, Value)> {
     let is_empty = value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty);
     let value = match key {
         _ if is_empty && key != marked => return None,
-        "MaxTokenTTL" if value == "0s" => return None,
+        "MaxTokenTTL" => GoDuration(value.as_i64().filter(|nanos| *nanos != 0)?).to_string().into(),
+        "CreateTime" | "ExpirationTime" => time_text(&value).map_or(value, Value::from),
         "Policies" | "Roles" => arranged(value, "ID Name"),
         "ServiceIdentities" => arranged(value, "ServiceName Datacenters?"),
         "NodeIdentities" => arranged(value, "NodeName Datacenter"),
@@ -67,6 +69,11 @@ fn take<'k>(object: &mut Value, marked: &'k str) -> Option<(&'k str, Value)> {
         _ => value,
     };
     Some((key, value))
+}
+
+/// Time in RFC 3339. The lossless form has bytes for a local zone without an offset, in which most of Consul's servers run.
+fn time_text(time: &Value) -> Option<String> {
+    Some(from_slice::<Time>(&to_wire(Time::shape(), Form::Wire, time).ok()?).ok()?.to_string())
 }
 
 /// Sorts keys and drops fractions of zero, as Go does with values that have no type.
@@ -81,5 +88,23 @@ fn untyped(value: Value) -> Value {
             number.to_string().strip_suffix(".0").and_then(|whole| whole.parse().ok()).unwrap_or(value)
         }
         _ => value,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_msgpack::Offset;
+
+    use super::*;
+
+    #[test]
+    fn a_token_has_consuls_keys_and_readable_times() {
+        let create_time = Time::from_unix(0, 0).with_offset(Offset::East(0));
+        let token = AclToken { create_time, roles: Some(Vec::new()), ..AclToken::default() };
+        let expected = concat!(
+            r#"{"CreateIndex":0,"ModifyIndex":0,"AccessorID":"","SecretID":"","Description":"","#,
+            r#""Local":false,"CreateTime":"1970-01-01T00:00:00Z","Hash":null}"#
+        );
+        assert_eq!(token.api_json().unwrap().to_string(), expected);
     }
 }

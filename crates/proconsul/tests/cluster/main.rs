@@ -1,4 +1,5 @@
 //! Clusters of real processes on the loopback, with their data on disk.
+mod acl_commands; // proconsul acl
 mod calls; // reads and writes of keys, and a load of them
 mod connect; // proconsul connect ca
 mod descriptors; // clients that take all connections
