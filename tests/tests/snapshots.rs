@@ -1,4 +1,6 @@
 //! Snapshots of Consul. A restored store gives Consul's answers, type byte 5 saves and restores it, and broken files change nothing.
+#[path = "snapshots/acl.rs"]
+mod acl;
 #[path = "snapshots/connect.rs"]
 mod connect;
 mod support;
@@ -29,7 +31,7 @@ fn rich() -> Vec<u8> {
 }
 
 /// Paths of Consul's HTTP API with the equivalent RPC: method, argument, and field of the reply.
-const READINGS: [(&str, &str, &str, &str); 11] = [
+const READINGS: [(&str, &str, &str, &str); 10] = [
     ("/v1/kv/?recurse", "KVS.List", r#"{"Key": ""}"#, "Entries"),
     ("/v1/catalog/nodes", "Catalog.ListNodes", "{}", "Nodes"),
     ("/v1/catalog/node/node1", "Catalog.NodeServices", r#"{"Node": "node1"}"#, "NodeServices"),
@@ -40,11 +42,7 @@ const READINGS: [(&str, &str, &str, &str); 11] = [
     ("/v1/session/list", "Session.List", "{}", "Sessions"),
     ("/v1/coordinate/nodes", "Coordinate.ListNodes", "{}", "Coordinates"),
     ("/v1/query", "PreparedQuery.List", "{}", "Queries"),
-    ("/v1/acl/auth-methods", "ACL.AuthMethodList", "{}", "AuthMethods"),
 ];
-
-/// Minimum number of [`READINGS`] whose methods are served, so that lost coverage is noticed.
-const READINGS_MIN: usize = 9;
 
 async fn call(server: &Server, method: &str, argument: &str) -> Value {
     let row = METHODS.iter().find(|row| row.name == method).expect("it is a method");
@@ -110,9 +108,7 @@ async fn a_store_of_consuls_answers_as_it_did_there() {
     let text = fs::read_to_string(file("rich.json")).expect("it is in the repository");
     let theirs: Map<String, Value> = serde_json::from_str(&text).expect("it is JSON");
     let server = restored().await;
-    let served: BTreeSet<&str> = server.served().iter().map(|row| row.name).collect();
-    let (asked, waiting): (Vec<_>, Vec<_>) = READINGS.iter().partition(|(_, method, ..)| served.contains(method));
-    for (path, method, argument, field) in &asked {
+    for (path, method, argument, field) in &READINGS {
         let reply = call(&server, method, argument).await;
         let (mut ours, mut expected) = (reply[*field].clone(), theirs[*path].clone());
         if *method == "Catalog.ListServices" {
@@ -128,8 +124,6 @@ async fn a_store_of_consuls_answers_as_it_did_there() {
             panic!("{path} by {method}: {error}");
         }
     }
-    println!("{} readings are the same; for lack of a method {} wait: {waiting:?}", asked.len(), waiting.len());
-    assert!(asked.len() >= READINGS_MIN, "{} readings were asked", asked.len());
 }
 
 /// Sends a request and the bytes behind it after type byte 5. Returns the answer and the bytes behind that.

@@ -30,7 +30,7 @@ cargo xtask interop [--require-go] [--release] [--server PATH] [--only REGEX] [-
   --only REGEX     of the client suite, only the checks whose names match, those about TLS if it begins with `^tls/`; nothing
                    else is run. `structs`: only what our structures encode, decoded by Go, and bad input. `raft`: only
                    clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore.
-                   `rolling`: only the rolling restart of three servers
+                   `rolling`: only the rolling restart of three servers. `acl`: only calls with tokens
   --floor          check the suite itself against the Go server of this repository
   --against H:P    run the client suite against a server that is already there; nothing else is run
   --against-pid N  its process, for the checks that look at memory and descriptors
@@ -44,6 +44,10 @@ const STREAMS_PER_SESSION: u32 = 16_384;
 const NOT_IN_FLOOR: &str = "^(catalog|claims|connect|coordinate|discovery|grpc|health|snapshot|txn|views)/|leader-is-an-address|list-keys|parked-clients-vanish";
 /// Value of `--only` that selects the structures.
 const STRUCTS: &str = "structs";
+/// Value of `--only` that selects the calls with tokens.
+const ACL: &str = "acl";
+/// Management token of `variants/acl.hcl`.
+pub(crate) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 /// Longest time for a server to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 
@@ -89,6 +93,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.as_deref() == Some(rolling::NAME) {
         return rolling::check(&peers.rolling, &binary);
     }
+    if options.only.as_deref() == Some(ACL) {
+        return with_tokens(&peers.client, &binary);
+    }
     if let Some(only) = options.only.as_deref().filter(|only| only.starts_with(tls::CHECKS)) {
         return tls::checks(&peers, &binary, Some(only));
     }
@@ -103,6 +110,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.is_some() {
         return Ok(());
     }
+    with_tokens(&peers.client, &binary)?;
     tls::checks(&peers, &binary, None)?;
     for how in [Stop::Graceful, Stop::Killed] {
         heading(&format!("our server restarted under load: {how}"));
@@ -178,6 +186,12 @@ fn suite(client: &Path, addr: &str, pid: Option<u32>, more: &[&str]) -> Result<(
     let status = command.status().context("running the client suite")?;
     ensure!(status.success(), "the client suite failed");
     Ok(())
+}
+
+fn with_tokens(client: &Path, binary: &Path) -> Result<()> {
+    heading("HashiCorp's client with tokens, against our server with ACLs on");
+    let server = Server::start_proconsul_with(binary, Ports::default(), &["--config-file", "variants/acl.hcl"])?;
+    suite(client, server.addr(), None, &["-grpc-addr", server.grpc_addr(), "-management", MANAGEMENT])
 }
 
 /// Restarts the server on the same ports while the Go client has load on it, and reports the client's verdict.

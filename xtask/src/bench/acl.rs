@@ -6,13 +6,11 @@ use serde_json::Value;
 use super::samples::median;
 use super::table::{Rows, number};
 use super::{Bench, Side, generate};
+use crate::interop::MANAGEMENT;
 use crate::interop::servers::{Ports, Server};
 
 /// Value of `--only` that selects this bench.
 pub(super) const NAME: &str = "acl";
-
-/// Secret of the management token.
-const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
 /// Number of tokens; there is a policy for every ten.
 const TOKENS: u32 = 100_000;

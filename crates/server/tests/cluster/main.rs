@@ -1,4 +1,5 @@
 //! Clusters of servers with data directories, in one process.
+mod acl_replication; // ACL records in two datacenters
 mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
 mod connect; // the certificate authority

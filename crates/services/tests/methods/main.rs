@@ -1,5 +1,6 @@
 //! Methods as a connection calls them: bytes of an argument in, bytes of a reply or a fault out.
 mod access; // access checks of each method
+mod acl_records; // tokens, policies and roles
 mod catalog; // edge cases of the catalog's and health's arguments
 mod central; // central proxy settings
 mod connect; // the certificate authority

@@ -44,6 +44,8 @@ type target struct {
 	certs peer.Certs
 	// Whether the server demands client certificates behind type byte 3.
 	demands bool
+	// Management token, or empty where ACLs are off.
+	management string
 }
 
 // skipped says why a check was not made.
@@ -63,6 +65,9 @@ type check struct {
 }
 
 func checks(t target) []check {
+	if t.management != "" {
+		return aclChecks
+	}
 	var all []check
 	if t.certs != "" {
 		all = append(tlsChecks(), surfaceChecks(secureSurfaces)...)
@@ -83,6 +88,7 @@ func main() {
 	flag.IntVar(&t.connLimit, "conn-limit", 0, "connections one address may have; 0: not known")
 	flag.Int64Var(&t.memoryBound, "memory-bound", 64<<20, "bytes that one peer may cost the server")
 	flag.DurationVar(&t.longPark, "long-park", 0, "park one query for so long; 0: leave it out")
+	flag.StringVar(&t.management, "management", "", "management token of a server that denies by default: check ACLs, and nothing else")
 	only := flag.String("only", "", "run the checks whose names match")
 	skip := flag.String("skip", "^$", "leave out the checks whose names match")
 	list := flag.Bool("list", false, "print the names of all checks")
