@@ -13,7 +13,8 @@ mod operator; // transfer of leadership
 mod options; // token and query options in a call's metadata
 mod other_datacenters; // calls for other datacenters
 mod peer_stream; // streams of peered clusters
-mod peering; // stored peerings
+mod peering; // stored peerings, and their tokens
+mod peers; // replication with peered clusters
 mod reach; // restriction of peered clusters to one service
 mod reflection; // names and descriptors of the services
 mod registered; // services on their surfaces
@@ -27,6 +28,7 @@ mod test_server; // server for tests
 pub use cluster::{Cluster, LeaderChannel};
 pub use health::{Health, LEADER, READY};
 pub use other_datacenters::OtherDatacenters;
+pub use peers::{PeerNetwork, PeeringDuty};
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use proconsul_grpc_server::ALSO;
 pub use proconsul_grpc_server::{

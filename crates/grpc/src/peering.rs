@@ -1,12 +1,12 @@
-//! `hashicorp.consul.internal.peering.PeeringService`: reads, writes and deletes stored peerings. `GenerateToken` and `Establish` check
-//! their requests and are not implemented beyond that, until clusters replicate to each other.
+//! `hashicorp.consul.internal.peering.PeeringService`: peerings and their trust bundles.
+mod establish; // GenerateToken and Establish
 #[cfg(test)]
 mod tests;
-pub(crate) mod validate; // checks of names, metadata and tokens
+pub(crate) mod validate; // checks of names and metadata
 
 use std::{sync::Arc, time::SystemTime};
 
-use proconsul_grpc_server::go_status::not_implemented;
+use proconsul_peering::{Report, Token, entry};
 use proconsul_proto::pbpeering::{
     EstablishRequest, EstablishResponse, GenerateTokenRequest, GenerateTokenResponse, Peering, PeeringDeleteRequest,
     PeeringDeleteResponse, PeeringListRequest, PeeringListResponse, PeeringReadRequest, PeeringReadResponse,
@@ -14,18 +14,19 @@ use proconsul_proto::pbpeering::{
     TrustBundleListByServiceRequest, TrustBundleListByServiceResponse, TrustBundleReadRequest, TrustBundleReadResponse,
     peering_service_server::PeeringService,
 };
-use proconsul_services::{Access, Context, ReadWaiters};
-use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
-use proconsul_structs::peering as message;
+use proconsul_services::{Access, Context};
+use proconsul_state::{Snapshot, WatchSet};
 use proconsul_types::GoQuoted;
-use prost::Message;
-use tonic::{Request, Response, Status, async_trait, metadata::MetadataMap};
+use tonic::{
+    Request, Response, Status, async_trait,
+    metadata::{MetadataMap, MetadataValue},
+};
 use uuid::Uuid;
 
 use crate::{
-    append::append,
     blocking::{self, Found},
     options::{self, Asked},
+    peers::{Peers, now},
 };
 
 /// Kind of service that sees the trust bundles of all peers.
@@ -34,12 +35,12 @@ const MESH_GATEWAY: &str = "mesh-gateway";
 #[derive(Clone)]
 pub(crate) struct Peerings {
     context: Arc<Context>,
-    waiters: Arc<ReadWaiters>,
+    peers: Arc<Peers>,
 }
 
 impl Peerings {
-    pub(crate) fn new(context: &Arc<Context>, waiters: &Arc<ReadWaiters>) -> Self {
-        Self { context: Arc::clone(context), waiters: Arc::clone(waiters) }
+    pub(crate) fn new(peers: &Arc<Peers>) -> Self {
+        Self { context: Arc::clone(&peers.services.context), peers: Arc::clone(peers) }
     }
 
     /// Checks a right of the caller and returns its query options.
@@ -53,31 +54,40 @@ impl Peerings {
         asked: &Asked,
         look: impl Fn(&Snapshot, &mut WatchSet) -> Found<T>,
     ) -> Result<Response<T>, Status> {
-        blocking::read(&self.context, &self.waiters, asked, look).await
-    }
-
-    /// Finds a peering by its name, ignoring case.
-    fn stored(&self, name: &str) -> Option<Arc<Peering>> {
-        stored(&self.context.store.snapshot(), name, &mut WatchSet::off()).1
+        blocking::read(&self.context, &self.peers.waiters, asked, look).await
     }
 
     async fn write(&self, request: &PeeringWriteRequest) -> Result<(), Status> {
-        let entry = Entry::PeeringWrite(Box::new(message::PeeringWriteRequest(request.encode_to_vec().into())));
-        match append(&self.context, entry).await.map_err(|fault| options::unknown(&fault))? {
-            Outcome::Error(text) => Err(Status::unknown(text.as_str())),
-            _ => Ok(()),
+        self.peers
+            .services
+            .apply(entry::write_request(request))
+            .await
+            .map(drop)
+            .map_err(|fault| options::unknown(&fault))
+    }
+
+    /// Adds what this server knows of a peering's stream.
+    fn shown(&self, peering: &Peering) -> Peering {
+        match self.peers.progress(peering) {
+            Some(progress) => progress.shown(peering, now().instant),
+            None => Peering { stream_status: Some(StreamStatus::default()), ..peering.clone() },
         }
     }
-}
 
-/// Finds a peering by its name, ignoring case, with the index of its newest change.
-fn stored(snapshot: &Snapshot, name: &str, watches: &mut WatchSet) -> (u64, Option<Arc<Peering>>) {
-    snapshot.record_with_own_index(name.as_bytes(), watches)
-}
-
-/// Adds an empty stream status, as this server has no streams to peers.
-fn shown(peering: &Peering) -> Peering {
-    Peering { stream_status: Some(StreamStatus::default()), ..peering.clone() }
+    /// Serves our own metadata keys of a read: the progress of the stream, and a resync.
+    async fn extend(&self, asked: &MetadataMap, reply: &mut Response<PeeringReadResponse>) -> Result<(), Status> {
+        let Some(peering) = &reply.get_ref().peering else { return Ok(()) };
+        if asked.contains_key(Report::RESYNC_KEY) {
+            self.demand(asked, Access::PeeringWrite).await?;
+            self.peers.resync(peering);
+        } else if !asked.contains_key(Report::REQUEST_KEY) {
+            return Ok(());
+        }
+        if let Some(Ok(report)) = self.peers.progress(peering).map(|it| serde_json::to_vec(&it.report(now().instant))) {
+            reply.metadata_mut().insert_bin(Report::REPLY_KEY, MetadataValue::from_bytes(&report));
+        }
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -86,47 +96,55 @@ impl PeeringService for Peerings {
         &self,
         request: Request<GenerateTokenRequest>,
     ) -> Result<Response<GenerateTokenResponse>, Status> {
+        self.peers.check_enabled()?;
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
         validate::name(&asked.peer_name).map_err(Status::unknown)?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
-        Err(not_implemented("GenerateToken"))
+        let token = establish::generate_token(&self.peers, request.into_inner()).await?;
+        Ok(Response::new(GenerateTokenResponse { peering_token: token.encode() }))
     }
 
     async fn establish(&self, request: Request<EstablishRequest>) -> Result<Response<EstablishResponse>, Status> {
+        self.peers.check_enabled()?;
         let asked = request.get_ref();
         validate::name(&asked.peer_name).map_err(Status::unknown)?;
-        validate::token(&asked.peering_token).map_err(Status::unknown)?;
+        let token = Token::decode(&asked.peering_token).map_err(|fault| Status::unknown(fault.to_string()))?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
-        Err(not_implemented("Establish"))
+        establish::establish(&self.peers, request.into_inner(), token).await?;
+        Ok(Response::new(EstablishResponse {}))
     }
 
     async fn peering_read(
         &self,
         request: Request<PeeringReadRequest>,
     ) -> Result<Response<PeeringReadResponse>, Status> {
+        self.peers.check_enabled()?;
         validate::partition(&request.get_ref().partition)?;
         let asked = self.demand(request.metadata(), Access::PeeringRead).await?;
         let name = &request.get_ref().name;
-        self.read(&asked, |snapshot, watches| {
-            let (index, peering) = stored(snapshot, name, watches);
-            let answer = PeeringReadResponse { peering: peering.as_deref().map(shown) };
+        let read = self.read(&asked, |snapshot, watches| {
+            let (index, peering) = snapshot.record_with_own_index::<Peering>(name.as_bytes(), watches);
+            let answer = PeeringReadResponse { peering: peering.as_deref().map(|it| self.shown(it)) };
             Found { index, is_missing: peering.is_none(), answer }
-        })
-        .await
+        });
+        let mut reply = read.await?;
+        self.extend(request.metadata(), &mut reply).await?;
+        Ok(reply)
     }
 
     async fn peering_list(
         &self,
         request: Request<PeeringListRequest>,
     ) -> Result<Response<PeeringListResponse>, Status> {
+        self.peers.check_enabled()?;
         validate::partition(&request.get_ref().partition)?;
         let asked = self.demand(request.metadata(), Access::PeeringRead).await?;
         self.read(&asked, |snapshot, watches| {
             let (index, all) = snapshot.records::<Peering>(watches);
-            let peerings = all.iter().map(|peering| shown(peering)).collect();
+            let peerings = all.iter().map(|peering| self.shown(peering)).collect();
             Found { index, is_missing: false, answer: PeeringListResponse { peerings, obsolete_index: index } }
         })
         .await
@@ -136,10 +154,11 @@ impl PeeringService for Peerings {
         &self,
         request: Request<PeeringDeleteRequest>,
     ) -> Result<Response<PeeringDeleteResponse>, Status> {
+        self.peers.check_enabled()?;
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
-        let Some(held) = self.stored(&asked.name) else { return Ok(Response::new(PeeringDeleteResponse {})) };
+        let Some(held) = self.peers.stored(&asked.name) else { return Ok(Response::new(PeeringDeleteResponse {})) };
         if held.state() != PeeringState::Deleting {
             // The peering is only marked. The leader deletes it later, with all that was imported from it.
             let peering = Peering {
@@ -160,12 +179,13 @@ impl PeeringService for Peerings {
         &self,
         request: Request<PeeringWriteRequest>,
     ) -> Result<Response<PeeringWriteResponse>, Status> {
+        self.peers.check_enabled()?;
         let missing = || Status::unknown("missing required peering body");
         validate::partition(&request.get_ref().peering.as_ref().ok_or_else(missing)?.partition)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
         let mut write = request.into_inner();
         let peering = write.peering.as_mut().ok_or_else(missing)?;
-        let held = self.stored(&peering.name);
+        let held = self.peers.stored(&peering.name);
         peering.id = held.map_or_else(|| Uuid::new_v4().to_string(), |held| held.id.clone());
         self.write(&write).await?;
         Ok(Response::new(PeeringWriteResponse {}))
@@ -175,6 +195,7 @@ impl PeeringService for Peerings {
         &self,
         request: Request<TrustBundleListByServiceRequest>,
     ) -> Result<Response<TrustBundleListByServiceResponse>, Status> {
+        self.peers.check_enabled()?;
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
         validate::namespace(&asked.namespace)?;
@@ -183,7 +204,7 @@ impl PeeringService for Peerings {
         }
         let options =
             self.demand(request.metadata(), Access::ServiceWrite(&asked.service_name.as_str().into())).await?;
-        blocking::try_read(&self.context, &self.waiters, &options, |snapshot, watches| {
+        blocking::try_read(&self.context, &self.peers.waiters, &options, |snapshot, watches| {
             let (index, bundles) = match asked.kind.as_str() {
                 MESH_GATEWAY => snapshot.records(watches),
                 _ => bundles_of_callers(snapshot, &asked.service_name, &self.context.datacenter, watches)?,
@@ -199,6 +220,7 @@ impl PeeringService for Peerings {
         &self,
         request: Request<TrustBundleReadRequest>,
     ) -> Result<Response<TrustBundleReadResponse>, Status> {
+        self.peers.check_enabled()?;
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
         let options = self.demand(request.metadata(), Access::ServiceWriteAny).await?;

@@ -32,6 +32,7 @@ use crate::{
     operator::Operator,
     peer_stream::PeerStreams,
     peering::Peerings,
+    peers::{PeeringDuty, Peers},
     reflection,
     resource::{Forwarding, Reaper, Resources, Watches},
     routing::Routing,
@@ -75,6 +76,8 @@ pub struct Surfaces {
     pub health: Health,
     /// Task of the leader that deletes the children of deleted resources.
     pub reaper: Reaper,
+    /// Task of the leader that replicates with peered clusters.
+    pub peering: PeeringDuty,
     resource_watches: Arc<Watches>,
     read_waiters: Arc<ReadWaiters>,
 }
@@ -137,7 +140,6 @@ impl Surfaces {
             others: others.clone(),
             cluster: cluster.clone(),
         });
-        let peer_streams = PeerStreamServiceServer::new(PeerStreams::new(&deps.context));
         let discovery = ServerDiscoveryServiceServer::new(ServerDiscovery::new(&deps.context, Arc::clone(&consensus)));
         let dataplane = DataplaneServiceServer::new(Dataplane::new(&deps.context));
         let operator = OperatorServiceServer::new(Operator::new(deps, consensus));
@@ -148,15 +150,14 @@ impl Surfaces {
         let read_waiters = Arc::new(ReadWaiters::default());
         deps.context.store.follow(&read_waiters);
         let connect_ca = ConnectCaServiceServer::new(ConnectCa::new(services, &read_waiters));
+        let peers = Peers::new(services, &read_waiters);
+        let peer_streams = PeerStreamServiceServer::new(PeerStreams(Arc::clone(&peers)));
         let internal = new(Internal)
             .with(acl.clone())
             .with(routing.around(connect_ca.clone()))
             .with(routing.around(ConfigEntryServiceServer::new(ConfigEntries::new(&deps.context, &read_waiters))))
-            .with_waiting(routing.around(peer_streams.clone()), &["StreamResources"])
-            .with_waiting(
-                routing.around(PeeringServiceServer::new(Peerings::new(&deps.context, &read_waiters))),
-                &["GenerateToken", "Establish"],
-            )
+            .with(routing.around(peer_streams.clone()))
+            .with(routing.around(PeeringServiceServer::new(Peerings::new(&peers))))
             .with(routing.around(operator.clone()))
             .with(routing.around(resources.clone()))
             .with(Subscribe::new(&deps.context, others).in_cluster(cluster))
@@ -164,10 +165,7 @@ impl Surfaces {
         let external = new(External)
             .with(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
             .with(routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with_waiting(
-                routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)),
-                &["StreamResources"],
-            )
+            .with(routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(routing.around(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(discovery.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
             .with(routing.around(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
@@ -181,6 +179,7 @@ impl Surfaces {
             raft_forwarding: Arc::new(raft_forwarding),
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),
+            peering: PeeringDuty::new(&peers),
             resource_watches,
             read_waiters,
         })

@@ -81,6 +81,13 @@ pub(crate) fn deposed() -> Arc<Context> {
     server(Leader::Deposed)
 }
 
+/// Peerings of a server with these features. No duty runs.
+pub(crate) fn peers(context: &Context, features: proconsul_services::Features) -> Arc<crate::peers::Peers> {
+    let waiters = Arc::<proconsul_services::ReadWaiters>::default();
+    context.store.follow(&waiters);
+    crate::peers::Peers::new(&proconsul_services::Services::new(context.clone(), features), &waiters)
+}
+
 /// Channel to one surface of a leader; `None`: there is no leader.
 struct Channel<H>(GrpcListener, Option<H>);
 

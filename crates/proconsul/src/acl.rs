@@ -19,6 +19,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use tokio::runtime;
 
+pub(crate) use sheet::go_time;
+
 /// Subcommands of `proconsul acl`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -80,6 +80,9 @@ pub(crate) enum Command {
     /// Manage the certificates of the service mesh.
     #[command(subcommand)]
     Connect(Box<crate::connect::Command>),
+    /// Share services with other clusters, ours or Consul's.
+    #[command(subcommand)]
+    Peering(Box<crate::peering::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.

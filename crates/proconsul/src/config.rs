@@ -26,6 +26,7 @@ mod gossip; // gossip: setters, and the configuration of the pools
 mod keys; // the table of keys
 mod nearest; // the known key nearest to a misspelt one
 mod node; // setters for the keys about this node
+mod peering; // the `peering` and `locality` blocks
 mod settings; // setters for the other keys in effect
 mod tls; // the tls stanza
 mod tree; // a file's content, in any language

@@ -17,6 +17,7 @@ mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
 mod number; // numbers on the command line
 mod operator; // proconsul operator
+mod peering; // proconsul peering
 mod print; // tables for people, JSON for programs
 mod routes; // proconsul routes
 mod rpc; // proconsul rpc
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         cli::Command::Acl(command) => acl::run(&command, json),
         cli::Command::Config(command) => config_entry::run(&command, json),
         cli::Command::Intention(command) => intention::run(&command, json),
+        cli::Command::Peering(command) => peering::run(&command, json),
         cli::Command::Routes => {
             routes::run(json);
             Ok(())

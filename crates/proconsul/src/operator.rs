@@ -3,6 +3,7 @@
 //! Source: Consul 1.21.4, flags and output of `consul operator`; the JSON is that of its HTTP API below `/v1/operator`.
 mod arguments; // the command line
 mod autopilot; // operator autopilot
+mod grpc; // gRPC calls to one server
 mod raft; // operator raft
 mod remote; // typed calls to one server
 

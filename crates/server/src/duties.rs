@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use proconsul_gossip::Event;
-use proconsul_grpc::Reaper;
+use proconsul_grpc::{PeeringDuty, Reaper};
 use proconsul_services::{Context, Services};
 use tokio::{sync::mpsc::Receiver, task::JoinSet};
 use tracing::Instrument;
@@ -13,6 +13,7 @@ use crate::{cluster::Cluster, gossip::Leader, tombstones};
 /// Parts of a server that its duties work with.
 pub(crate) struct Duties {
     pub(crate) services: Arc<Services>,
+    pub(crate) peering: PeeringDuty,
     pub(crate) reaper: Reaper,
     /// `None`: the server has no gossip.
     pub(crate) members: Option<Leader>,
@@ -27,6 +28,7 @@ impl Duties {
             ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
             ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),
             ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
+            ("peerings", Some(self.peering.clone().run().boxed())),
             ("virtual addresses", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
             ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
             ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),

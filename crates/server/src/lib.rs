@@ -15,6 +15,7 @@ mod grpc_routes; // gRPC connections
 mod grpc_sockets; // gRPC over unix sockets
 mod mesh_tls; // TLS that follows the mesh's certificate authority
 mod methods; // net/rpc methods behind their middleware layers
+mod peer_network; // connections to peered clusters
 mod rpc_port; // connections of the server port after route detection
 mod secure; // TLS settings, certificate files, generated certificate
 mod server; // start and stop

@@ -15,6 +15,7 @@ mod mesh_certificate; // requests, certificates and names of the service mesh
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
+mod peering; // tokens and resources of peered clusters
 mod pieces; // splitting of input into chunks
 mod raft; // Raft's messages and log files
 mod snapshot; // snapshot files and the state in them
@@ -34,6 +35,7 @@ pub use mesh_certificate::mesh_certificate;
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
+pub use peering::peering;
 pub use raft::{raft_log, raft_seeds, raft_wire};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
@@ -67,6 +69,7 @@ pub const TARGETS: &[Target] = &[
     ("gossip_stream", gossip_stream),
     ("gossip_snapshot", gossip_snapshot),
     ("gossip_tags", gossip_tags),
+    ("peering", peering),
     ("raft_wire", raft_wire),
     ("raft_log", raft_log),
 ];

@@ -12,6 +12,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-admin", Some(5)),
     ("proconsul-client", Some(5)),
     ("proconsul-router", Some(4)),
+    ("proconsul-peering", Some(4)),
     ("proconsul-services", Some(4)),
     ("proconsul-decode", Some(4)),
     ("proconsul-raft", Some(4)),

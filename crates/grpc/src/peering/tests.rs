@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use proconsul_proto::pbpeering::PeeringReadRequest;
+use proconsul_services::ReadWaiters;
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
@@ -14,13 +15,13 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (context, waiters) = (test_server::context(), Arc::new(ReadWaiters::default()));
-        context.store.follow(&waiters);
-        Self { service: Peerings::new(&context, &waiters), waiters }
+        let peers = test_server::peers(&test_server::context(), Default::default());
+        let waiters = Arc::clone(&peers.waiters);
+        Self { service: Peerings::new(&peers), waiters }
     }
 
     async fn write(&self, name: &str) {
-        let held = self.service.stored(name).map(|held| held.id.clone());
+        let held = self.service.peers.stored(name).map(|held| held.id.clone());
         let id = held.unwrap_or_else(|| Uuid::new_v4().to_string());
         let peering = Peering { id, name: name.to_owned(), ..Peering::default() };
         let request = PeeringWriteRequest { peering: Some(peering), ..PeeringWriteRequest::default() };

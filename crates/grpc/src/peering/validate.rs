@@ -1,8 +1,6 @@
-//! Checks of names, metadata and tokens, with Consul's texts.
-use std::{collections::BTreeMap, net::SocketAddr};
+//! Checks of names and metadata, with Consul's texts.
+use std::collections::BTreeMap;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use serde::Deserialize;
 use tonic::Status;
 
 /// Consul's bounds on metadata: pairs, and bytes of a key and a value.
@@ -66,49 +64,6 @@ pub(super) fn metadata(meta: &BTreeMap<String, String>) -> Result<(), String> {
     Ok(())
 }
 
-/// Checked fields of a peering token.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-#[derive(Default)]
-struct Token {
-    #[serde(rename = "CA")]
-    ca: Option<Vec<String>>,
-    manual_server_addresses: Option<Vec<String>>,
-    server_addresses: Option<Vec<String>>,
-    server_name: String,
-    #[serde(rename = "PeerID")]
-    peer_id: String,
-}
-
-/// Checks that a peering token has the peer's addresses, server name and id. Its certificates are not checked yet.
-pub(super) fn token(text: &str) -> Result<(), String> {
-    let json = STANDARD.decode(text).map_err(|error| format!("failed to decode token: {error}"))?;
-    let token: Token = serde_json::from_slice(&json).map_err(|error| error.to_string())?;
-    let addresses = || {
-        let manual = token.manual_server_addresses.iter().flatten();
-        manual.chain(token.server_addresses.iter().flatten())
-    };
-    if addresses().next().is_none() {
-        return Err("peering token server addresses value is empty".to_owned());
-    }
-    if let Some(address) = addresses().find(|address| !has_port(address)) {
-        return Err(format!("{address} is not a valid peering server address"));
-    }
-    if token.ca.is_some_and(|ca| !ca.is_empty()) && token.server_name.is_empty() {
-        return Err("peering token server name value is empty".to_owned());
-    }
-    if token.peer_id.is_empty() {
-        return Err("peering token peer ID value is empty".to_owned());
-    }
-    Ok(())
-}
-
-fn has_port(address: &str) -> bool {
-    let port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
-    address.parse::<SocketAddr>().is_ok_and(|address| address.port() > 0)
-        || address.rsplit_once(':').is_some_and(|(host, digits)| !host.contains(':') && port(digits))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -121,23 +76,6 @@ mod tests {
         for bad in ["", "-a", "a-", "A", "a_b", "a.b", &"a".repeat(64)] {
             assert!(name(bad).is_err_and(|text| text.starts_with(&format!("{bad} is not a valid peer name: "))));
         }
-    }
-
-    #[test]
-    fn a_token_says_where_and_who() {
-        let of = |json: &str| token(&STANDARD.encode(json));
-        assert_eq!(of(r#"{"ServerAddresses":["1.2.3.4:8503"],"PeerID":"x"}"#), Ok(()));
-        assert_eq!(of("{}"), Err("peering token server addresses value is empty".into()));
-        assert_eq!(
-            of(r#"{"ServerAddresses":["1.2.3.4"]}"#),
-            Err("1.2.3.4 is not a valid peering server address".into())
-        );
-        assert_eq!(
-            of(r#"{"ServerAddresses":["a.b:80"],"CA":["x"]}"#),
-            Err("peering token server name value is empty".into())
-        );
-        assert_eq!(of(r#"{"ServerAddresses":["a.b:80"]}"#), Err("peering token peer ID value is empty".into()));
-        assert!(token("!").is_err_and(|text| text.starts_with("failed to decode token: ")));
     }
 
     #[test]

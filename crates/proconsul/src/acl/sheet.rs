@@ -135,7 +135,7 @@ pub(super) fn joined(names: &List<GoStr>) -> String {
 }
 
 /// Formats a time as Go does, in UTC.
-pub(super) fn go_time(time: Time) -> String {
+pub(crate) fn go_time(time: Time) -> String {
     let (secs, nanos) = time.unix();
     Time::from_unix(secs, nanos).to_string().replace('T', " ").replace('Z', " +0000 UTC")
 }

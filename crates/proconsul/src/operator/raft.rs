@@ -1,25 +1,17 @@
 //! `proconsul operator raft`.
 use anyhow::{Context, Result, ensure};
-use proconsul_client::{
-    Transport,
-    grpc::{GrpcChannel, GrpcOptions, TOKEN_KEY},
-};
-use proconsul_msgpack::GoStr;
-use proconsul_mux::Route;
 use proconsul_proto::pboperator::{TransferLeaderRequest, operator_service_client::OperatorServiceClient};
 use proconsul_structs::{
-    methods::{operator, status},
+    methods::operator,
     operator::{RaftRemovePeerRequest, RaftServer},
-    query::DcSpecificRequest,
 };
 use serde_json::{Value, json};
-use tonic::{Request, metadata::AsciiMetadataValue};
 
 use super::{
     Output, Remote,
     arguments::{RemovePeer, TransferLeader},
 };
-use crate::{print, rpc::status_error};
+use crate::print;
 
 const HEADER: [&str; 8] =
     ["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];
@@ -53,27 +45,9 @@ pub(super) async fn remove_peer(RemovePeer { address, id, remote }: &RemovePeer)
 }
 
 pub(super) async fn transfer_leader(TransferLeader { id, remote }: &TransferLeader) -> Result<Output> {
-    let server = &remote.at.server;
-    // The request has no datacenter, so it would depose the leader of the wrong one.
-    if let Some(datacenter) = remote.at.tls.dc() {
-        let own = DcSpecificRequest { datacenter: GoStr::default(), ..remote.query() };
-        ensure!(
-            remote.call::<status::Leader>(&own).await? == remote.call::<status::Leader>(&remote.query()).await?,
-            "{server} is not in datacenter {datacenter}, and transfers are not passed on: name a server of it (--server)"
-        );
-    }
-    let options = GrpcOptions { dial_timeout: remote.timeout, retries: false, ..GrpcOptions::default() };
-    let channel =
-        GrpcChannel::new(server.as_str(), Transport::Via(remote.at.tls.via_to(Route::InternalGrpc)?), options);
-    let mut request = Request::new(TransferLeaderRequest { id: id.clone().unwrap_or_default() });
-    request.set_timeout(remote.timeout);
-    let mut token = AsciiMetadataValue::try_from(remote.at.token().reveal().as_bytes())
-        .context("the token cannot be sent in metadata")?;
-    token.set_sensitive(true);
-    request.metadata_mut().insert(TOKEN_KEY, token);
-    let reply = OperatorServiceClient::new(channel).transfer_leader(request).await;
-    let hint = "`proconsul doctor` shows what it takes".to_owned();
-    let reply = reply.map_err(|status| status_error(&status, server.clone(), "TransferLeader", hint));
+    let request = remote.grpc_request(TransferLeaderRequest { id: id.clone().unwrap_or_default() })?;
+    let reply = OperatorServiceClient::new(remote.grpc_channel("transfers").await?).transfer_leader(request).await;
+    let reply = reply.map_err(|status| remote.grpc_error("TransferLeader", &status));
     ensure!(
         reply.context("failed to transfer leadership")?.get_ref().success,
         "the leader did not transfer its leadership"

@@ -7,6 +7,7 @@ mod disk; // a full disk and damaged files
 mod faults; // kills, pauses, restarts and the loss of a quorum
 mod metrics; // metrics of clusters
 mod operator; // operator commands and doctor
+mod peering; // peering commands
 mod rights; // explanations, the dry run, and the log
 mod servers; // servers that are started, stopped and started again
 mod start; // a cluster of one, and refusals to start

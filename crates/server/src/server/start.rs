@@ -31,6 +31,7 @@ use crate::{
     grpc_routes::GrpcRoutes,
     mesh_tls,
     methods::{self, Registries},
+    peer_network::TcpPeers,
     rpc_port::RpcPort,
     secure,
     server_log::ServerLog,
@@ -186,7 +187,13 @@ impl Server {
             here: here.clone(),
             stock,
         });
-        let duties = Duties { services: Arc::clone(&services), reaper: grpc.reaper.clone(), members };
+        grpc.peering.connect(TcpPeers { has_tls_port: grpc_ports.has_tls() });
+        let duties = Duties {
+            peering: grpc.peering.clone(),
+            services: Arc::clone(&services),
+            reaper: grpc.reaper.clone(),
+            members,
+        };
         let leading = match (&cluster, events) {
             (Some(cluster), Some(events)) => {
                 tokio::spawn(Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node)))

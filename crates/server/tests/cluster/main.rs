@@ -8,6 +8,7 @@ mod isolation; // Raft's share of the port and of run time
 mod login; // auth methods, binding rules, logins
 mod membership; // servers that come and go
 mod mixed; // restraint among Consul servers
+mod peering; // peerings between clusters
 #[allow(dead_code, reason = "the tests of the port use the rest")]
 #[path = "../port/support.rs"]
 mod port;

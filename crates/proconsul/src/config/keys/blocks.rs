@@ -4,7 +4,7 @@ use super::{
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
     key,
 };
-use crate::config::{addresses, auto_config, cluster, connect, dns, gateways, gossip, settings as set};
+use crate::config::{addresses, auto_config, cluster, connect, dns, gateways, gossip, peering, settings as set};
 
 pub(super) static ADDRESSES: Keys = Keys(&[
     key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
@@ -147,8 +147,15 @@ pub(super) static LIMITS: Keys = Keys(&[
     key("txn_max_req_len", Uint).default("524288"),
 ]);
 
-pub(super) static PEERING: Keys =
-    Keys(&[key("enabled", Bool).default("true"), key("test_allow_peer_registrations", Bool)]);
+pub(super) static PEERING: Keys = Keys(&[
+    key("enabled", Bool).default("true").sets(peering::enabled, "peerings can be made and read, and their streams run"),
+    key("test_allow_peer_registrations", Bool),
+]);
+
+pub(super) static LOCALITY: Keys = Keys(&[
+    key("region", Text).sets(peering::region, "region that peered clusters are told"),
+    key("zone", Text).sets(peering::zone, "zone that peered clusters are told"),
+]);
 
 pub(super) static PERFORMANCE: Keys = Keys(&[
     key("leave_drain_time", Duration).default("5s").sets(

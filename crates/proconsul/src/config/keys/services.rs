@@ -42,7 +42,7 @@ pub(super) static CHECK: Keys = Keys(&[
     key("deregister_critical_service_after", Duration).or(&["deregistercriticalserviceafter"]),
 ]);
 
-pub(super) static LOCALITY: Keys = Keys(&[key("region", Text), key("zone", Text)]);
+static LOCALITY: Keys = Keys(&[key("region", Text), key("zone", Text)]);
 
 pub(super) static SERVICE: Keys = Keys(&[
     key("kind", Text),
