@@ -3,6 +3,8 @@
 mod acl;
 #[path = "snapshots/connect.rs"]
 mod connect;
+#[path = "snapshots/entries.rs"]
+mod entries;
 mod support;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};

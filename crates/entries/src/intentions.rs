@@ -19,7 +19,8 @@ use proconsul_structs::{
 use proconsul_types::fold;
 
 use crate::{
-    refusal::{Verdict, each, items},
+    REPEATED_BYTES_MAX,
+    refusal::{Verdict, Within, each, items, require},
     syntax::bounded_regex,
 };
 
@@ -74,7 +75,7 @@ pub fn with_names(
 
 /// Lists the intentions that cover a destination.
 pub fn to_destination(at: &Tables, name: &GoStr, watches: &mut WatchSet) -> Listed {
-    unmigrated(at, watches, |old| covers(&old.destination_name, name)).unwrap_or_else(|| {
+    unmigrated(at, watches, |old| covers(&old.destination_ns, &old.destination_name, name)).unwrap_or_else(|| {
         let (index, entries) = entries_covering(at, name, watches);
         (index, select(typed(&entries), |_| true))
     })
@@ -82,7 +83,7 @@ pub fn to_destination(at: &Tables, name: &GoStr, watches: &mut WatchSet) -> List
 
 /// Lists the intentions that cover a local source.
 pub fn from_source(at: &Tables, name: &GoStr, target: Target, watches: &mut WatchSet) -> Listed {
-    unmigrated(at, watches, |old| covers(&old.source_name, name)).unwrap_or_else(|| {
+    unmigrated(at, watches, |old| covers(&old.source_ns, &old.source_name, name)).unwrap_or_else(|| {
         let (index, entries) = at.config_entries_of_kind(KIND, watches);
         (index, from_source_among(at, &entries, name, target))
     })
@@ -91,8 +92,10 @@ pub fn from_source(at: &Tables, name: &GoStr, target: Target, watches: &mut Watc
 /// Lists the intentions that cover both a local source and a service.
 pub fn between(at: &Tables, source: &GoStr, destination: &GoStr) -> Vec<Shared<Intention>> {
     let watches = &mut WatchSet::off();
-    match unmigrated(at, watches, |old| covers(&old.source_name, source) && covers(&old.destination_name, destination))
-    {
+    match unmigrated(at, watches, |old| {
+        covers(&old.source_ns, &old.source_name, source)
+            && covers(&old.destination_ns, &old.destination_name, destination)
+    }) {
         Some((_, old)) => old,
         None => from_source_among(at, &entries_covering(at, destination, watches).1, source, Target::Service),
     }
@@ -128,6 +131,20 @@ pub fn check_patterns(permissions: &List<IntentionPermission>) -> Verdict {
     })
 }
 
+/// Checks the size of an entry's `JWT` and `Meta`, which each of its intentions shows.
+///
+/// # Errors
+/// For all sources together they exceed [`REPEATED_BYTES_MAX`].
+pub fn check_repetition(entry: &ServiceIntentions) -> Verdict {
+    let (size, sources) =
+        (proconsul_msgpack::to_vec(&(&entry.jwt, &entry.meta)).within("")?.len(), items(&entry.sources).len());
+    require!(
+        size.saturating_mul(sources) <= REPEATED_BYTES_MAX,
+        "JWT and Meta of {size} bytes are too large for {sources} sources"
+    );
+    Ok(())
+}
+
 /// Selects from the older table, if that is in use.
 fn unmigrated(at: &Tables, watches: &mut WatchSet, is_wanted: impl Fn(&Intention) -> bool) -> Option<Listed> {
     if at.intentions_are_entries(watches) {
@@ -137,8 +154,8 @@ fn unmigrated(at: &Tables, watches: &mut WatchSet, is_wanted: impl Fn(&Intention
     (!all.is_empty()).then(|| (index, all.into_iter().filter(|one| is_wanted(one)).collect()))
 }
 
-fn covers(pattern: &GoStr, name: &GoStr) -> bool {
-    pattern == WILDCARD || fold::same(pattern, name)
+fn covers(namespace: &GoStr, pattern: &GoStr, name: &GoStr) -> bool {
+    legacy::applies(namespace) && (pattern == WILDCARD || fold::same(pattern, name))
 }
 
 fn entries_covering(at: &Tables, destination: &GoStr, watches: &mut WatchSet) -> (u64, Vec<Arc<ConfigEntry>>) {
@@ -184,9 +201,10 @@ fn select<'a>(
 }
 
 fn by_precedence(mut intentions: Vec<Shared<Intention>>) -> Vec<Shared<Intention>> {
-    fn key(it: &Intention) -> (Reverse<i64>, [&GoStr; 5]) {
+    fn key(it: &Intention) -> (Reverse<i64>, [bool; 2], [&GoStr; 5]) {
         (
             Reverse(it.precedence),
+            [it.destination_ns == WILDCARD, it.source_ns == WILDCARD],
             [&it.source_peer, &it.source_ns, &it.source_name, &it.destination_ns, &it.destination_name],
         )
     }

@@ -1,4 +1,4 @@
-//! Config entries: defaults, validation and hashes.
+#![doc = include_str!("../README.md")]
 
 pub mod api_gateways; // routes bound to API gateways
 mod extensions; // arguments of Envoy extensions
@@ -7,10 +7,12 @@ pub mod loose; // untyped values into structures
 mod normalize; // stored form of an entry
 mod refusal; // building blocks of checks
 mod syntax; // host names, URLs, JSON and regular expressions within entries
+#[cfg(test)]
+mod tests;
 mod untyped; // entries from and to untyped maps
 mod validate; // checks of one entry by itself
 
-pub use normalize::{ENTRY_BYTES_MAX, normalize, same_content, stored_hash};
+pub use normalize::{ENTRY_BYTES_MAX, REPEATED_BYTES_MAX, normalize, same_content, stored_hash};
 pub use syntax::{REGEX_STEPS_MAX, json::check as check_json};
 pub use untyped::from_document;
 pub use validate::validate;

@@ -100,7 +100,7 @@ impl Walk {
             fields
                 .push((field.key.into(), self.value(&format!("{path}{dot}{}", field.key), &pairs[at].1, field.shape)));
         }
-        let left = pairs.iter().zip(taken).filter(|(_, taken)| !taken);
+        let left = pairs.iter().zip(taken).filter(|(pair, taken)| !taken && !is_empty_tenancy(pair));
         self.unused.extend(left.map(|((key, _), _)| format!("{path}{dot}{key}")));
         Value::Map(fields)
     }
@@ -119,6 +119,11 @@ impl Walk {
         self.faults.push(text);
         Value::Nil
     }
+}
+
+/// True for an empty namespace or partition, which templates for both editions of Consul write.
+fn is_empty_tenancy((key, value): &(GoStr, Value)) -> bool {
+    value.as_str() == Some("") && (key.eq_ignore_ascii_case(b"namespace") || key.eq_ignore_ascii_case(b"partition"))
 }
 
 /// Copies an opaque value. Within its maps, a list of one item becomes that item.

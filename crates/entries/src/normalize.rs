@@ -1,7 +1,7 @@
 //! Stored form of an entry: defaults, letter case, order, hash.
 use std::sync::Arc;
 
-use proconsul_msgpack::{GoStr, Wire};
+use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_state::entry_rules::{self, upper_case};
 use proconsul_structs::{
     List, Shared,
@@ -22,12 +22,15 @@ use crate::{
 /// Largest encoded entry. It holds about 25,000 sources of intentions; Consul has no limit.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 
+/// Largest size of the parts of an entry that one answer repeats, for each of its sources or for each upstream.
+pub const REPEATED_BYTES_MAX: usize = 64 << 20;
+
 const CLOCK_SKEW_SECONDS_DEFAULT: i64 = 30;
 
 /// Brings an entry into the form in which it is stored: drops unknown fields, fills defaults, and sets `Hash`.
 ///
 /// # Errors
-/// The kind is unknown, the entry exceeds [`ENTRY_BYTES_MAX`], or `proxy-defaults` have a wrong name or protocol.
+/// The kind is unknown, the entry exceeds [`ENTRY_BYTES_MAX`], or `proxy-defaults` have a wrong name or unreadable settings.
 pub fn normalize(entry: &mut ConfigEntry) -> Verdict {
     let size = proconsul_msgpack::to_vec(&*entry).within("invalid config entry: ")?.len();
     require!(size <= ENTRY_BYTES_MAX, "config entry of {size} bytes is larger than the limit of {ENTRY_BYTES_MAX}");
@@ -114,6 +117,8 @@ struct ProxySettings {
 }
 
 fn proxy_defaults(entry: &mut ProxyDefaults) -> Verdict {
+    let settings = loose::map_of(&entry.config);
+    require!(!has_nil_item(&settings), "reflect: call of reflect.Value.Type on zero Value");
     require!(
         is_one_of(&entry.name, &["", "global"]),
         "invalid name ({}), only \"global\" is supported",
@@ -121,8 +126,17 @@ fn proxy_defaults(entry: &mut ProxyDefaults) -> Verdict {
     );
     entry.kind = ConfigEntryKind::ProxyDefaults;
     entry.name = "global".into();
-    entry.protocol = loose::decode::<ProxySettings>(&loose::map_of(&entry.config), Mode::Weak)?.protocol;
+    entry.protocol = loose::decode::<ProxySettings>(&settings, Mode::Weak)?.protocol;
     Ok(())
+}
+
+/// True if a list within the value holds nil. Consul cannot decode such `proxy-defaults`, neither in an answer nor in its log.
+fn has_nil_item(value: &Value) -> bool {
+    match value {
+        Value::List(items) => items.iter().any(|item| item.is_nil() || has_nil_item(item)),
+        Value::Map(pairs) => pairs.iter().any(|(_, value)| has_nil_item(value)),
+        _ => false,
+    }
 }
 
 fn service_defaults(entry: &mut ServiceDefaults) {

@@ -78,7 +78,7 @@ fn shape_of(kind: &GoStr) -> Result<fn() -> Shape, WireText> {
 }
 
 /// Decodes the fields as part of an answer of `ConfigEntry.Get`, whose decoder picks the type by the kind.
-fn typed(kind: &GoStr, fields: &Value) -> Result<ConfigEntry, WireText> {
+pub(crate) fn typed(kind: &GoStr, fields: &Value) -> Result<ConfigEntry, WireText> {
     let is_nested = matches!(shape_of(kind)?(), Shape::Nested(_));
     let answer = || -> Result<Vec<u8>, EncodeError> {
         let entry = if is_nested { to_vec(&GoStr::from(to_vec(fields)?))? } else { to_vec(fields)? };

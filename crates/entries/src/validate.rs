@@ -17,7 +17,7 @@ use proconsul_state::entry_rules::{check_intentions, meta_faults, refuse_each};
 use proconsul_structs::{Map, config_entry::ConfigEntry};
 
 use crate::{
-    intentions::check_patterns,
+    intentions::{check_patterns, check_repetition},
     refusal::{Verdict, each, refusal, require},
 };
 
@@ -38,6 +38,7 @@ pub fn validate(entry: &ConfigEntry) -> Verdict {
         ConfigEntry::TerminatingGateway(entry) => gateways::terminating(entry),
         ConfigEntry::ServiceIntentions(entry) => {
             check_intentions(entry, false)?;
+            check_repetition(entry)?;
             each("Sources", ".", &entry.sources, |source| check_patterns(&source.permissions))
         }
         ConfigEntry::Mesh(entry) => mesh::settings(entry),

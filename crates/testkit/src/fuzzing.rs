@@ -5,6 +5,7 @@
 mod acl_rules; // ACL rules
 mod bexpr; // filter expressions
 mod certificate; // certificates of peers and files
+mod config_entry; // config entries, and the small languages within them
 mod decode; // recordings of conversations
 mod detection; // the first bytes of a connection
 mod dns; // DNS queries and answers
@@ -25,6 +26,7 @@ mod yamux; // input of a yamux session
 pub use acl_rules::acl_rules;
 pub use bexpr::bexpr;
 pub use certificate::certificate;
+pub use config_entry::config_entry;
 pub use decode::{conversation, recording};
 pub use detection::detection;
 pub use dns::dns_query;
@@ -55,6 +57,7 @@ pub const TARGETS: &[Target] = &[
     ("interpolation", interpolation),
     ("bexpr", bexpr),
     ("structures", structures),
+    ("config_entry", config_entry),
     ("messages", messages),
     ("certificate", certificate),
     ("mesh_certificate", mesh_certificate),

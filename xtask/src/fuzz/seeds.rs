@@ -21,6 +21,7 @@ const RECORDINGS: &[&str] = &["tests/golden/base.jsonl", "tests/golden/limits.js
 const ENCODINGS: &str = "tests/golden/wire/encodings.jsonl";
 const EXPRESSIONS: &str = "crates/bexpr/tests/corpus.txt";
 const POLICIES: &str = "crates/acl/tests/recorded.jsonl";
+const ENTRIES: &str = "crates/entries/golden/verdicts.jsonl";
 const HCL_TEXTS: &str = "crates/hcl/tests/golden.jsonl";
 
 /// Input byte that decides into which pieces a target cuts its data. Any value will do.
@@ -70,6 +71,13 @@ pub(super) fn write() -> Result<()> {
     for (number, line) in lines(HCL_TEXTS)?.iter().enumerate().step_by(5) {
         let line: Value = serde_json::from_str(line).context(HCL_TEXTS)?;
         corpora.add("hcl", &format!("text-{number:03}"), line["text"].as_str().unwrap_or_default().into());
+    }
+    for (number, line) in lines(ENTRIES)?.iter().enumerate() {
+        let mut line: Value = serde_json::from_str(line).context(ENTRIES)?;
+        if line["entry"].is_object() {
+            line["entry"]["Kind"] = line["kind"].take();
+            corpora.add("config_entry", &format!("entry-{number:03}"), line["entry"].to_string().into());
+        }
     }
     from_test_kit(&mut corpora)?;
     for (target, seeds) in &corpora.0 {

@@ -50,7 +50,6 @@ pub fn validate(intention: &Intention) -> Verdict {
 /// # Errors
 /// An intention is not valid.
 pub fn migrated(intentions: &[Shared<Intention>]) -> Result<Vec<ConfigEntry>, WireText> {
-    let applies = |namespace: &GoStr| namespace == WILDCARD || is_default(namespace);
     let mut kept: Vec<_> =
         intentions.iter().filter(|it| applies(&it.source_ns) && applies(&it.destination_ns)).collect();
     kept.sort_by_key(|it| (it.destination_ns == WILDCARD, it.source_ns == WILDCARD));
@@ -69,6 +68,11 @@ pub fn migrated(intentions: &[Shared<Intention>]) -> Result<Vec<ConfigEntry>, Wi
 /// True if a namespace or a partition is the default one.
 pub fn is_default(name: &GoStr) -> bool {
     name.is_empty() || name.eq_ignore_ascii_case(DEFAULT.as_bytes())
+}
+
+/// True if the namespace of an intention includes the default one.
+pub(super) fn applies(namespace: &GoStr) -> bool {
+    namespace == WILDCARD || is_default(namespace)
 }
 
 fn completed(mut entry: ServiceIntentions) -> Result<ConfigEntry, WireText> {

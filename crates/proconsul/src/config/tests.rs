@@ -16,6 +16,7 @@ mod cluster; // a server without --dev
 mod connect; // the certificate authority
 mod definitions; // services and checks
 mod dns; // dns_config and alt_domain
+mod entries; // first config entries
 mod files; // files and directories
 mod flags; // flags beside files
 mod gossip; // the gossip pools

@@ -1,10 +1,13 @@
 //! Reads of config entries. All have the index of the whole table.
 use std::{collections::HashSet, sync::Arc};
 
-use proconsul_entries::loose::{self, Mode};
+use proconsul_entries::{
+    REPEATED_BYTES_MAX,
+    loose::{self, Mode},
+};
 use proconsul_msgpack::{Decoder, GoStr, from_slice, to_vec};
 use proconsul_netrpc::{Encode, Fault};
-use proconsul_state::WatchSet;
+use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::{
     config_entry::{
         ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryQuery, ConfigEntryResponse,
@@ -142,13 +145,33 @@ impl Query for Resolved {
         watches: &mut WatchSet,
     ) -> Result<Found<ServiceConfigResponse>, Fault> {
         rights.demand(Access::ServiceRead(&request.name))?;
-        if let (_, Some(defaults)) = at.proxy_defaults(watches) {
-            loose::decode::<UpstreamConfig>(&loose::map_of(&defaults.config), Mode::Document)
-                .map_err(because("failed to parse upstream config map for proxy-defaults"))?;
-        }
+        check_defaults(at, request)?;
         // Each entry is watched by itself, so that no other one ends the wait.
         let (index, config) = central::resolve(at, request, watches);
         let reply = ServiceConfig { query_meta: filtered(index, false), ..config }.into();
         Ok(Found { something: true, also: None, reply })
     }
+}
+
+/// Checks that the settings which apply to every upstream can be read, and that an answer can repeat them so often.
+fn check_defaults(at: &Tables, request: &ServiceConfigRequest) -> Result<(), Fault> {
+    let watches = &mut WatchSet::off();
+    let opaque = at.proxy_defaults(watches).1.map(|all| loose::map_of(&all.config)).unwrap_or_default();
+    let of_all: UpstreamConfig = loose::decode(&opaque, Mode::Document)
+        .map_err(because("failed to parse upstream config map for proxy-defaults"))?;
+    let (_, entry) = at.record(&[b"service-defaults", &request.name], watches);
+    let own = if let Some(ConfigEntry::ServiceDefaults(own)) = entry.as_deref() {
+        own.upstream_config.as_ref()
+    } else {
+        None
+    };
+    let repeated = (&of_all.protocol, opaque.get("mesh_gateway"), &request.mesh_gateway, own.map(|own| &own.defaults));
+    let size = to_vec(&repeated).map_err(|error| Fault::unencodable(&error))?.len();
+    let overrides = own.and_then(|own| own.overrides.as_ref()).map_or(0, Vec::len);
+    let upstreams = overrides + request.upstream_service_names.as_ref().map_or(0, Vec::len);
+    require!(
+        size.saturating_mul(upstreams) <= REPEATED_BYTES_MAX,
+        "defaults of {size} bytes are too large for {upstreams} upstreams"
+    );
+    Ok(())
 }

@@ -118,6 +118,7 @@ impl Cell {
             (_, Untyped::Str(text)) => Self::Text(text.clone()),
             (_, Untyped::Bool(truth)) => Self::Scalar(Value::Bool(*truth)),
             (Uint(_), Untyped::Int(number)) => Self::Scalar(Value::Uint(number.unsigned_abs())),
+            (Kind::Int(_), Untyped::Uint(number)) => Self::Scalar(Value::Int(number.cast_signed())),
             (_, Untyped::Int(number)) => Self::Scalar(Value::Int(*number)),
             (_, Untyped::Uint(number)) => Self::Scalar(Value::Uint(*number)),
             _ => Self::Scalar(Value::Absent),

@@ -149,7 +149,11 @@ fn entry_of(view: View<'_>, destination: &GoStr) -> Option<Arc<ConfigEntry>> {
 
 /// Keeps single changes from growing an entry beyond the size that a write of it may have.
 fn check_growth(view: View<'_>, destination: &GoStr, source: &SourceIntention) -> Result<(), Fault> {
-    let parts = (entry_of(view, destination).map(Arc::unwrap_or_clone), destination, source);
+    let entry = entry_of(view, destination);
+    if let Some(ConfigEntry::ServiceIntentions(entry)) = entry.as_deref() {
+        intentions::check_repetition(entry)?;
+    }
+    let parts = (entry.as_deref(), destination, source);
     let size = proconsul_msgpack::to_vec(&parts).map_err(|error| Fault::unencodable(&error))?.len();
     require!(size <= ENTRY_BYTES_MAX, "intentions of one destination are limited to {ENTRY_BYTES_MAX} bytes");
     Ok(())

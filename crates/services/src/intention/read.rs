@@ -9,10 +9,11 @@ use proconsul_state::{
     entry_rules::{quoted, refuse_each},
 };
 use proconsul_structs::{
+    Shared,
     intention::{
-        IndexedIntentionMatches, IndexedIntentions, IntentionListRequest, IntentionMatchEntry, IntentionMatchType,
-        IntentionQueryCheckResponse, IntentionQueryExact, IntentionQueryMatch, IntentionQueryRequest,
-        IntentionSourceType,
+        IndexedIntentionMatches, IndexedIntentions, Intention, IntentionListRequest, IntentionMatchEntry,
+        IntentionMatchType, IntentionQueryCheckResponse, IntentionQueryExact, IntentionQueryMatch,
+        IntentionQueryRequest, IntentionSourceType,
     },
     methods::{
         intention::{Get, List, Match},
@@ -89,6 +90,11 @@ pub(super) struct All;
 
 impl Query for All {
     type Method = List;
+
+    /// A bad filter is refused before the token is looked at.
+    fn needs_rights(&self, request: &IntentionListRequest) -> bool {
+        matching::<Shared<Intention>>(&request.query_options.filter, Vec::new()).is_ok()
+    }
 
     fn evaluate(
         &self,
@@ -170,6 +176,10 @@ pub(super) struct BehindGateway;
 
 impl Query for BehindGateway {
     type Method = GatewayIntentions;
+
+    fn needs_rights(&self, request: &IntentionQueryRequest) -> bool {
+        matches!(match_of(request), Ok((_, [_])))
+    }
 
     fn evaluate(
         &self,

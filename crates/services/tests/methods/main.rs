@@ -6,6 +6,7 @@ mod central; // central proxy settings
 mod connect; // the certificate authority
 mod edges; // edge cases that many methods share
 mod enforcement; // lists, cached answers and parked queries under real policies
+mod entries; // config entries and intentions
 mod events; // recorded subscriptions
 mod gossip; // events and keys on a server with gossip
 mod insecure; // methods of byte 7

@@ -73,7 +73,7 @@ impl Transaction<'_> {
         config_graph::check(&self.tables.records, &Proposal::write(&entry))?;
         self.config_entry_has_virtual_ip(&entry)?;
         let stored = self.store_record(entry.clone());
-        stored.map_err(|cause| refused(format!("failed inserting config entry: {cause}")))?;
+        stored.map_err(|_| refused("failed inserting config entry: object missing primary index"))?;
         self.config_entry_changed(old.as_ref(), Some(&entry))
     }
 

@@ -1,0 +1,95 @@
+//! First entries, the migration of intentions, and replication.
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use proconsul_netrpc::Registry;
+use proconsul_services::{Context, Entrance, Services};
+use proconsul_types::Listener;
+use tokio::time::timeout;
+use tower_service::Service;
+
+use super::{intentions::allows, *};
+
+fn duty(services: &Arc<Services>) -> BoxFuture<'static, ()> {
+    services.duties().into_iter().find(|(name, _)| *name == "config entries").unwrap().1
+}
+
+fn redirect(name: &str, to: &str) -> Value {
+    json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": to, "ServiceSubset": "v1"}})
+}
+
+fn with_subset(name: &str) -> Value {
+    json!({"Kind": "service-resolver", "Name": name, "Subsets": {"v1": {}}})
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_entries_are_created_in_any_order_and_replace_nothing() {
+    let mut features = Features::default();
+    let entries = [redirect("a", "b"), with_subset("b"), redirect("early", "late"), defaults("db", "http")];
+    features.bootstrap_entries = entries.map(|it| proconsul_entries::from_document(&typed(&it)).unwrap()).into();
+    let server = Server::with_features(features);
+    write(&server, defaults("db", "grpc")).await.unwrap();
+    let mut running = duty(server.services());
+    timeout(Duration::from_secs(1), &mut running).await.expect_err("one entry is refused");
+    assert!(read(&server, "service-resolver", "a").await.unwrap().is_object());
+    assert_eq!(read(&server, "service-defaults", "db").await.unwrap()["Protocol"], "grpc");
+    write(&server, with_subset("late")).await.unwrap();
+    timeout(Duration::from_secs(60), running).await.unwrap();
+    assert!(read(&server, "service-resolver", "early").await.unwrap().is_object());
+}
+
+#[tokio::test(start_paused = true)]
+async fn older_intentions_are_read_only_until_they_are_migrated() {
+    let server = server();
+    for (at, namespace, source, action) in
+        [(1, "default", "web", "allow"), (2, "*", "*", "deny"), (3, "team", "api", "allow")]
+    {
+        let intention = json!({"ID": format!("{at}{}", &ID[1..]), "SourceNS": namespace, "SourceName": source,
+            "DestinationNS": "default", "DestinationName": "db", "Action": action});
+        server.log(Entry::Intention(typed(&json!({"Op": "create", "Intention": intention}))));
+    }
+    assert!(write(&server, allowing("a", "b")).await.unwrap_err().contains("read only while being upgraded"));
+    for (origin, count) in [("legacy", 3), ("config", 2)] {
+        assert!(allows(&server, "web", "db").await && !allows(&server, "api", "db").await, "{origin}");
+        let listed = ask(&server, "Intention.List", json!({})).await.unwrap();
+        let ids = column(&listed["Intentions"], "ID");
+        assert!(listed["DataOrigin"] == origin && ids.len() == count && ids[0] == ID, "{listed}");
+        timeout(Duration::from_secs(1), duty(server.services())).await.unwrap();
+    }
+    write(&server, allowing("a", "b")).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secondary_datacenter_copies_all_but_exports() {
+    let (primary, copy, mut features) = (server(), server(), Features::default());
+    features.primary_datacenter = "dc1".into();
+    let secondary =
+        Services::new(Context { datacenter: "dc2".into(), ..Context::clone(&copy.services().context) }, features);
+    let mut registry = Registry::new(&METHODS, Listener::Rpc);
+    primary.services().register(&mut registry, &mut Registry::new(&METHODS, Listener::Insecure));
+    let methods = registry.into_service();
+    let entrance: Arc<Entrance> = Arc::new(move |call| methods.clone().call(call));
+    secondary.calls.connect(&entrance);
+    let mut running = duty(&secondary);
+    let mut copied = async || {
+        // Shorter than the pause after a failed round.
+        timeout(Duration::from_millis(900), &mut running).await.expect_err("it never ends");
+        let kinds = ["exported-services", "service-defaults", "service-intentions", "service-resolver"];
+        ask(&copy, "ConfigEntry.ListAll", json!({"Kinds": kinds})).await.unwrap()["Entries"].take()
+    };
+
+    write(&copy, defaults("stale", "tcp")).await.unwrap();
+    let exports = json!({"Kind": "exported-services", "Name": "default"});
+    for entry in [with_subset("b"), redirect("a", "b"), defaults("web", "http"), allowing("web", "db"), exports] {
+        write(&primary, entry).await.unwrap();
+    }
+    let first = copied().await;
+    assert_eq!(column(&first, "Name"), ["web", "db", "a", "b"]);
+    assert_eq!(ask(&copy, "Intention.List", json!({})).await.unwrap()["DataOrigin"], "config");
+
+    delete(&primary, "service-resolver", "a").await.unwrap();
+    write(&primary, defaults("web", "grpc")).await.unwrap();
+    let second = copied().await;
+    assert_eq!(column(&second, "Name"), ["web", "db", "b"]);
+    assert!(second[0]["Protocol"] == "grpc" && second[1] == first[1], "{second}");
+}
