@@ -57,6 +57,7 @@ fn warned(loaded: &Loaded) -> Vec<(usize, &str, bool)> {
 
 const ALL_HCL: &str = r#"
 # every key in effect
+default_intention_policy = "deny"
 node_name  = "one"
 node_id    = "1F2E3D4C-5b6a-4978-8796-a5b4c3d2e1f0"
 datacenter = "DC-2"
@@ -133,6 +134,7 @@ limits = {
 "#;
 
 const ALL_JSON: &str = r#"{
+  "default_intention_policy": "deny",
   "node_name": "one", "node_id": "1F2E3D4C-5b6a-4978-8796-a5b4c3d2e1f0", "datacenter": "DC-2", "bind_addr": "::1",
   "advertise_addr": "10.0.0.1", "advertise_addr_ipv4": "10.0.0.2", "advertise_addr_ipv6": "fd00::2",
   "advertise_addr_wan": "fd00::3", "advertise_addr_wan_ipv4": "10.0.0.4", "advertise_addr_wan_ipv6": "fd00::4",
