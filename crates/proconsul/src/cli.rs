@@ -87,6 +87,9 @@ pub(crate) enum Command {
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.
     Decode(crate::decode::Arguments),
+    /// Show how a cluster, ours or Consul's, routes the traffic of a service.
+    #[command(subcommand)]
+    Explain(Box<crate::explain::Command>),
     /// Test every route of a server, or examine a cluster, and explain each failed check.
     Doctor(crate::doctor::Arguments),
     /// Load a test server, ours or Consul's, and print latencies.

@@ -11,6 +11,7 @@ mod connect; // proconsul connect
 mod decode; // proconsul decode
 mod doctor; // proconsul doctor
 mod exit; // exit codes
+mod explain; // proconsul explain
 mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, event and rtt
 mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         cli::Command::Decode(arguments) => decode::run(&arguments, json),
+        cli::Command::Explain(command) => explain::run(&command, json),
         cli::Command::Doctor(arguments) => doctor::run(&arguments, json),
         cli::Command::Bench(arguments) => bench::run(&arguments, json),
         cli::Command::GrpcProxy(arguments) => grpc_proxy::run(&arguments, json),
