@@ -1,6 +1,8 @@
 //! Snapshots of Consul. A restored store gives Consul's answers, type byte 5 saves and restores it, and broken files change nothing.
 #[path = "snapshots/acl.rs"]
 mod acl;
+#[path = "snapshots/chains.rs"]
+mod chains;
 #[path = "snapshots/connect.rs"]
 mod connect;
 #[path = "snapshots/entries.rs"]

@@ -324,7 +324,7 @@ fn a_name_that_does_not_exist_is_answered_as_recorded() {
 fn a_prepared_query_has_its_own_time_to_live_or_that_of_its_service() {
     let mut settings = Settings::default();
     settings.service_ttl.extend([("web".to_owned(), std::time::Duration::from_secs(7))]);
-    let ask = |name: &str| lines(&settings, &few(), name, record_type::A);
+    let ask = |name: &str| lines(&settings, &few(), name, A);
     assert_eq!(ask("web-1m.query.consul")[1], "= web-1m.query.consul. 60 A 10.0.0.1");
     assert_eq!(ask("web-0s.query.dc1.consul")[1], "= web-0s.query.dc1.consul. 0 A 10.0.0.1");
     assert_eq!(ask("web-.query.consul")[1], "= web-.query.consul. 7 A 10.0.0.1");
@@ -339,7 +339,7 @@ fn the_order_of_a_prepared_query_stays_and_holds_only_for_the_clients_network() 
     let catalog =
         Few((1..=5).map(|n| instance(node(&format!("n{n}"), &format!("10.0.0.{n}")), "web", "", 80)).collect());
     let ask = |name| {
-        let mut request = request(name, record_type::A, None);
+        let mut request = request(name, A, None);
         request.edns = crate::edns::Edns::read(4096, &[0, 8, 0, 8, 0, 1, 32, 0, 10, 0, 0, 4]).ok();
         respond(&Settings::default(), &catalog, Transport::Tcp, &request, NOW)
     };

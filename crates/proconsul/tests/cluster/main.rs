@@ -5,6 +5,7 @@ mod connect; // proconsul connect ca
 mod descriptors; // clients that take all connections
 mod disk; // a full disk and damaged files
 mod entries; // config and intention commands
+mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum
 mod metrics; // metrics of clusters
 mod operator; // operator commands and doctor

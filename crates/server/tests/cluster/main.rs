@@ -3,6 +3,7 @@ mod acl_replication; // ACL records in two datacenters
 mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
 mod connect; // the certificate authority
+mod federation; // federation states and failover between two datacenters
 mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time
 mod login; // auth methods, binding rules, logins

@@ -15,6 +15,7 @@ mod operator; // Raft and autopilot on a server without Raft
 mod recorded; // recorded answers of Consul
 mod server; // server for tests, with a log that applies at once
 mod sessions; // sessions, locks and time
+mod traffic; // discovery chains, topology, prepared queries and federation states
 
 use std::collections::BTreeSet;
 
