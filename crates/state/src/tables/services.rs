@@ -178,7 +178,7 @@ impl Transaction<'_> {
             self.touch_links_of_instance(&old.row);
             self.names_removed(&old.row, Some(&instance.row));
         }
-        self.update_gateways_of_instances(old.iter().chain([&instance]));
+        self.update_gateways_of_instance(old.as_ref(), Some(&instance));
     }
 
     /// Removes an instance with its checks. Does nothing if there is none.
@@ -193,7 +193,7 @@ impl Transaction<'_> {
         let Some(old) = self.tables.services.remove(peer, node, id) else { return };
         self.instance_changed(&old.row);
         self.names_removed(&old.row, None);
-        self.update_gateways_of_instances([&old]);
+        self.update_gateways_of_instance(Some(&old), None);
     }
 
     /// Updates the rows of a node's instances, which have fields of the node.

@@ -1,12 +1,11 @@
 //! Derives the services behind a gateway from its entry and from the catalog.
 //!
-//! A row is a function of the entry and of the catalog, whatever the order of events. So a server that restored a snapshot has
-//! the same rows as one that applied every entry. Only their indexes may differ, since snapshots do not have these. (In Consul
-//! the order counts: it decides whether a service that is named beside `*` keeps its own settings, and which of its rows state
-//! the service's kind.)
+//! The rows and their settings are a function of the entry and of the catalog, whatever the order of events. So a server that
+//! restored a snapshot has the same ones as a server that applied every entry. (In Consul the order decides, for example,
+//! whether a service that is named beside `*` keeps its own settings.) Only a row's indexes and its kind of service depend on
+//! the order, as in Consul: most rows learn the kind from an event after their entry.
 
 use super::{Gateways, WILDCARD, by_gateway};
-use crate::fold;
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::records::Record;
@@ -20,7 +19,7 @@ use proconsul_structs::config_entry::{
 };
 use proconsul_structs::gateway::{GatewayService, GatewayServiceKind};
 use proconsul_structs::raft::RaftIndex;
-use proconsul_structs::service::ServiceKind;
+use proconsul_structs::service::{ServiceKind, ServiceNode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -92,7 +91,9 @@ impl Tables {
         let listed = listed_rows(entry);
         let mut rows = BTreeMap::new();
         for row in &listed {
-            let service_kind = self.backend_kind(&row.service.name);
+            let states_kind = row.gateway_kind == ServiceKind::TerminatingGateway;
+            let service_kind =
+                if states_kind { self.backend_kind(&row.service.name) } else { GatewayServiceKind::Unregistered };
             rows.insert(by_gateway(row), GatewayService { service_kind, ..row.clone() });
         }
         for wild in listed.iter().filter(|row| *row.service.name == *WILDCARD) {
@@ -104,9 +105,10 @@ impl Tables {
         rows
     }
 
-    /// Row of a service that `*` covers.
+    /// Row of a service that `*` covers. It states only the kind of a destination.
     fn wildcard_row(&self, wild: &GatewayService, name: GoStr) -> GatewayService {
-        let service_kind = self.backend_kind(&name);
+        let service_kind =
+            Some(self.backend_kind(&name)).filter(|kind| *kind == GatewayServiceKind::Destination).unwrap_or_default();
         GatewayService { service: ServiceName { name }, from_wildcard: true, service_kind, ..wild.clone() }
     }
 
@@ -180,12 +182,13 @@ impl Tables {
 
 #[cfg(test)]
 impl Tables {
-    /// Copy in which rows have no indexes.
-    pub(crate) fn without_gateway_indexes(&self) -> Tables {
+    /// Copy in which rows have neither indexes nor kinds of services.
+    pub(crate) fn without_gateway_history(&self) -> Tables {
         let mut tables = self.clone();
         let mut table = Gateways::default();
         for row in self.gateways.by_gateway.values() {
-            table.insert(GatewayService { raft_index: RaftIndex::default(), ..GatewayService::clone(row) });
+            let (raft_index, service_kind) = Default::default();
+            table.insert(GatewayService { raft_index, service_kind, ..GatewayService::clone(row) });
         }
         *tables.gateways = table;
         tables
@@ -235,7 +238,9 @@ impl Transaction<'_> {
             (_, true) => self.add_kind_name(&ServiceKind::Destination, name),
             (true, false) => self.destination_left(name),
         }
-        self.update_gateways_of(name);
+        let kind = self.tables.backend_kind(name);
+        self.update_wildcard_rows(name, Some(&kind));
+        self.state_kind(name, kind);
     }
 
     fn destination_left(&mut self, name: &GoStr) {
@@ -247,46 +252,61 @@ impl Transaction<'_> {
         }
     }
 
-    /// Updates gateways after instances changed. Takes the instances as they were and as they are.
-    pub(in crate::tables) fn update_gateways_of_instances<'a>(
-        &mut self,
-        instances: impl IntoIterator<Item = &'a Instance>,
-    ) {
-        let rows = instances.into_iter().map(|instance| &*instance.row).filter(|row| row.peer_name.is_empty());
-        let names: Vec<&GoStr> =
-            rows.flat_map(|row| [Some(&row.service_name), destination_of(row)]).flatten().collect();
-        for (at, name) in names.iter().enumerate() {
-            if !names[..at].iter().any(|done| fold::same(done, name)) {
-                self.update_gateways_of(name);
+    /// Updates gateways after an instance came, changed or went. Takes it as it was and as it is.
+    pub(in crate::tables) fn update_gateways_of_instance(&mut self, old: Option<&Instance>, new: Option<&Instance>) {
+        let counts = |row: &&ServiceNode| row.peer_name.is_empty() && !self.tables.gateways.is_empty();
+        let [old, new] = [old, new].map(|instance| instance.map(|instance| &*instance.row).filter(counts));
+        if let Some(new) = new {
+            self.instance_came(new);
+        }
+        let Some(old) = old else { return };
+        let unreachable = destination_of(old).filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
+        for name in unreachable.into_iter().chain([&old.service_name]) {
+            self.update_wildcard_rows(name, None);
+            if new.is_none() && self.tables.gateways.serving(name).any(|row| !row.from_wildcard) {
+                self.state_kind(name, self.tables.backend_kind(name));
             }
         }
     }
 
-    /// Updates gateways after instances of a service changed, or after it became a destination or stopped being one.
-    fn update_gateways_of(&mut self, name: &GoStr) {
-        if self.tables.gateways.is_empty() || **name == *WILDCARD {
-            return;
+    fn instance_came(&mut self, row: &ServiceNode) {
+        let is_ordinary = row.service_kind == ServiceKind::Typical && *row.service_name != *CONSUL;
+        self.update_wildcard_rows(&row.service_name, is_ordinary.then_some(&GatewayServiceKind::Service));
+        if is_ordinary {
+            self.state_kind(&row.service_name, GatewayServiceKind::Service);
         }
-        let service_kind = self.tables.backend_kind(name);
-        let own: Vec<_> = self.tables.gateways.serving(name).cloned().collect();
-        for row in own.iter().filter(|row| !row.from_wildcard) {
-            self.put_gateway_row(GatewayService { service_kind: service_kind.clone(), ..GatewayService::clone(row) });
-        }
-        let wild: Vec<_> = self.tables.gateways.serving(WILDCARD).cloned().collect();
-        for wild in &wild {
-            self.update_wildcard_row(wild, name);
+        if let Some(destination) = destination_of(row) {
+            self.update_wildcard_rows(destination, Some(&GatewayServiceKind::Service));
         }
     }
 
-    /// Updates the row that a service has by `*`, unless the gateway's entry names the service.
-    fn update_wildcard_row(&mut self, wild: &GatewayService, name: &GoStr) {
-        let row = self.tables.wildcard_row(wild, name.clone());
+    /// Sets the kind of a service. As in Consul, only its first row by gateway and port gets it.
+    fn state_kind(&mut self, name: &GoStr, service_kind: GatewayServiceKind) {
+        let first = self.tables.gateways.serving(name).next().cloned();
+        if let Some(row) = first {
+            self.put_gateway_row(GatewayService { service_kind, ..GatewayService::clone(&row) });
+        }
+    }
+
+    /// Adds and removes the rows that a service has by `*`, and gives them a kind if there is one.
+    fn update_wildcard_rows(&mut self, name: &GoStr, kind: Option<&GatewayServiceKind>) {
+        let wild: Vec<_> = self.tables.gateways.serving(WILDCARD).cloned().collect();
+        for wild in &wild {
+            self.update_wildcard_row(self.tables.wildcard_row(wild, name.clone()), kind);
+        }
+    }
+
+    /// Updates one such row, unless the gateway's entry names the service.
+    fn update_wildcard_row(&mut self, row: GatewayService, kind: Option<&GatewayServiceKind>) {
         let held = self.tables.gateways.get(&row).cloned();
         if held.as_ref().is_some_and(|held| !held.from_wildcard) {
             return;
         }
-        match (self.tables.name_under_wildcard(&wild.gateway_kind, name), held) {
-            (Some(name), _) => self.put_gateway_row(GatewayService { service: ServiceName { name }, ..row }),
+        let service_kind = kind.unwrap_or(&held.as_deref().unwrap_or(&row).service_kind).clone();
+        match (self.tables.name_under_wildcard(&row.gateway_kind, &row.service.name), held) {
+            (Some(name), _) => {
+                self.put_gateway_row(GatewayService { service: ServiceName { name }, service_kind, ..row })
+            }
             (None, Some(held)) => self.remove_gateway_row(&held),
             (None, None) => {}
         }

@@ -91,6 +91,19 @@ fn a_service_that_an_entry_names_is_listed_with_its_kind() {
 }
 
 #[test]
+fn ingress_and_wildcard_rows_state_a_kind_only_for_a_later_instance() {
+    let mut world = World::default();
+    world.done(&instance("early"));
+    let named = world.done(&upsert(ingress("in", &[(1, "tcp", "early"), (2, "tcp", "late")])));
+    let covered = world.done(&upsert(terminating("out", &["*"])));
+    let came = world.done(&instance("late"));
+    for (gateway, made) in [("in", named), ("out", covered)] {
+        let kinds: Vec<_> = served(&world, gateway).into_iter().map(|(_, kind, index)| (kind, index)).collect();
+        assert_eq!(kinds, [(GatewayServiceKind::Unregistered, made), (GatewayServiceKind::Service, came)]);
+    }
+}
+
+#[test]
 fn a_wildcard_covers_what_the_gateway_can_reach() {
     let mut world = World::default();
     world.done(&instance("before"));

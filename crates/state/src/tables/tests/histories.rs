@@ -289,9 +289,9 @@ fn saved_and_restored(world: &World) -> Tables {
     restore.finish().expect("and whole").tables
 }
 
-/// Tables without the indexes that a snapshot file lacks: those of the names of kinds, and of the rows of gateways.
+/// Tables without what a snapshot file lacks: indexes of the names of kinds, and indexes and kinds in the rows of gateways.
 fn timeless(tables: &Tables) -> Tables {
-    tables.without_kind_indexes().without_gateway_indexes()
+    tables.without_kind_indexes().without_gateway_history()
 }
 
 /// Instances with checks, from the plain lists: node, id, and the ids of the node's checks and then of its own.
