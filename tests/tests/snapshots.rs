@@ -229,6 +229,8 @@ fn a_state_that_is_not_whole_or_not_one_is_refused() {
 #[tokio::test]
 async fn a_broken_file_is_refused_and_changes_nothing() {
     let server = start(config()).await;
+    // The leader's duties write their first entries while this call is on its way.
+    call(&server, "Catalog.ListNodes", "{}").await;
     let before = server.store().snapshot();
     let whole = rich();
     let flipped = {

@@ -13,7 +13,7 @@ async fn consuls_authority_is_taken_over_without_a_write_and_signs() {
     let (_, snapshot) = read_snapshot(&rich()[..]).unwrap();
     let index = snapshot.index;
     let server = start(Config { restore: Some(snapshot), grpc_tls: PortAt::At(0), ..config() }).await;
-    assert_eq!(server.store().snapshot().index, index);
+    assert_eq!(server.store().snapshot().index, index + 1, "only the restore takes an index");
     let roots = call(&server, "ConnectCA.Roots", "{}").await;
     let (domain, record) = (roots["TrustDomain"].as_str().unwrap(), &roots["Roots"][0]);
     assert!(server.tls().incoming_peering(Some(&format!("server.dc1.peering.{domain}"))).is_some());
