@@ -99,9 +99,9 @@ async fn a_frozen_peer_shows_its_lag_and_loses_its_stream() {
     let server = server();
     let subscription = replication_message::Request { resource_url: Kind::Service.url().into(), ..Default::default() };
     let unread = server.open(&server.established("a").await, vec![Payload::Request(subscription)]).await.unwrap();
-    sleep(Duration::from_secs(100)).await;
+    sleep(Duration::from_millis(100_500)).await;
     let report = server.0.progress(&server.0.stored("a").unwrap()).unwrap().report(now().instant);
-    assert_eq!((server.state("a"), report.unacknowledged, report.lag.as_secs()), (PeeringState::Active, 1, 99));
+    assert_eq!((server.state("a"), report.unacknowledged, report.lag.as_secs()), (PeeringState::Active, 1, 100));
     sleep(Duration::from_secs(22)).await;
     assert_eq!(server.state("a"), PeeringState::Failing);
     assert_eq!(ending(unread).await.unwrap(), "heartbeat timeout");

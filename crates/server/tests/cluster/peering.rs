@@ -123,6 +123,10 @@ async fn gateways_and_proxies_learn_of_exports_and_imports() {
         ask(&to, "Internal.PeeredUpstreams").await["Services"],
         json!([{"Peer": "other", "ServiceName": {"Name": "old"}}])
     );
+    let dump = async |method| call(&to, method, json!({})).await.unwrap();
+    assert_eq!(dump("Internal.NodeDump").await["ImportedDump"][0]["PeerName"], "other");
+    assert_eq!(dump("Internal.ServiceDump").await["ImportedNodes"][0]["Service"]["Service"], "old-sidecar-proxy");
+    assert_eq!(ask(&to, "Internal.ServiceDump").await["Gateways"], json!([]));
 
     let index = ask(&from, "Internal.ExportedPeeredServices").await["Index"].take();
     let waiting = call(&from, "Internal.ExportedPeeredServices", json!({"Datacenter": "dc1", "MinQueryIndex": index}));

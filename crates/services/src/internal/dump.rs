@@ -1,7 +1,8 @@
 //! `Internal.NodeInfo`, `Internal.NodeDump` and `Internal.ServiceDump`.
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{NodeWithAll, Peer, WatchSet};
+use proconsul_proto::pbpeering::Peering;
+use proconsul_state::{NodeWithAll, Peer, Tables, WatchSet};
 use proconsul_structs::{
     List, Shared,
     catalog::NodeSpecificRequest,
@@ -44,7 +45,7 @@ impl Query for OneNode {
     }
 }
 
-/// Lists every node with its services and checks. Nothing is imported while there are no peerings.
+/// Lists every node with its services and checks. Imported ones have a list of their own.
 pub(super) struct EveryNode;
 
 impl Query for EveryNode {
@@ -61,11 +62,13 @@ impl Query for EveryNode {
             return Err(WireText::peer_not_supported(GoQuoted(&request.peer_name.to_str_lossy())).into());
         }
         let (index, found) = at.nodes_with_all(Peer::LOCAL, watches);
-        let mut dump = some(found.into_iter().map(info_of).collect());
-        let filtered = filter_nodes(rights, &mut dump);
+        let (imported_index, imported) = of_all_peers(at, watches, |peer, watches| at.nodes_with_all(peer, watches));
+        let index = index.max(imported_index);
+        let [mut dump, mut imported] = [found, imported].map(|nodes| some(nodes.into_iter().map(info_of).collect()));
+        let filtered = filter_nodes(rights, &mut dump) | filter_nodes(rights, &mut imported);
         let reply = IndexedNodeDump {
             dump: filter.keep(share(dump), |info| info)?,
-            imported_dump: filter.keep(None, |info: &Shared<NodeInfo>| info)?,
+            imported_dump: filter.keep(share(imported), |info| info)?,
             query_meta: meta(index, filtered),
         };
         Ok(Found { something: true, also: None, reply })
@@ -85,25 +88,25 @@ impl Query for Services {
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedNodesWithGateways>, Fault> {
         let filter = RowFilter::<CheckServiceNode>::new(&request.query_options.filter)?;
-        let peer = Peer::named(&request.peer_name);
-        let (mut index, found) = match request.use_service_kind {
+        let dump = |peer: Peer<'_>, watches: &mut WatchSet| match request.use_service_kind {
             true => at.service_dump_of_kind(peer, &request.service_kind, watches),
             false => at.service_dump(peer, watches),
         };
-        let mut found = some(found);
-        let mut filtered = visible::check_service_nodes(rights, &mut found);
+        let (mut index, found) = dump(Peer::named(&request.peer_name), watches);
         let mut reply = IndexedNodesWithGateways::default();
-        if !peer.is_local() {
-            (reply.nodes, reply.imported_nodes) = (None, found);
+        if !request.peer_name.is_empty() {
+            reply.imported_nodes = some(found);
+        } else if request.nodes_only {
+            reply.nodes = some(found);
         } else {
-            reply.nodes = found;
-            if !request.nodes_only {
-                let (own, mut gateways) = at.every_gateway_service(watches);
-                index = index.max(own);
-                filtered |= visible::gateway_services(rights, &mut gateways);
-                reply.gateways = Some(gateways);
-            }
+            let (imported_index, imported) = of_all_peers(at, watches, dump);
+            let (gateways_index, gateways) = at.every_gateway_service(watches);
+            index = index.max(imported_index).max(gateways_index);
+            (reply.nodes, reply.imported_nodes, reply.gateways) = (some(found), some(imported), Some(gateways));
         }
+        let filtered = visible::check_service_nodes(rights, &mut reply.nodes)
+            | visible::gateway_services(rights, reply.gateways.get_or_insert_default())
+            | visible::check_service_nodes(rights, &mut reply.imported_nodes);
         // Consul filters imported rows only in this case. A filtered list is never nil.
         reply.nodes = filter.keep(reply.nodes, |row| row)?;
         if !request.nodes_only {
@@ -112,6 +115,22 @@ impl Query for Services {
         reply.query_meta = meta(index, filtered);
         Ok(Found { something: true, also: None, reply })
     }
+}
+
+/// Rows of every peering in the order of their names, with the greatest index of these and of the peerings.
+fn of_all_peers<T>(
+    at: &Tables,
+    watches: &mut WatchSet,
+    read: impl Fn(Peer<'_>, &mut WatchSet) -> (u64, Vec<T>),
+) -> (u64, Vec<T>) {
+    let (mut index, peerings) = at.records::<Peering>(watches);
+    let mut all = Vec::new();
+    for peering in peerings {
+        let (own, rows) = read(Peer::named(peering.name.as_bytes()), watches);
+        index = index.max(own);
+        all.extend(rows);
+    }
+    (index, all)
 }
 
 /// Converts a node for a dump. A server whose node metadata lacks the version takes it from its service's metadata.
