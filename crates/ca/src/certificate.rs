@@ -7,7 +7,7 @@ use crate::{
     extension::Extension,
     public_key::{PublicKey, Signed},
     signer::Subject,
-    text,
+    text::{self, whole},
 };
 
 /// Parsed certificate.
@@ -51,13 +51,13 @@ impl Certificate {
             },
             names: Names::read(parsed.extensions())?,
             subject: Subject {
-                name: parsed.subject.as_raw().to_vec(),
-                key: parsed.subject_pki.raw.to_vec(),
+                name: whole(parsed.subject.as_raw())?,
+                key: whole(parsed.subject_pki.raw)?,
                 extensions: parsed.extensions().iter().filter_map(Extension::of_subject).collect(),
             },
             key_id: key_id.unwrap_or_default(),
             is_ca: parsed.is_ca() && may_sign,
-            key: PublicKey::new(&parsed.subject_pki),
+            key: PublicKey::new(&parsed.subject_pki)?,
             issuer: parsed.issuer.as_raw().to_vec(),
             signed: Signed::new(
                 parsed.tbs_certificate.as_ref(),

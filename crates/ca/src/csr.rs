@@ -44,8 +44,8 @@ impl Csr {
         });
         Ok(Self {
             names: Names::read(extensions)?,
-            subject: info.subject.as_raw().to_vec(),
-            key: PublicKey::new(&info.subject_pki),
+            subject: text::whole(info.subject.as_raw())?,
+            key: PublicKey::new(&info.subject_pki)?,
             signed: Signed::new(info.raw, &request.signature_algorithm, &request.signature_value.data),
         })
     }

@@ -14,7 +14,7 @@ mod signer; // a CA's certificate with its key
 mod spiffe; // SPIFFE IDs
 #[cfg(test)]
 mod tests;
-mod text; // PEM and hexadecimal forms
+mod text; // PEM, DER and hexadecimal forms
 
 pub use {
     certificate::Certificate,

@@ -11,7 +11,7 @@ use x509_parser::{
     x509::{AlgorithmIdentifier, SubjectPublicKeyInfo},
 };
 
-use crate::Error;
+use crate::{Error, text::whole};
 
 pub(crate) const ECDSA_SHA256: &[u64] = &[1, 2, 840, 10045, 4, 3, 2];
 pub(crate) const ECDSA_SHA384: &[u64] = &[1, 2, 840, 10045, 4, 3, 3];
@@ -113,8 +113,8 @@ pub(crate) struct PublicKey {
 }
 
 impl PublicKey {
-    pub(crate) fn new(info: &SubjectPublicKeyInfo<'_>) -> Self {
-        Self { info: info.raw.to_vec(), kind: KeyKind::of(info), bits: info.subject_public_key.data.to_vec() }
+    pub(crate) fn new(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, Error> {
+        Ok(Self { info: whole(info.raw)?, kind: KeyKind::of(info), bits: info.subject_public_key.data.to_vec() })
     }
 
     pub(crate) fn verify(&self, signed: &Signed) -> Result<(), Error> {

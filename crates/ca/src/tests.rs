@@ -67,6 +67,17 @@ fn a_request_with_a_changed_name_is_refused() {
 }
 
 #[test]
+fn a_name_or_key_that_is_read_only_in_part_is_refused() {
+    // Tag and length of the subject's attribute, and of the key's bits.
+    for header in [[0x30, 0x0a], [0x03, 0x42]] {
+        let mut der = text::decode(text::REQUEST, P256).unwrap();
+        let at = der.windows(2).position(|part| part == header).unwrap();
+        der[at + 1] = 2;
+        assert_eq!(verified(text::encode(text::REQUEST, der)).err(), Some(Error::Malformed("name or public key")));
+    }
+}
+
+#[test]
 fn a_leaf_gets_neither_the_subject_nor_the_powers_that_it_asks_for() {
     let leaf = parsed(root().leaf(&verified(include_bytes!("tests/wants-ca.csr")).unwrap(), TERMS));
     assert_eq!(leaf.subject.name, EMPTY_NAME);

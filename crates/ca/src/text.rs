@@ -1,4 +1,4 @@
-//! PEM and hexadecimal forms.
+//! PEM, DER and hexadecimal forms.
 use aws_lc_rs::digest::{SHA256, digest};
 use pem::{EncodeConfig, LineEnding, Pem};
 
@@ -40,6 +40,12 @@ pub(crate) fn decode(label: &'static str, text: &[u8]) -> Result<Vec<u8>, Error>
 
 pub(crate) fn encode(label: &str, der: impl Into<Vec<u8>>) -> String {
     pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
+}
+
+/// Copies one complete DER value. x509-parser cuts a name or key off where it stops understanding it, and in a new certificate
+/// such a piece would swallow the fields behind it.
+pub(crate) fn whole(der: &[u8]) -> Result<Vec<u8>, Error> {
+    yasna::parse_der(der, |value| value.read_der()).map_err(|_| Error::Malformed("name or public key"))
 }
 
 fn bounded(text: &[u8]) -> Result<&[u8], Error> {
