@@ -433,13 +433,13 @@ fn a_key_without_meaning_here_is_a_warning_that_names_it() {
         [
             (1, "disable_update_check", false),
             (5, "acl.tokens.config_file_service_registration", false),
-            (9, "auto_encrypt.allow_tls", true),
             (13, "translate_wan_addrs", false),
             (14, "bootstrap_expect", true),
             (15, "acl_token", false),
             (16, "segment", false),
             (17, "node_name", false),
             (18, "acl_enforce_version_8", false),
+            (9, "auto_encrypt.allow_tls", true),
         ]
     );
     let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();

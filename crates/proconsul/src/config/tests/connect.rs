@@ -1,5 +1,5 @@
 //! Keys of the certificate authority.
-use super::{hcl, load_texts, problems, warned};
+use super::{hcl, load_texts, warned};
 
 #[test]
 fn files_add_up_to_a_first_configuration() {
@@ -30,8 +30,8 @@ fn settings_that_stop_consul_are_errors() {
         ("ca_provider = \"consul\"\nca_config { leaf_cert_ttl = \"1s\" }", "leaf cert TTL must be greater"),
         ("ca_config = 1", "must be one object"),
     ] {
-        let told = problems(hcl(&format!("connect {{\n{keys}\n}}")));
-        assert!(told[0].contains(text), "{told:?}");
+        let told = hcl(&format!("connect {{\n{keys}\n}}")).unwrap_err().to_string();
+        assert!(told.contains(text), "{told:?}");
     }
 }
 
