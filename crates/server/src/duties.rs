@@ -23,7 +23,7 @@ impl Duties {
     /// Starts every duty; they end with the set. `events`: those of the datacenter's pool. `cluster`: `None` in `--dev`.
     pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
         let Context { store, log, session_clock, coordinates, .. } = &*self.services.context;
-        // In the order of Consul 1.21.4, `establishLeadership`. The duties that are missing here are in `duties::LACKING`.
+        // Those of ACLs and the mesh come first. The duties that this server lacks are in `duties::LACKING`.
         let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
             ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
             ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),

@@ -91,7 +91,7 @@ pub(crate) static FLAGS: &[Flag] = &[
         "mixed-cluster-role",
         "mixed_cluster_role",
         "ROLE",
-        "Highest role beside Consul's servers: non-voter, voter or leader. Default: PROCONSUL_MIXED_CLUSTER_ROLE, or non-voter",
+        "Highest role beside Consul's servers: non-voter, voter or leader. Default: PROCONSUL_MIXED_CLUSTER_ROLE, or voter",
     ),
     flag("raft-protocol", "raft_protocol", "NUMBER", "Version of Raft's protocol: 3"),
     flag(

@@ -35,7 +35,7 @@ const HEADER: [&str; 8] = ["Node", "Address", "State", "Voter", "Healthy", "Last
 pub(crate) struct Arguments {
     #[command(flatten)]
     remote: Remote,
-    /// The servers' primary_datacenter, which their data does not tell. Default: their own.
+    /// The servers' primary_datacenter, which changes no finding.
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
     /// Do not look for a leader's duties, for which all data is downloaded into memory.

@@ -50,9 +50,9 @@ pub enum Bootstrap {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MixedRole {
     /// It joins without a vote. Once it has had one, as a founder has, it acts as [`Voter`](Self::Voter).
-    #[default]
     NonVoter,
     /// It votes, and leads unless it lacks a leader's duty that the cluster uses.
+    #[default]
     Voter,
     /// It votes and leads, whichever duties it lacks.
     Leader,

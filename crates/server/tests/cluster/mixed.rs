@@ -3,6 +3,7 @@ use std::{io, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use proconsul_gossip::{Config, Event, Pool, PoolOptions, SerfConfig, Tags, consul::ServerTags};
+use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_raft::{
     Change, Connect, Entry, Image, Options, Output, Raft, Server, StateMachine, Stream, storage::FileSystem,
 };
@@ -90,20 +91,24 @@ async fn add_consul(cluster: &Cluster) -> Raft {
     raft
 }
 
-async fn use_the_mesh(cluster: &Cluster) {
-    let native = json!({"Node": "n", "Address": "127.0.0.1", "Service": {"Service": "a", "Port": 80, "Connect": {"Native": true}}});
-    call(cluster.server(0), "Catalog.Register", native).await.unwrap();
+/// Stores what a Consul leader would: this server refuses the provider.
+async fn use_vault(cluster: &Cluster) {
+    let server = cluster.server(0);
+    let has_root = |roots: serde_json::Value| roots["ActiveRootID"] != "";
+    until("the first authority", async || call(server, "ConnectCA.Roots", json!({})).await.is_ok_and(has_root)).await;
+    let request = to_vec(&json!({"Op": "set-config", "Config": {"Provider": "vault"}})).unwrap();
+    server.services().apply(proconsul_state::Entry::ConnectCa(from_slice(&request).unwrap())).await.unwrap();
 }
 
 #[tokio::test]
 async fn beside_a_consul_voter_each_server_takes_the_role_that_it_is_given() {
     let mut cluster = Cluster::start(1, |setup| setup.cluster.mixed_role = MixedRole::Leader).await;
-    use_the_mesh(&cluster).await;
+    use_vault(&cluster).await;
     let consul = add_consul(&cluster).await;
-    cluster.add(|_| {}).await;
+    cluster.add(|setup| setup.cluster.mixed_role = MixedRole::NonVoter).await;
     until_peers(cluster.server(0), "s0 consul [s1]").await;
     cluster.settled().await;
-    cluster.add(|setup| setup.cluster.mixed_role = MixedRole::Voter).await;
+    cluster.add(|_| {}).await;
     until_peers(cluster.server(0), "s0 consul [s1] s2").await;
     let refusal = call(cluster.server(1), "Status.RaftStats", json!({})).await.unwrap_err();
     assert!(refusal.contains("withholds its Raft stats") && refusal.contains("mixed_cluster_role"), "{refusal}");
@@ -115,13 +120,13 @@ async fn beside_a_consul_voter_each_server_takes_the_role_that_it_is_given() {
 async fn a_leader_hands_over_to_consul_once_the_cluster_uses_a_duty_that_it_lacks() {
     let cluster = Cluster::start(1, |_| {}).await;
     let consul = add_consul(&cluster).await;
-    use_the_mesh(&cluster).await;
+    use_vault(&cluster).await;
     until("Consul to lead", async || consul.leads()).await;
 }
 
 #[tokio::test]
 async fn a_server_that_lost_its_vote_under_consul_asks_for_it_again_also_after_a_restart() {
-    let mut cluster = Cluster::start(1, |_| {}).await;
+    let mut cluster = Cluster::start(1, |setup| setup.cluster.mixed_role = MixedRole::NonVoter).await;
     let (consul, id) = (add_consul(&cluster).await, cluster.raft(0).id().to_owned());
     until("the vote to be noted", async || cluster.setups[0].cluster.data_dir.join("voter").exists()).await;
     cluster.raft(0).transfer(Some(consul.id())).await.unwrap();

@@ -121,7 +121,7 @@ pub(in crate::config) static TOP: Keys = Keys(&[
     key("max_query_time", Duration)
         .default("600s")
         .sets(set::max_query_time, "maximum time that a blocking query waits"),
-    key("mixed_cluster_role", Text).default("non-voter").sets(
+    key("mixed_cluster_role", Text).default("voter").sets(
         cluster::mixed_role,
         "not Consul's: highest role beside Consul's servers, `non-voter`, `voter` or `leader` ([replace-consul.md](replace-consul.md#roles))",
     ),

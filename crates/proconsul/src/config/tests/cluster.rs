@@ -8,7 +8,7 @@ bootstrap = false
 bootstrap_expect = 3
 primary_datacenter = "East"
 read_replica = true
-mixed_cluster_role = "voter"
+mixed_cluster_role = "non-voter"
 raft_protocol = 3
 raft_prevote_disabled = true
 raft_snapshot_threshold = 500
@@ -45,7 +45,7 @@ fn every_key_of_a_cluster_is_set() {
     assert_eq!(loaded.warnings, []);
     assert_eq!(loaded.gossip.data_dir.as_deref(), Some(Path::new("data")));
     let config = loaded.cluster.unwrap().config;
-    assert_eq!((config.bootstrap, config.mixed_role), (Bootstrap::Expect(3), MixedRole::Voter));
+    assert_eq!((config.bootstrap, config.mixed_role), (Bootstrap::Expect(3), MixedRole::NonVoter));
     assert_eq!(
         (config.primary_datacenter.as_str(), config.read_replica, config.prevote_disabled),
         ("east", true, true)
@@ -145,7 +145,7 @@ fn the_role_comes_from_the_environment_unless_a_flag_names_it() {
         flags.set.extend(given.map(|given| (flag, vec![given.to_owned()])));
         load_with(&[], &flags, Config::dev()).map(|loaded| loaded.cluster.unwrap().config.mixed_role)
     };
-    assert_eq!(role("", None).unwrap(), MixedRole::NonVoter);
+    assert_eq!(role("", None).unwrap(), MixedRole::Voter);
     assert_eq!(role("leader", None).unwrap(), MixedRole::Leader);
     assert_eq!(role("leader", Some("voter")).unwrap(), MixedRole::Voter);
     let error = role("boss", None).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Restraint among Consul servers: no vote unless asked for, and no leadership without the duties that the cluster uses.
+//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the duties that the cluster uses.
 //!
 //! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
 //! `Status.RaftStats` is never healthy.
