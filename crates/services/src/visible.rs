@@ -3,7 +3,7 @@
 //! Each filter demands the same accesses as Consul for each item, in the same order. Rights on names cover only this cluster's
 //! names. Items imported from a peer are visible to callers that may change at least one service, or read all. Source:
 //! `aclfilter`, `policy_authorizer.go`.
-use std::collections::BTreeMap;
+use std::{cell::RefCell, collections::BTreeMap};
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
@@ -70,7 +70,20 @@ pub(crate) fn health_check(rights: &Rights, item: &HealthCheck) -> bool {
 
 /// Filters instances with checks by their nodes and services.
 pub(crate) fn check_service_nodes(rights: &Rights, list: &mut List<CheckServiceNode>) -> bool {
-    filter(rights, list, check_service_node)
+    // Most lists are of one service, which is decided once.
+    let allowed: RefCell<Option<Shared<NodeService>>> = RefCell::default();
+    filter(rights, list, |rights, item| {
+        let (Some(of), Some(own)) = (&item.node, &item.service) else { return false };
+        if allowed.borrow().as_ref().is_some_and(|last| last.service == own.service && last.peer_name == own.peer_name)
+        {
+            return node(rights, &own.peer_name, &of.node);
+        }
+        let is_visible = check_service_node(rights, item);
+        if is_visible {
+            allowed.replace(Some(own.clone()));
+        }
+        is_visible
+    })
 }
 
 /// True if the caller may see an instance: its node and its service.

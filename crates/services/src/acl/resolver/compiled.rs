@@ -4,7 +4,7 @@ use std::{
     sync::Arc,
 };
 
-use proconsul_acl::{Policy, PolicySet};
+use proconsul_acl::{Decision, Level, Policy, PolicySet, Question, Resource, Scope};
 use proconsul_netrpc::Fault;
 use proconsul_types::GoQuoted;
 
@@ -16,6 +16,9 @@ use crate::acl::Source;
 pub(super) struct Rules {
     pub(super) set: PolicySet,
     pub(super) is_management: bool,
+    /// The rules allow reading every node, every service: lists of instances need no look-ups for them.
+    pub(super) reads_nodes: bool,
+    pub(super) reads_services: bool,
     /// Hash of the policies' versions.
     pub(super) version: u64,
 }
@@ -33,7 +36,19 @@ impl Compiler {
         let sources = sources.into_boxed_slice();
         self.sets.get_or_make(&sources, || {
             let set = PolicySet::new(sources.iter().map(|source| self.policy(source)).collect::<Result<_, _>>()?);
-            Ok(Rules { is_management: set.is_management(), version: self.versions.hash_one(&sources), set })
+            let [reads_nodes, reads_services] = [Resource::Node, Resource::Service].map(|resource| {
+                matches!(
+                    set.decide(Question { resource, level: Level::Read, scope: Scope::Prefix(b"") }),
+                    Decision::Allow(_)
+                )
+            });
+            Ok(Rules {
+                reads_nodes,
+                reads_services,
+                is_management: set.is_management(),
+                version: self.versions.hash_one(&sources),
+                set,
+            })
         })
     }
 

@@ -44,7 +44,11 @@ impl TokenRights {
 
 impl Authorizer for TokenRights {
     fn allows(&self, access: Access<'_>) -> bool {
-        self.answer(question(access), access)
+        match access {
+            Access::NodeRead(_) if self.rules.reads_nodes => true,
+            Access::ServiceRead(_) if self.rules.reads_services => true,
+            _ => self.answer(question(access), access),
+        }
     }
 
     fn allows_all(&self) -> bool {
