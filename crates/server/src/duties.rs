@@ -38,7 +38,11 @@ impl Duties {
         let named = |(name, duty): (&str, Option<BoxFuture<'static, ()>>)| {
             Some(duty?.instrument(tracing::debug_span!("duty", name)))
         };
-        let others = self.services.duties().into_iter().map(|(name, duty)| (name, Some(duty)));
+        let others = self.services.duties().into_iter().map(|(name, mut duty)| {
+            // Without a cluster a write waits for nothing, so that one turn stores the first records before any client comes.
+            let is_done = cluster.is_none() && (&mut duty).now_or_never().is_some();
+            (name, (!is_done).then_some(duty))
+        });
         others.chain(duties).filter_map(named).collect()
     }
 }

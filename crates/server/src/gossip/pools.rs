@@ -213,7 +213,6 @@ fn serf_config(
         read_replica: own.cluster.is_some_and(|cluster| cluster.read_replica),
         use_tls: own.use_tls,
         acls: own.acls,
-        ..ServerTags::default()
     };
     let mut tags = tags.tags();
     if own.cluster.is_some() {
