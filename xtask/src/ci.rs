@@ -45,7 +45,7 @@ const STEPS: &[Step] = &[
     // Without default features the cores have no drivers, which alone may read a clock.
     Step {
         name: "cores",
-        what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
+        what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
     run("tests", "cargo test --workspace --locked"),

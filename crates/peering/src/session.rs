@@ -58,6 +58,7 @@ pub struct Session {
 
 /// Work that a message leaves to the driver.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is taken apart at once, and never stored")]
 pub enum Received {
     /// None.
     Nothing,

@@ -59,6 +59,7 @@ macro_rules! rpc_info {
     };
     (query in $datacenter:ident: $($query:ty),*) => {
         $(impl $crate::RpcInfo for $query {
+            #[allow(clippy::misnamed_getters, reason = "one request names its destination in another field")]
             fn datacenter(&self) -> &proconsul_msgpack::GoStr { &self.$datacenter }
             fn token(&self) -> Option<&$crate::Token> { Some(&self.query_options.token) }
             fn query_options(&self) -> Option<&$crate::query::QueryOptions> { Some(&self.query_options) }
@@ -68,6 +69,7 @@ macro_rules! rpc_info {
             fn options_mut(&mut self) -> &mut $crate::query::QueryOptions { &mut self.query_options }
         }
         impl $crate::HasCaller for $query {
+            #[allow(clippy::misnamed_getters, reason = "one request names its destination in another field")]
             fn datacenter_mut(&mut self) -> &mut proconsul_msgpack::GoStr { &mut self.$datacenter }
             fn token_mut(&mut self) -> &mut $crate::Token { &mut self.query_options.token }
         })*

@@ -58,6 +58,7 @@ fn warned(loaded: &Loaded) -> Vec<(usize, &str, bool)> {
 const ALL_HCL: &str = r#"
 # every key in effect
 default_intention_policy = "deny"
+locality { region = "r", zone = "z" }
 node_name  = "one"
 node_id    = "1F2E3D4C-5b6a-4978-8796-a5b4c3d2e1f0"
 datacenter = "DC-2"
@@ -134,7 +135,7 @@ limits = {
 "#;
 
 const ALL_JSON: &str = r#"{
-  "default_intention_policy": "deny",
+  "default_intention_policy": "deny", "locality": {"region": "r", "zone": "z"},
   "node_name": "one", "node_id": "1F2E3D4C-5b6a-4978-8796-a5b4c3d2e1f0", "datacenter": "DC-2", "bind_addr": "::1",
   "advertise_addr": "10.0.0.1", "advertise_addr_ipv4": "10.0.0.2", "advertise_addr_ipv6": "fd00::2",
   "advertise_addr_wan": "fd00::3", "advertise_addr_wan_ipv4": "10.0.0.4", "advertise_addr_wan_ipv6": "fd00::4",
@@ -168,7 +169,9 @@ const ALL_JSON: &str = r#"{
 #[test]
 fn every_key_in_effect_is_set_from_either_language() {
     for (name, text) in [("a.hcl", ALL_HCL), ("a.json", ALL_JSON)] {
-        let Loaded { server, log_level, admin, warnings, .. } = load_texts(&[(name, text)]).unwrap();
+        let Loaded { server, features, log_level, admin, warnings, .. } = load_texts(&[(name, text)]).unwrap();
+        assert!(!features.intentions_allow_by_default());
+        assert!(features.locality.is_some_and(|locality| locality.region == "r" && locality.zone == "z"));
         let warned: Vec<&str> = warnings.iter().map(|warning| warning.key.as_str()).collect();
         assert_eq!(warned, ["data_dir"], "{warnings:?}");
         assert_eq!(log_level, "warn");
@@ -212,10 +215,11 @@ fn every_key_in_effect_is_set_from_either_language() {
         let sets = |key: &keys::Key| matches!(key.effect, keys::Effect::Sets(..)) && key.moved.is_empty();
         keys::all().iter().all(|(_, key)| !sets(key) || text.contains(key.name))
     };
+    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL].concat();
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
     assert!(
-        texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{}", cluster::CLUSTER_HCL))),
-        "a new key in effect belongs into this test, or that of gossip or of clusters"
+        texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{blocks}"))),
+        "a new key in effect belongs into this test, or that of its block"
     );
 }
 

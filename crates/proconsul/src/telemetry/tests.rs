@@ -167,8 +167,18 @@ fn what_a_server_emits_stands_in_the_table() {
     }
     // Tests of the router check its metrics: a server alone calls no others.
     let routers = [metric::ROUTER_CALL, metric::ROUTER_FAILED, metric::RPC_CROSS_DC].map(|row| row.name);
-    // Those of clusters are checked in `tests/cluster/metrics.rs`.
-    let clusters = ["autopilot.", "leader.barrier", "raft.", "rpc.consistentRead", "rpc.raft_handoff", "server."];
+    // Those of clusters, of other datacenters, of peers and of the dry run are checked in `tests/cluster`.
+    let clusters = [
+        "autopilot.",
+        "leader.barrier",
+        "raft.",
+        "rpc.consistentRead",
+        "rpc.raft_handoff",
+        "server.",
+        "leader.replication.",
+        "peering.",
+        "acl.dry_run.",
+    ];
     let is_missing = |name: &&str| {
         !seen.contains(name) && !routers.contains(name) && !clusters.iter().any(|prefix| name.starts_with(prefix))
     };

@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::{
     calls::{Read, assert_has, write},
     servers::{Node, until},
+    support::{Running, out, run},
 };
 
 /// Beginnings of their names.
@@ -28,6 +29,32 @@ fn a_leader_and_a_server_that_joins_by_a_snapshot_emit_every_metric_of_clusters(
     let missing = || {
         let text = leader.metrics() + &follower.metrics();
         rows.clone().map(|row| row.name).filter(|name| !text.contains(&name.replace('.', "_"))).collect()
+    };
+    until("no metric is missing", missing, Vec::is_empty);
+}
+
+#[test]
+fn a_secondary_datacenter_with_a_peer_emits_the_metrics_of_both() {
+    let token = "11111111-2222-3333-4444-555555555555";
+    let acl = json!({"enabled": true, "enable_token_replication": true, "tokens": {"initial_management": token, "replication": token}});
+    let primary = Running::dev_with(&["--hcl", &json!({"acl": acl}).to_string()]);
+    let peer = Running::dev_with(&["--grpc-tls-port=0"]);
+    let mut node = Node::new(1);
+    (node.config["acl"], node.config["primary_datacenter"]) = (acl, json!("dc1"));
+    node.config["ports"]["serf_wan"] = json!(0);
+    node.config["retry_join_wan"] = json!([primary.announced["listening"]["serf_wan"]]);
+    node.start();
+    let invitation = out(&run(&["peering", "generate-token", "--name", "east", "--server", &peer.address.to_string()]));
+    let establish = format!("peering establish --name peer --peering-token {}", invitation.trim());
+    until("the peering", || node.run(&establish), |output| output.status.success());
+
+    let names = METRICS
+        .iter()
+        .map(|row| row.name)
+        .filter(|name| name.starts_with("leader.replication.") || name.starts_with("peering."));
+    let missing = || {
+        let text = node.metrics();
+        names.clone().filter(|name| !text.contains(&name.replace(['.', '-'], "_"))).collect()
     };
     until("no metric is missing", missing, Vec::is_empty);
 }

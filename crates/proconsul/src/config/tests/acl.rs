@@ -3,17 +3,28 @@ use proconsul_services::acl::DownPolicy;
 
 use super::*;
 
+/// Every key of the block that is in effect.
+pub(super) const ACL_HCL: &str = r#"acl {
+  enabled = true, default_policy = "deny", down_policy = "async-cache", dry_run = false
+  token_ttl = "5s", policy_ttl = "6s", role_ttl = "7s", enable_key_list_policy = true, enable_token_replication = true
+  tokens { initial_management = "m", default = "d", agent = "", dns = "n", replication = "r", agent_recovery = "a" }
+}"#;
+
 #[test]
 fn the_block_takes_effect_without_a_warning() {
-    let loaded = hcl(r#"acl {
-        enabled = true, default_policy = "deny", down_policy = "async-cache", token_ttl = "5s", enable_key_list_policy = true
-        tokens { initial_management = "m", default = "d", dns = "n" }
-    }"#).unwrap();
+    let loaded = hcl(ACL_HCL).unwrap();
     let acl = &loaded.features.acl;
     assert!(acl.enabled && !acl.default_allow && acl.enable_key_list_policy && loaded.warnings.is_empty());
-    assert_eq!((acl.down_policy, acl.token_ttl), (DownPolicy::AsyncCache, Duration::from_secs(5)));
-    let tokens = [&acl.tokens.initial_management, acl.tokens.for_agent(), acl.tokens.for_dns()];
-    assert_eq!(tokens.map(|token| token.reveal().to_string()), ["m", "d", "n"]);
+    assert!(acl.down_policy == DownPolicy::AsyncCache && acl.enable_token_replication && !acl.dry_run);
+    assert_eq!([acl.token_ttl, acl.policy_ttl, acl.role_ttl], [5, 6, 7].map(Duration::from_secs));
+    let tokens = [
+        &acl.tokens.initial_management,
+        acl.tokens.for_agent(),
+        acl.tokens.for_dns(),
+        &acl.tokens.replication,
+        &acl.tokens.agent_recovery,
+    ];
+    assert_eq!(tokens.map(|token| token.reveal().to_string()), ["m", "d", "n", "r", "a"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-use super::{hcl, load_texts, problems, warned};
+use super::{hcl, load_texts, problems};
 
 #[test]
 fn hcl_1_is_read_as_consul_reads_it() {
