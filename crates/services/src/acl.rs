@@ -1,7 +1,6 @@
 //! ACLs: tokens resolved to rights, and the methods and duties that keep tokens, policies and roles.
 mod bootstrap; // the first management token
 mod expanded; // a token with every policy that it has
-pub(crate) mod gate; // steps that ACL methods share
 pub(crate) mod grants; // links and identities of tokens and roles
 mod identity; // a token with its roles and policies
 mod initialization; // records that a new leader makes sure of
@@ -27,3 +26,5 @@ pub use initialization::initialize;
 pub(crate) use replica::ReplicaStatus;
 pub use resolver::Resolver;
 pub use settings::{AclSettings, AclTokens, DownPolicy};
+
+use crate::gate;

@@ -16,7 +16,7 @@ use proconsul_structs::{
 };
 use proconsul_types::metric;
 
-use crate::{Services, acl::gate::gated, awaiting::awaiting, blocking::query, timed::Timed};
+use crate::{Services, awaiting::awaiting, blocking::query, gate::gated, timed::Timed};
 
 pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
     let apply = Timed::new(&metric::CONFIG_ENTRY_APPLY, awaiting::<Apply, _>(services, write::apply));

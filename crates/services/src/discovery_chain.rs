@@ -14,9 +14,9 @@ use proconsul_types::WireText;
 
 use crate::{
     Access, Services, View,
-    acl::gate::gated,
     blocking::{Found, Query, fingerprint_of, query},
     catalog::filtered,
+    gate::gated,
     intention::in_mesh,
 };
 

@@ -17,9 +17,9 @@ use proconsul_types::{GoQuoted, WireText};
 
 use crate::{
     Access, Services, View,
-    acl::gate::{because, gated},
     blocking::{Found, Query, query},
     catalog::{filtered, list},
+    gate::{because, gated},
     intention::in_mesh,
     visible,
 };

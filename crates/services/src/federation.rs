@@ -19,9 +19,9 @@ use proconsul_types::metric;
 
 use crate::{
     Access, Services,
-    acl::gate::{gated, to_primary},
     awaiting::awaiting,
     blocking::query,
+    gate::{gated, to_primary},
     timed::Timed,
 };
 

@@ -20,10 +20,10 @@ use proconsul_types::metric;
 
 use crate::{
     Services,
-    acl::gate::{Route, because, gated, require},
     at_once::at_once,
     awaiting::awaiting,
     blocking::query,
+    gate::{Route, because, gated, require},
     timed::Timed,
 };
 

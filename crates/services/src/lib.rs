@@ -26,6 +26,7 @@ mod features; // settings of ACLs and of the service mesh
 mod federation; // FederationState: mesh gateways of each datacenter
 mod filter; // fields that filter expressions can select
 mod fragments; // cache of encoded list elements
+mod gate; // checks and the choice of a datacenter before a call is passed on
 pub mod gossip; // trait for the gossip of a server
 mod health; // Health: checks, and services with them
 mod intention; // Intention: allowed and denied connections between services

@@ -19,9 +19,9 @@ use proconsul_structs::{
 
 use crate::{
     Access, Services, View,
-    acl::gate::{Router, gated},
     blocking::{Found, Query, fingerprint_of, query},
     catalog::filtered,
+    gate::{Router, gated},
     intention::in_mesh,
     visible,
 };

@@ -16,12 +16,9 @@ use proconsul_types::GoQuoted;
 use super::Network;
 use crate::{
     Services,
-    acl::{
-        AclSettings, DownPolicy,
-        gate::{self, because, require},
-        names::new_id,
-    },
+    acl::{AclSettings, DownPolicy, names::new_id},
     connect,
+    gate::{self, because, require},
 };
 
 pub(super) async fn make(

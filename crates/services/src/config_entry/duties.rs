@@ -18,7 +18,7 @@ use proconsul_types::metric;
 use super::write::stored;
 use crate::{
     Services, Task,
-    acl::gate::{because, require},
+    gate::{because, require},
     intention::migration,
     replication::{Pace, Replication, query_options},
 };

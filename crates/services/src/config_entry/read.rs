@@ -21,11 +21,11 @@ use proconsul_structs::{
 use super::{access, check_kind};
 use crate::{
     Access, Rights, View,
-    acl::gate::{because, require},
     blocking::{Found, Query, fingerprint_of},
     catalog::filtered,
     central,
     filter::mesh::matching,
+    gate::{because, require},
 };
 
 /// Kinds of Consul 1.8, whose servers name none when they replicate.

@@ -15,7 +15,7 @@ use proconsul_types::{Rejected, WireText};
 use super::{access, check_kind};
 use crate::{
     Services,
-    acl::gate::{Route, require, to_primary},
+    gate::{Route, require, to_primary},
     intention,
 };
 

@@ -20,10 +20,8 @@ use proconsul_types::WireText;
 use super::{check_id, check_namespace, demand_mesh, demand_writable, read::check_names};
 use crate::{
     Access, Services, View,
-    acl::{
-        gate::{Route, because, require, to_primary},
-        names::new_id,
-    },
+    acl::names::new_id,
+    gate::{Route, because, require, to_primary},
 };
 
 const LOOKUP_FAILED: &str = "Intention lookup failed";

@@ -25,10 +25,10 @@ use proconsul_types::WireText;
 use super::{check_id, check_namespace};
 use crate::{
     Access, Caller, Rights, View,
-    acl::gate::require,
     blocking::{Found, Query, fingerprint_of},
     catalog::{filtered, list},
     filter::mesh::matching,
+    gate::require,
 };
 
 /// Names in one `Intention.Match`. Agents send one.

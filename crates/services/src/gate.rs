@@ -1,4 +1,5 @@
-//! Steps that ACL methods share: the checks and the choice of a datacenter before a call is passed on, and the write to the log.
+//! Steps that the methods of ACLs and of the mesh share: checks and the choice of a datacenter before a call is passed on, and the write
+//! to the log.
 use std::{fmt::Display, sync::Arc, time::SystemTime};
 
 use proconsul_msgpack::{DecodeError, GoStr, Time};
@@ -100,7 +101,7 @@ pub(crate) fn from_secondary(services: &Services, datacenter: &mut GoStr) -> Rou
 }
 
 /// Addresses a request to the primary datacenter if this one stores no tokens.
-pub(super) fn to_tokens(services: &Services, datacenter: &mut GoStr) -> Route {
+pub(crate) fn to_tokens(services: &Services, datacenter: &mut GoStr) -> Route {
     if local_tokens_enabled(services) { Route::AsSent } else { to_primary(services, datacenter) }
 }
 
@@ -134,7 +135,7 @@ pub(crate) fn because<Cause: Display>(failed: impl Display) -> impl FnOnce(Cause
 }
 
 /// Error that Go clients take for a missing record.
-pub(super) fn not_found(what: &str) -> Fault {
+pub(crate) fn not_found(what: &str) -> Fault {
     because(what)(WireText::ACL_NOT_FOUND)
 }
 
