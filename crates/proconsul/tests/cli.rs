@@ -45,7 +45,7 @@ fn a_command_line_that_is_not_understood_is_code_2() {
 }
 
 #[test]
-fn every_method_is_listed_and_those_that_are_served_are_told_apart() {
+fn every_method_is_listed_and_served() {
     let all = out(&run(&["rpc", "list"]));
     assert!(all.lines().next().is_some_and(|header| header.contains("METHOD") && header.contains("SERVED")), "{all}");
     let names = |arguments: &[&str]| -> Vec<String> {
@@ -55,8 +55,8 @@ fn every_method_is_listed_and_those_that_are_served_are_told_apart() {
     assert_eq!(every.len(), proconsul_methods::METHOD_COUNT);
     assert!(every.iter().all(|name| all.contains(name.as_str())));
     let served = names(&["rpc", "list", "--served", "--json"]);
-    assert!(served.len() >= 14 && served.len() < every.len(), "{served:?}");
-    assert!(served.contains(&"KVS.Get".to_owned()));
+    let missing: Vec<_> = every.iter().filter(|name| !served.contains(name)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
     assert_eq!(names(&["rpc", "list", "--json", "kvs.g"]), ["KVS.Get"], "a part of a name, whatever its case");
 }
 

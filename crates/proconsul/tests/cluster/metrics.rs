@@ -41,9 +41,8 @@ fn a_secondary_datacenter_with_a_peer_emits_the_metrics_of_both() {
     let peer = Running::dev_with(&["--grpc-tls-port=0"]);
     let mut node = Node::new(1);
     (node.config["acl"], node.config["primary_datacenter"]) = (acl, json!("dc1"));
-    node.config["ports"]["serf_wan"] = json!(0);
     node.config["retry_join_wan"] = json!([primary.announced["listening"]["serf_wan"]]);
-    node.start();
+    node.start_by(node.command().arg("--serf-wan-port=0"));
     let invitation = out(&run(&["peering", "generate-token", "--name", "east", "--server", &peer.address.to_string()]));
     let establish = format!("peering establish --name peer --peering-token {}", invitation.trim());
     until("the peering", || node.run(&establish), |output| output.status.success());

@@ -46,7 +46,7 @@ fn a_cluster_is_shown_and_changed_through_a_follower() {
         json!({"Node": "a", "Address": "127.0.0.1", "Service": proxy})
     ));
     let doctor = follower.says("doctor cluster --primary-datacenter west");
-    assert!(doctor.contains("lacks: service mesh, replication from the primary datacenter\n"), "{doctor}");
+    assert!(doctor.contains("lacks: none\n"), "{doctor}");
 
     assert_refused(follower, "operator raft transfer-leader -id nobody", "failed to transfer leadership");
     let transfer = || {
