@@ -70,10 +70,9 @@ impl Query for EveryNode {
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedCoordinates>, Fault> {
         let (index, mut stored) = at.coordinates(watches);
-        let nothing = stored.is_empty();
         let filtered = rights.filter(&mut stored, |rights, at| rights.allows(Access::NodeRead(&at.node)));
         let coordinates = stored.iter().map(|stored| Coordinate::clone(stored)).collect();
-        let mut reply = reply(index, (!nothing).then_some(coordinates));
+        let mut reply = reply(index, (!stored.is_empty()).then_some(coordinates));
         reply.query_meta.results_filtered_by_acls = filtered;
         Ok(Found { something: true, also: None, reply })
     }
