@@ -13,7 +13,7 @@ use proconsul_tests::golden::{
 };
 
 /// Minimum number of cases that run. Raise it with new cases; never lower it, as fewer cases mean lost coverage.
-const CASES_RUN_AT_LEAST: usize = 467;
+const CASES_RUN_AT_LEAST: usize = 548;
 
 /// Maximum number of cases that need a second try. One or two depend on the load of the machine; more are a race in the server.
 const SECOND_TRIES_AT_MOST: usize = 5;
@@ -21,6 +21,12 @@ const SECOND_TRIES_AT_MOST: usize = 5;
 /// Variants whose configuration proconsul supports. Cases of other variants wait.
 const VARIANTS_RUN: &[&str] =
     &["acl", "cluster", "limits", "rate-enforcing", "rate-permissive", "tls", "tls-open", "tls-vsh", "wan"];
+
+/// Methods that are served, and that `rpc list` leaves out as they are not Consul's own.
+const REFLECTION: [&str; 2] = [
+    "grpc.reflection.v1.ServerReflection.ServerReflectionInfo",
+    "grpc.reflection.v1alpha.ServerReflection.ServerReflectionInfo",
+];
 
 /// Groups with long pauses. Each runs on a server of its own, in parallel.
 const LANES: &[&[&str]] = &[&["routing"], &["netrpc"], &["yamux"]];
@@ -70,7 +76,8 @@ fn recorded_cases_come_out_as_recorded() {
 fn replay_all() -> Result<()> {
     let dir = golden_dir();
     let needs = Needs::from_recordings(&dir)?;
-    let served = Served::listed(served_names()?, &target_to_be(), VARIANTS_RUN);
+    let served =
+        Served::listed(served_names()?.into_iter().chain(REFLECTION.map(str::to_owned)), &target_to_be(), VARIANTS_RUN);
     let deviations = load_deviations(&project_golden_dir().join("DEVIATIONS.md"))?;
     let all: Vec<Vec<Case>> = VARIANTS.iter().map(|variant| load(&dir, variant)).collect::<Result<_>>()?;
     check_waiting(&all, &needs, &served)?;

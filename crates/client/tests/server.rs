@@ -115,9 +115,10 @@ async fn an_answered_error_has_the_servers_own_text() {
 #[tokio::test]
 async fn a_method_that_the_server_does_not_have_is_its_error() {
     let (_server, client) = start().await;
-    let row = METHODS.iter().find(|row| row.name == "AutoEncrypt.Sign").expect("a method of type byte 7 only");
+    let row = Box::leak(Box::new(METHODS[0]));
+    row.name = "ACL.OfALaterVersion";
     let error = client.call_raw(row, b"\x80", CallOptions::default()).await.expect_err("it is not served");
-    assert!(error.answered().is_some() && error.in_full().contains("can't find"), "{}", error.in_full());
+    assert!(error.answered().is_some() && error.in_full().to_string().contains("can't find"), "{}", error.in_full());
 }
 
 #[tokio::test]
