@@ -13,6 +13,7 @@ use proconsul_client::{
 };
 use proconsul_server::{Config, Server};
 use proconsul_tls::Tls;
+use proconsul_types::MethodRow;
 use support::{certificates, config, promptly, start};
 use tokio::task::yield_now;
 
@@ -115,8 +116,7 @@ async fn an_answered_error_has_the_servers_own_text() {
 #[tokio::test]
 async fn a_method_that_the_server_does_not_have_is_its_error() {
     let (_server, client) = start().await;
-    let row = Box::leak(Box::new(METHODS[0]));
-    row.name = "ACL.OfALaterVersion";
+    let row = Box::leak(Box::new(MethodRow { name: "ACL.OfALaterVersion", ..METHODS[0] }));
     let error = client.call_raw(row, b"\x80", CallOptions::default()).await.expect_err("it is not served");
     assert!(error.answered().is_some() && error.in_full().to_string().contains("can't find"), "{}", error.in_full());
 }
