@@ -144,6 +144,7 @@ func snapshots(h *history) {
 	h.underWrites(func() {
 		for _, kind := range kinds {
 			leader, follower := h.ofKind(kind)[0], h.ofKind(kind.other())[1]
+			var pause time.Duration
 			h.until(func() error { // after an election the sender is unknown
 				h.lead(leader)
 				h.settle()
@@ -151,6 +152,9 @@ func snapshots(h *history) {
 				h.note("kill %v", follower)
 				follower.kill()
 				h.compact()
+				// A Rust leader keeps the entries that it is trying to send, until that try has failed.
+				pause += shortTimeout
+				time.Sleep(pause)
 				h.heal()
 				if after := h.status(follower); !before.Leads || after.Term != before.Term || after.Replaced == 0 {
 					return fmt.Errorf("%v got no snapshot from %v", follower, leader)
