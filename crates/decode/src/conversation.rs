@@ -65,6 +65,7 @@ impl Conversation {
             (Begins::Here, Direction::ToClient) if held.len() > EARLY_BYTES_MAX => Detection::None,
             (Begins::Here, Direction::ToClient) => Detection::NotYet,
             _ if self.resync[direction.index()].is_some() => Detection::None,
+            (Begins::Midway, Direction::ToServer) if looks_like::may_have_type_byte(held) => Detection::NotYet,
             (Begins::Midway, _) => by_content(held, direction, false),
             (Begins::Anywhere, _) => match by_content(held, direction, false) {
                 Detection::None if direction == Direction::ToServer => match by_bytes(held, false) {
@@ -251,7 +252,7 @@ fn by_content(bytes: &[u8], direction: Direction, last: bool) -> Detection {
     if !last && bytes.len() < looks_like::BYTES && looks_like::may_become(bytes) {
         return Detection::NotYet;
     }
-    if looks_like::has_type_byte(bytes) {
+    if direction == Direction::ToServer && looks_like::has_type_byte(bytes) {
         return by_bytes(bytes, last);
     }
     if looks_like::rpc(bytes).is_some() {

@@ -121,6 +121,15 @@ pub(crate) fn has_type_byte(bytes: &[u8]) -> bool {
     }
 }
 
+/// Tells whether [`has_type_byte`] needs more bytes, for the type bytes that [`may_become`] does not wait after.
+pub(crate) fn may_have_type_byte(bytes: &[u8]) -> bool {
+    match bytes {
+        [7] | [7, 0x14..=0x17] | [7, 0x14..=0x17, 3] => true,
+        [8 | 9, rest @ ..] => rest.len() < HTTP2.len() && HTTP2.starts_with(rest),
+        _ => false,
+    }
+}
+
 /// Direction of bytes, if they tell it: only clients choose a route, make requests and open streams with odd numbers.
 pub(crate) fn sender(bytes: &[u8]) -> Option<Direction> {
     let (to_server, to_client) = (Some(Direction::ToServer), Some(Direction::ToClient));
