@@ -9,7 +9,6 @@ use proconsul_types::WireText;
 use serde::de::DeserializeOwned;
 
 use crate::refusal::{Within, require};
-pub(crate) use scalar::go_type;
 
 /// Tolerance of a decoding. Each mode takes all that the one before it takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,6 +3,7 @@
 //! An expression has variables, calls, quoted texts, numbers, arithmetic, comparisons, logic and `a ? b : c`. `$$` is a dollar
 //! sign. All operands are evaluated, so a template compiles to a flat program for a stack machine.
 pub mod go_number; // numbers in Go's notation
+pub mod go_value; // untyped values in Go's notation
 mod machine; // runs a program
 mod parser; // from a text to a program
 #[cfg(test)]

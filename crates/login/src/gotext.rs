@@ -4,49 +4,12 @@ use base64::{
     alphabet::Alphabet,
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
-pub(crate) use proconsul_hil::go_number::{float, parse_int};
-use proconsul_msgpack::Value;
+pub(crate) use proconsul_hil::{
+    go_number::parse_int,
+    go_value::{list, type_name, value},
+};
 use proconsul_types::GoQuotedChar;
 use serde::de::DeserializeOwned;
-
-/// Formats a value as `%v` does.
-pub(crate) fn value(of: &Value) -> String {
-    match of {
-        Value::Nil => "<nil>".into(),
-        Value::Bool(truth) => truth.to_string(),
-        Value::Int(number) => number.to_string(),
-        Value::Uint(number) => number.to_string(),
-        Value::F32(number) => float(f64::from(*number)),
-        Value::F64(number) => float(*number),
-        Value::Str(text) => text.to_string(),
-        Value::Bytes(data) | Value::Ext { data, .. } => list(data.iter()),
-        Value::List(items) => list(items.iter().map(value)),
-        Value::Map(entries) => {
-            let sorted: std::collections::BTreeMap<_, _> = entries.iter().map(|(key, of)| (key, of)).collect();
-            format!("map{}", list(sorted.into_iter().map(|(key, of)| format!("{key}:{}", value(of)))))
-        }
-    }
-}
-
-/// Formats a slice as `%v` does.
-pub(crate) fn list(items: impl IntoIterator<Item: ToString>) -> String {
-    format!("[{}]", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" "))
-}
-
-/// Type of a value, as `%T` names it.
-pub(crate) fn type_name(of: &Value) -> &'static str {
-    match of {
-        Value::Nil => "<nil>",
-        Value::Bool(_) => "bool",
-        Value::Int(_) => "int64",
-        Value::Uint(_) => "uint64",
-        Value::F32(_) | Value::F64(_) => "float64",
-        Value::Str(_) => "string",
-        Value::Bytes(_) | Value::Ext { .. } => "[]uint8",
-        Value::List(_) => "[]interface {}",
-        Value::Map(_) => "map[string]interface {}",
-    }
-}
 
 /// Decodes base64 with or without padding.
 pub(crate) fn base64(alphabet: &Alphabet, text: &str) -> Result<Vec<u8>, String> {

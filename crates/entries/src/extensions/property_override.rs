@@ -1,4 +1,5 @@
 //! The extension `property-override`: each patch must name a field of an Envoy resource, and a value of that field's type.
+use proconsul_hil::go_value::type_name;
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_structs::List;
 use proconsul_types::WireText;
@@ -149,7 +150,7 @@ fn fits(field: &Field, value: &Value) -> Verdict {
         }
         _ => false,
     };
-    require!(fits, "patch value type {} could not be applied to target field type '{kind}'", loose::go_type(value));
+    require!(fits, "patch value type {} could not be applied to target field type '{kind}'", type_name(value));
     Ok(())
 }
 

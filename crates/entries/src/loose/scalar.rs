@@ -1,4 +1,5 @@
 //! Conversions of numbers, text, truth values, durations and times, and Go's names for what does not convert.
+use proconsul_hil::go_value;
 use proconsul_msgpack::{GoStr, Shape, Time, Value};
 use proconsul_structs::GoDuration;
 
@@ -36,7 +37,7 @@ pub(super) fn convert(path: &str, value: &Value, shape: Shape, mode: Mode) -> Re
         (Shape::Int { .. } | Shape::Duration, Value::Int(_) | Value::Uint(_), _) => value.clone(),
         (Shape::Int { .. } | Shape::Duration, _, Some(number)) => Value::Int(number as i64),
         _ => {
-            let (expected, got, shown) = (expected_type(shape), go_type(value), shown(value));
+            let (expected, got, shown) = (expected_type(shape), go_value::type_name(value), go_value::value(value));
             return Err(format!(
                 "'{path}' expected type '{expected}', got unconvertible type '{got}', value: '{shown}'"
             ));
@@ -79,46 +80,11 @@ fn expected_type(shape: Shape) -> &'static str {
     }
 }
 
-/// Type that Go decodes the value to.
-pub(crate) fn go_type(value: &Value) -> &'static str {
-    match value {
-        Value::Nil => "<nil>",
-        Value::Bool(_) => "bool",
-        Value::Int(_) => "int64",
-        Value::Uint(_) => "uint64",
-        Value::F32(_) | Value::F64(_) => "float64",
-        Value::Str(_) => "string",
-        Value::Bytes(_) | Value::Ext { .. } => "[]uint8",
-        Value::List(_) => "[]interface {}",
-        Value::Map(_) => "map[string]interface {}",
-    }
-}
-
-/// Kind of that type, as Go's reflection names it.
+/// Kind of a value's type, as Go's reflection names it.
 pub(super) fn go_kind(value: &Value) -> &'static str {
     match value {
         Value::List(_) => "slice",
         Value::Map(_) => "map",
-        scalar => go_type(scalar),
+        scalar => go_value::type_name(scalar),
     }
-}
-
-/// Formats a value as Go's `%v` does.
-fn shown(value: &Value) -> String {
-    match value {
-        Value::Nil => "<nil>".into(),
-        Value::Bool(truth) => truth.to_string(),
-        Value::Int(number) => number.to_string(),
-        Value::Uint(number) => number.to_string(),
-        Value::F32(number) => number.to_string(),
-        Value::F64(number) => number.to_string(),
-        Value::Str(text) => text.to_string(),
-        Value::Bytes(bytes) | Value::Ext { data: bytes, .. } => bracketed(bytes.iter().map(u8::to_string)),
-        Value::List(items) => bracketed(items.iter().map(shown)),
-        Value::Map(pairs) => format!("map{}", bracketed(pairs.iter().map(|(key, it)| format!("{key}:{}", shown(it))))),
-    }
-}
-
-fn bracketed(items: impl Iterator<Item = String>) -> String {
-    format!("[{}]", items.collect::<Vec<_>>().join(" "))
 }
