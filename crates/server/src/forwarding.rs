@@ -91,7 +91,11 @@ impl Forwarder {
     fn to_datacenter(self: &Arc<Self>, call: Call<'_>) -> HandlerFuture {
         let Addressed { datacenter, token, .. } = Addressed::of(call);
         // The secret of a local token does not leave its datacenter.
-        let anonymous = self.acl.as_ref().filter(|acl| acl.is_local(&token)).and_then(|_| without_token(call.body));
+        let is_local = !token.is_anonymous() && self.acl.as_ref().is_some_and(|acl| acl.is_local(&token));
+        let anonymous = match is_local.then(|| without_token(call.body)).transpose() {
+            Ok(anonymous) => anonymous,
+            Err(fault) => return HandlerFuture::ready(Err(fault)),
+        };
         let call = Call { body: anonymous.as_deref().unwrap_or(call.body), ..call };
         let (forwarder, call) = (Arc::clone(self), self.passed_on(call));
         HandlerFuture::pending(async move {
@@ -225,18 +229,6 @@ impl Forward {
         let methods = self.clone();
         Arc::new(move |call| methods.clone().call(call))
     }
-
-    /// Passes on a call of a method that has no handler here: to its datacenter, or to a leader that may be Consul.
-    fn without_handler(&self, forwarder: &Arc<Forwarder>, call: Call<'_>) -> Option<HandlerFuture> {
-        call.info.method.forwarded_as?;
-        let datacenter = Addressed::of(call).datacenter;
-        let is_here = datacenter.is_empty() || datacenter == forwarder.datacenter;
-        if is_here {
-            (!forwarder.leadership.leads()).then(|| forwarder.to_leader(self.dispatch.clone(), call))
-        } else {
-            Some(forwarder.to_datacenter(call))
-        }
-    }
 }
 
 impl<'b> Service<Call<'b>> for Forward {
@@ -261,9 +253,6 @@ impl<'b> Service<Call<'b>> for Forward {
             Some(Elsewhere::Datacenter) => forwarder.to_datacenter(call),
             Some(Elsewhere::Leader) => forwarder.to_leader(self.dispatch.clone(), call),
             None if is_unresolved(fault) => forwarder.here_or_to_leader(answer, self.dispatch.clone(), call),
-            None if !self.dispatch.serves(call.info.method_index) => {
-                self.without_handler(forwarder, call).unwrap_or(answer)
-            }
             None => answer,
         }
     }

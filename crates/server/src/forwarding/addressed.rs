@@ -1,6 +1,6 @@
 //! Datacenter and token of any request.
 use proconsul_msgpack::{GoStr, Wire, from_slice, to_vec, without_defaults_and};
-use proconsul_netrpc::Call;
+use proconsul_netrpc::{Call, Fault};
 use proconsul_structs::{Method, Token, config_entry::ConfigEntryRequest, methods::federation_state};
 
 /// Fields that decide where a call goes; all others are skipped.
@@ -29,10 +29,18 @@ impl Addressed {
     }
 }
 
-/// The same request from an anonymous caller; `None`: it has a form that Go clients do not write.
-pub(super) fn without_token(body: &[u8]) -> Option<Vec<u8>> {
-    without_defaults_and(&[b"Token"], body).or_else(|| {
+/// The same request from an anonymous caller.
+///
+/// # Errors
+/// It has a form that Go clients do not write.
+pub(super) fn without_token(body: &[u8]) -> Result<Vec<u8>, Fault> {
+    let anonymous = without_defaults_and(&[b"Token"], body).or_else(|| {
         let request: ConfigEntryRequest = from_slice(body).ok()?;
         to_vec(&ConfigEntryRequest { write_request: Default::default(), ..request }).ok()
+    });
+    anonymous.ok_or_else(|| {
+        Fault::answer(
+            "a local token cannot be removed from this request for another datacenter: send a map with each field once",
+        )
     })
 }

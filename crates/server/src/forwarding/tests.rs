@@ -15,7 +15,7 @@ use proconsul_structs::{
     METHODS, Method,
     kvs::{DirEntry, KeyRequest, KvOp, KvsRequest},
     methods,
-    query::{DcSpecificRequest, QueryOptions},
+    query::QueryOptions,
 };
 use proconsul_types::Listener;
 
@@ -143,25 +143,6 @@ async fn a_call_for_another_datacenter_goes_there_as_it_is() {
     for here in ["", "dc1"] {
         assert!(server.call::<methods::kvs::Apply>(&write(here)).await.is_ok());
     }
-    assert_eq!(server.called(), []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_method_that_is_not_served_here_is_passed_on_if_it_may_be() {
-    let mut server = server(true, LEADER);
-    let index = |name: &str| u16::try_from(METHODS.iter().position(|row| row.name == name).unwrap()).unwrap();
-    let body =
-        |datacenter: &str| to_vec(&DcSpecificRequest { datacenter: datacenter.into(), ..Default::default() }).unwrap();
-    let unserved = METHODS.iter().find(|row| {
-        let index = index(row.name);
-        row.listener == Listener::Rpc && row.forwarded_as.is_some() && !server.forward.dispatch.serves(index)
-    });
-    // Once every method is served here there is nothing to test.
-    let Some(row) = unserved else { return };
-    assert!(server.call_row(row, index(row.name), &body("dc2")).await.is_ok());
-    assert_eq!(server.called(), [to("dc2", row.name)]);
-    let refused = server.call_row(row, index(row.name), &body("dc1")).await.unwrap_err();
-    assert!(refused.starts_with("rpc: can't find"), "{refused}");
     assert_eq!(server.called(), []);
 }
 

@@ -1,11 +1,13 @@
 //! ACL records in two datacenters.
+use proconsul_msgpack::to_vec;
+use proconsul_mux::driver::dial::Via;
 use proconsul_server::{GossipConfig, PortAt, Server};
 use proconsul_state::WatchSet;
 use proconsul_structs::Token;
 use serde_json::{Value, json};
 
 use crate::{
-    port::until,
+    port::{single, until},
     support::{Cluster, call},
 };
 
@@ -100,4 +102,18 @@ async fn a_datacenter_without_tokens_shows_the_global_ones_of_the_primary() {
     let localities: Vec<_> = listed["Tokens"].as_array().unwrap().iter().map(|token| &token["Local"]).collect();
     assert!(!localities.is_empty() && localities.iter().all(|local| **local == false), "{listed}");
     assert_eq!(status(secondary).await["ReplicationType"], "policies");
+}
+
+#[tokio::test]
+async fn the_secret_of_a_local_token_stays_in_its_datacenter() {
+    let first = datacenter(None, "", false).await;
+    let second = datacenter(Some(first.server(0)), MANAGEMENT, true).await;
+    let secondary = second.server(0);
+    let local = acl(secondary, "TokenSet", json!({"ACLToken": {"Local": true}})).await.unwrap();
+    let request = json!({"Datacenter": "dc1", "Key": "k", "Token": local["SecretID"]});
+    let mut repeating = [to_vec(&request).unwrap(), b"\xa3Key\xa1k".to_vec()].concat();
+    repeating[0] += 1;
+    assert!(call(secondary, "KVS.Get", request).await.unwrap_err().contains("anonymous token lacks"));
+    let refused = single(secondary, &Via::Plain).await.call_raw("KVS.Get", &repeating, None).await.unwrap_err();
+    assert!(refused.to_string().contains("each field once"), "{refused}");
 }
