@@ -112,6 +112,7 @@ impl<S: Source> Handler<S> {
                 None => plain(StatusCode::NOT_FOUND, "this server replicates nothing\n"),
             },
             Endpoint::Gossip => self.gossip(body).await,
+            Endpoint::AgentToken => self.set_agent_token(body).await,
             Endpoint::Kill(id) if source.kill(id).await => {
                 tracing::info!(conn = id, "a connection is ended from the admin listener");
                 json(&Killed { killed: id })
@@ -127,6 +128,16 @@ impl<S: Source> Handler<S> {
         };
         tracing::info!(?request, "a gossip request came over the admin listener");
         match self.source.gossip(request).await {
+            Ok(answer) => json(&answer),
+            Err(why) => plain(StatusCode::BAD_REQUEST, why + "\n"),
+        }
+    }
+
+    async fn set_agent_token(&self, body: &[u8]) -> Answer {
+        let Ok(request) = serde_json::from_slice(body) else {
+            return plain(StatusCode::BAD_REQUEST, "send a JSON object with the texts `kind` and `secret`\n");
+        };
+        match self.source.set_agent_token(request).await {
             Ok(answer) => json(&answer),
             Err(why) => plain(StatusCode::BAD_REQUEST, why + "\n"),
         }

@@ -17,8 +17,8 @@ use tokio::{
 
 use crate::{
     Address, GOSSIP_TIME_MAX, TOKEN_HEADER, Token,
-    request::GOSSIP,
-    view::{GossipAnswer, GossipRequest, Killed, MemberView, RoutedServerView},
+    request::{AGENT_TOKEN, GOSSIP},
+    view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, Killed, MemberView, RoutedServerView},
 };
 
 /// Largest answer that is read, in bytes.
@@ -152,6 +152,19 @@ impl Client {
     pub async fn gossip(&self, request: &GossipRequest, token: Option<&Token>) -> Result<GossipAnswer, ClientError> {
         let body = serde_json::to_vec(request).map_err(|error| self.broken(GOSSIP, error))?;
         self.json(GOSSIP, self.ask(Method::POST, GOSSIP, token, body.into()).await?)
+    }
+
+    /// Sets one of the server's own ACL tokens. Over TCP this requires the admin `token`.
+    ///
+    /// # Errors
+    /// It was not answered, refused, or not done.
+    pub async fn set_agent_token(
+        &self,
+        request: &AgentTokenRequest,
+        token: Option<&Token>,
+    ) -> Result<AgentTokenSet, ClientError> {
+        let body = serde_json::to_vec(request).map_err(|error| self.broken(AGENT_TOKEN, error))?;
+        self.json(AGENT_TOKEN, self.ask(Method::POST, AGENT_TOKEN, token, body.into()).await?)
     }
 
     fn json<T: DeserializeOwned>(&self, path: &str, body: Bytes) -> Result<T, ClientError> {

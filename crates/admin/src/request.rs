@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::serve::{ANSWER_TIME_MAX, GOSSIP_TIME_MAX};
 
-/// Largest body of a request, in bytes. Only gossip requests need one, and have a bound of their own.
+/// Largest body of a request, in bytes. Gossip requests have a bound of their own.
 pub const BODY_BYTES_MAX: usize = 1024;
 
 /// Largest body of a gossip request, in bytes.
@@ -43,6 +43,8 @@ pub(crate) enum Endpoint {
     Raft,
     /// Joins, leaves and changes gossip pools.
     Gossip,
+    /// Sets one of the server's own ACL tokens.
+    AgentToken,
     /// Ends a connection.
     Kill(u64),
 }
@@ -50,7 +52,7 @@ pub(crate) enum Endpoint {
 impl Endpoint {
     /// Returns whether requests may change anything.
     pub(crate) const fn is_for_changes(self) -> bool {
-        matches!(self, Self::Gossip | Self::Kill(_))
+        matches!(self, Self::Gossip | Self::AgentToken | Self::Kill(_))
     }
 
     /// Largest body of a request, in bytes.
@@ -88,6 +90,9 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
 /// Path of gossip requests.
 pub(crate) const GOSSIP: &str = "/v1/gossip";
 
+/// Path of changes of the server's own ACL tokens.
+pub(crate) const AGENT_TOKEN: &str = "/v1/agent-token";
+
 /// Reason why a request reaches no endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteError {
@@ -102,6 +107,7 @@ pub(crate) fn find_endpoint(method: &Method, path: &str) -> Result<Endpoint, Rou
     let (endpoint, by) = match ENDPOINTS.iter().find(|(at, _)| *at == path) {
         Some((_, endpoint)) => (*endpoint, Method::GET),
         None if path == GOSSIP => (Endpoint::Gossip, Method::POST),
+        None if path == AGENT_TOKEN => (Endpoint::AgentToken, Method::POST),
         None => (Endpoint::Kill(killed_conn(path).ok_or(RouteError::Unknown)?), Method::POST),
     };
     let only = if by == Method::GET { "GET" } else { "POST" };

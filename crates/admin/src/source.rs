@@ -1,7 +1,7 @@
 //! Traits that supply the answers.
 use crate::view::{
-    ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, RaftView, ResetView, RouteView,
-    RoutedServerView, ServerView, SlowView, StreamView,
+    AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
+    MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
 };
 
 /// Error of a source without gossip.
@@ -75,6 +75,18 @@ pub trait Source: Send + Sync + 'static {
     #[expect(unused_variables, reason = "implementations need the name")]
     fn gossip(&self, request: GossipRequest) -> impl Future<Output = Result<GossipAnswer, String>> + Send {
         async { Err(NO_GOSSIP.to_owned()) }
+    }
+
+    /// Sets one of the server's own ACL tokens. The default is for a source without ACLs.
+    ///
+    /// # Errors
+    /// The reason why nothing has changed, for the operator.
+    #[expect(unused_variables, reason = "implementations need the name")]
+    fn set_agent_token(
+        &self,
+        request: AgentTokenRequest,
+    ) -> impl Future<Output = Result<AgentTokenSet, String>> + Send {
+        async { Err("this server has no ACLs".to_owned()) }
     }
 
     /// Every metric, in Prometheus's text format 0.0.4.

@@ -1,12 +1,14 @@
 //! Types of the JSON answers. Fields have the names that they have here, times are milliseconds, absent facts are `null`.
 //!
 //! A peer chooses the names in its certificate: a program that shows them must escape markup and control characters.
+mod agent_token; // change of a server's own ACL tokens
 mod gossip; // members of the gossip pools, requests to them
 mod raft; // a server's place in its cluster
 mod routed; // servers that calls are passed on to
 
 use serde::{Deserialize, Serialize};
 
+pub use agent_token::{AgentTokenRequest, AgentTokenSet};
 pub use gossip::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, MemberStatus, MemberView, StatusPattern};
 pub use raft::{PeerView, RaftView};
 pub use routed::RoutedServerView;

@@ -1,6 +1,7 @@
 //! `proconsul acl`: Consul's commands for access control, over the server port.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul acl`.
+mod agent_token; // acl set-agent-token
 mod auth_method; // acl auth-method
 mod binding_rule; // acl binding-rule
 mod expanded; // text of a token with all its rules
@@ -43,6 +44,8 @@ pub(crate) enum Command {
     /// Manage binding rules, which choose the rights of a login.
     #[command(subcommand)]
     BindingRule(Box<binding_rule::Command>),
+    /// Set one of a server's own tokens, over its admin listener.
+    SetAgentToken(Box<agent_token::Arguments>),
     /// Show the built-in templates of policies. No server is called.
     #[command(subcommand)]
     TemplatedPolicy(Box<templated_policy::Command>),
@@ -58,6 +61,7 @@ pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
             Command::Token(command) => Box::pin(token::run(command)).await,
             Command::AuthMethod(command) => Box::pin(auth_method::run(command)).await,
             Command::BindingRule(command) => Box::pin(binding_rule::run(command)).await,
+            Command::SetAgentToken(arguments) => Box::pin(agent_token::run(arguments)).await,
             Command::TemplatedPolicy(command) => templated_policy::run(command),
         }?;
         // An empty list prints no line.

@@ -10,10 +10,13 @@ mod servers; // table of servers that calls are passed on to
 use anyhow::Result;
 use proconsul_admin::view::{GossipAnswer, GossipRequest};
 
-use self::{arguments::JoinArguments, request::AdminAccess};
+use self::arguments::JoinArguments;
 use crate::print;
 
-pub(crate) use self::{arguments::Command, request::Failure};
+pub(crate) use self::{
+    arguments::Command,
+    request::{AdminAccess, Failure},
+};
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
     match command {

@@ -14,8 +14,8 @@ use futures_util::{StreamExt, stream};
 use proconsul_admin::{
     Address, Admin, BindError, Listen, Page, Recorded, Source, Token,
     view::{
-        ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView, MethodView, RaftView, ResetView,
-        RouteView, RoutedServerView, ServerView, SlowView, StreamView,
+        AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
+        MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
     },
 };
 use proconsul_layers::SlowCalls;
@@ -28,11 +28,11 @@ use proconsul_raft::Raft;
 use proconsul_router::Router;
 use tokio::{
     sync::watch,
-    task::JoinSet,
+    task::{JoinSet, spawn_blocking},
     time::{Instant as Deadline, timeout_at},
 };
 
-use crate::{AdminAt, Config, gossip::AskedPools, rpc_port::RpcPort};
+use crate::{AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, rpc_port::RpcPort};
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
 pub const DESCRIBE_TIME_MAX: Duration = Duration::from_millis(250);
@@ -61,6 +61,7 @@ pub(crate) struct Facts {
     pub(crate) router: Option<Router>,
     /// Consensus; `None`: the server replicates nothing.
     pub(crate) raft: Option<Raft>,
+    pub(crate) agent_tokens: Arc<AgentTokens>,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
 }
@@ -158,6 +159,11 @@ impl Source for AdminSource {
 
     async fn gossip(&self, request: GossipRequest) -> Result<GossipAnswer, String> {
         self.0.gossip.as_ref().ok_or(NO_GOSSIP)?.answer(request).await
+    }
+
+    async fn set_agent_token(&self, request: AgentTokenRequest) -> Result<AgentTokenSet, String> {
+        let tokens = Arc::clone(&self.0.agent_tokens);
+        spawn_blocking(move || tokens.set(request)).await.map_err(|error| error.to_string())?
     }
 
     async fn servers(&self) -> Result<Vec<RoutedServerView>, String> {

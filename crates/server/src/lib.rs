@@ -4,6 +4,7 @@
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
 mod agent_network; // gossip and TLS, as auto-config tells agents of them
+mod agent_tokens; // the server's own ACL tokens, set while it runs
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod duties; // work that only the leader does

@@ -29,6 +29,7 @@ use tokio::{
 use crate::{
     CONSUL_VERSION, ClusterConfig, Config, Setup, StartError,
     admin::Admins,
+    agent_tokens::AgentTokens,
     cluster::Cluster,
     gossip::{GossipConfig, Pools},
     methods::Registries,
@@ -58,6 +59,7 @@ pub struct Server {
     node_name: String,
     datacenter: String,
     services: Arc<Services>,
+    agent_tokens: Arc<AgentTokens>,
     /// Keeps the way of the server's own calls open.
     _entrance: Arc<Entrance>,
     lot: Arc<Lot>,

@@ -73,6 +73,12 @@ pub enum StartError {
         /// Cause, with the file.
         source: io::Error,
     },
+    /// The persisted ACL tokens cannot be read.
+    #[error("the server's tokens cannot be loaded (acl.enable_token_persistence)")]
+    AclTokens {
+        /// Cause, with the file.
+        source: io::Error,
+    },
     /// The data directory cannot be opened.
     #[error("the server's data cannot be opened (data_dir)")]
     Raft {

@@ -49,6 +49,11 @@ pub(super) fn key_list_policy(to: &mut Settings, value: &Value) -> Result<(), St
     Ok(())
 }
 
+pub(super) fn token_persistence(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.features.acl.enable_token_persistence = value.is_on();
+    Ok(())
+}
+
 pub(super) fn ttl(
     to: &mut Settings,
     value: &Value,

@@ -4,7 +4,7 @@ use clap::Args;
 use proconsul_admin::{
     Token,
     client::ClientError,
-    view::{GossipAnswer, GossipRequest, MemberView, RoutedServerView},
+    view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, MemberView, RoutedServerView},
 };
 use tokio::runtime;
 
@@ -27,10 +27,21 @@ impl AdminAccess {
     /// # Errors
     /// A [`Failure`], or a listener that is no address.
     pub(super) fn ask(&self, request: &GossipRequest) -> Result<GossipAnswer> {
-        let client = self.listener.client()?;
+        wait(self.listener.client()?.gossip(request, self.token().as_ref()))
+    }
+
+    /// Sets one of the server's own ACL tokens.
+    ///
+    /// # Errors
+    /// A [`Failure`], or a listener that is no address.
+    pub(crate) async fn set_agent_token(&self, request: &AgentTokenRequest) -> Result<AgentTokenSet> {
+        let answer = self.listener.client()?.set_agent_token(request, self.token().as_ref()).await;
+        Ok(answer.map_err(|cause| Failure::Client { cause })?)
+    }
+
+    fn token(&self) -> Option<Token> {
         let token = self.token.clone().or_else(|| std::env::var("PROCONSUL_ADMIN_TOKEN").ok());
-        let token = token.filter(|token| !token.trim().is_empty()).map(|token| Token::told(&token));
-        wait(client.gossip(request, token.as_ref()))
+        token.filter(|token| !token.trim().is_empty()).map(|token| Token::told(&token))
     }
 }
 

@@ -25,6 +25,8 @@ async fn take(server: &Server, arguments: Arc<ServerArguments>) -> Result<()> {
         tracing::warn!("{warning}");
     }
     server.reconfigure(loaded.server).await?;
-    server.services().acl.set_tokens(loaded.features.acl.tokens);
+    if let Err(error) = server.reload_tokens(loaded.features.acl.tokens).await {
+        tracing::error!("SIGHUP: the server keeps its ACL tokens: {error}");
+    }
     Ok(())
 }

@@ -87,3 +87,43 @@ fn a_dry_run_counts_what_deny_then_refuses() {
     leader(std::slice::from_ref(&node));
     assert!(err(&node.run(read)).contains("anonymous token lacks permission 'key:read'"));
 }
+
+/// Runs `acl set-agent-token recovery`, and returns all that it prints.
+fn set_recovery_token(secret: &str, access: &[&str]) -> String {
+    let output = run(&[&["acl", "set-agent-token", "recovery", secret], access].concat());
+    out(&output) + &err(&output)
+}
+
+#[test]
+fn a_token_that_is_set_while_the_server_runs_holds_until_sighup() {
+    let server = guarded("");
+    let is_known = || server.call("Catalog.ListNodes", r#"{"Token":"s3cret"}"#).status.success();
+    assert!(set_recovery_token("s3cret", &["--admin", server.admin()]).contains("PROCONSUL_ADMIN_TOKEN"));
+    assert!(!is_known());
+    let said = set_recovery_token("s3cret", &["--admin", server.admin(), "--token", server.token()]);
+    assert!(
+        said.starts_with("ACL token \"recovery\" set successfully\n") && said.contains("until a restart"),
+        "{said}"
+    );
+    assert!(is_known() && !server.logged("token of this server is set").contains("s3cret"));
+    server.signal("HUP");
+    server.logged("SIGHUP");
+    assert!(!is_known());
+}
+
+#[test]
+fn a_persisted_token_outlasts_a_crash_and_a_damaged_file_stops_the_start() {
+    let mut node = Node::new(1);
+    node.config["acl"] =
+        json!({"enabled": true, "enable_token_persistence": true, "tokens": {"agent_recovery": "old"}});
+    node.start();
+    let said = set_recovery_token("new", &["--admin", &node.data().to_string_lossy()]);
+    assert_eq!(said, "ACL token \"recovery\" set successfully\n");
+    node.kill();
+    node.start();
+    node.says("rpc call Catalog.ListNodes --token new");
+    assert!(err(&node.run("rpc call Catalog.ListNodes --token old")).contains("ACL not found"));
+    node.stop();
+    std::fs::write(node.data().join("acl-tokens.json"), "{").expect("written");
+    assert!(node.refusal().contains("acl-tokens.json is no JSON object"));
+}

@@ -1,4 +1,7 @@
-//! Configuration changes at run time: certificates and rate limits.
+//! Configuration changes at run time: certificates, rate limits and ACL tokens.
+use std::{io, sync::Arc};
+
+use proconsul_services::acl::AclTokens;
 use proconsul_tls::LoadError;
 use tokio::task::spawn_blocking;
 
@@ -17,6 +20,15 @@ impl Server {
         blocking(move || secure::update(&tls, &config)).await?;
         self.set_request_limits(rates);
         Ok(())
+    }
+
+    /// Replaces the server's own ACL tokens by these and the persisted ones, as on SIGHUP.
+    ///
+    /// # Errors
+    /// The persisted tokens cannot be read. Nothing changes then.
+    pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
+        let tokens = Arc::clone(&self.agent_tokens);
+        blocking(move || tokens.reload(configured)).await
     }
 
     /// Reads the certificate files again, as on SIGHUP. New handshakes use them.

@@ -22,6 +22,7 @@ use crate::{
     CONSUL_VERSION, Config, Setup, StartError,
     admin::{AdminSource, Bound, Facts},
     agent_network::AgentNetwork,
+    agent_tokens::{AgentTokens, with_persisted},
     cluster::{Cluster, Replicated, node_id},
     duties::Duties,
     forwarding::{Forward, Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
@@ -41,7 +42,9 @@ use crate::{
 
 impl Server {
     pub(super) async fn start_all(mut config: Config, setup: Setup) -> Result<Self, StartError> {
-        let Setup { recorded, gossip, cluster, features } = setup;
+        let Setup { recorded, gossip, cluster, mut features } = setup;
+        features.acl.tokens = with_persisted(&features.acl, features.acl.tokens.clone())
+            .map_err(|source| StartError::AclTokens { source })?;
         let acls = features.acl.enabled;
         let since = Instant::now();
         let tls = secure::load(&config)?;
@@ -233,6 +236,7 @@ impl Server {
                 let _gone = stopped.wait_for(|stopping| *stopping).await;
             }));
         let left = Arc::new(Notify::new());
+        let agent_tokens = AgentTokens::new(&services);
         let admins = bound.serve(&AdminSource::new(Facts {
             node: config.node_name.clone(),
             datacenter: config.datacenter.clone(),
@@ -250,6 +254,7 @@ impl Server {
             }),
             router,
             raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
+            agent_tokens: Arc::clone(&agent_tokens),
             recorded,
         }));
         let background_tasks = vec![
@@ -270,6 +275,7 @@ impl Server {
             node_name: config.node_name,
             datacenter: config.datacenter,
             services,
+            agent_tokens,
             _entrance: entrance,
             lot,
             feed,

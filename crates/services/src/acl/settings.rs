@@ -28,9 +28,11 @@ pub struct AclSettings {
     pub enable_token_replication: bool,
     /// Listing keys needs `list` on their prefix.
     pub enable_key_list_policy: bool,
+    /// Tokens that are set while the server runs are stored in `data_dir`, and override `tokens`.
+    pub enable_token_persistence: bool,
     /// Tokens at the start. [`Resolver::tokens`](super::Resolver::tokens) has the current ones.
     pub tokens: AclTokens,
-    /// Directory of the file `acl-bootstrap-reset`; `None`: a bootstrap cannot be reset.
+    /// Directory of the files `acl-bootstrap-reset` and `acl-tokens.json`; `None`: the server has neither.
     pub data_dir: Option<PathBuf>,
 }
 
@@ -46,6 +48,7 @@ impl Default for AclSettings {
             role_ttl: Duration::ZERO,
             enable_token_replication: false,
             enable_key_list_policy: false,
+            enable_token_persistence: false,
             tokens: AclTokens::default(),
             data_dir: None,
         }

@@ -37,7 +37,10 @@ pub(super) static ACL: Keys = Keys(&[
         .default("false")
         .sets(acl::key_list_policy, "a list of keys needs `list` on its prefix"),
     key("tokens", Table(&TOKENS)),
-    key("enable_token_persistence", Bool),
+    key("enable_token_persistence", Bool).default("false").sets(
+        acl::token_persistence,
+        "tokens of `acl set-agent-token` are stored in `data_dir`, and override `acl.tokens`",
+    ),
     key("msp_disable_bootstrap", Bool).enterprise(),
 ]);
 

@@ -7,6 +7,7 @@ use super::*;
 pub(super) const ACL_HCL: &str = r#"acl {
   enabled = true, default_policy = "deny", down_policy = "async-cache", dry_run = false
   token_ttl = "5s", policy_ttl = "6s", role_ttl = "7s", enable_key_list_policy = true, enable_token_replication = true
+  enable_token_persistence = true
   tokens { initial_management = "m", default = "d", agent = "", dns = "n", replication = "r", agent_recovery = "a" }
 }"#;
 
@@ -15,6 +16,7 @@ fn the_block_takes_effect_without_a_warning() {
     let loaded = hcl(ACL_HCL).unwrap();
     let acl = &loaded.features.acl;
     assert!(acl.enabled && !acl.default_allow && acl.enable_key_list_policy && loaded.warnings.is_empty());
+    assert!(acl.enable_token_persistence);
     assert!(acl.down_policy == DownPolicy::AsyncCache && acl.enable_token_replication && !acl.dry_run);
     assert_eq!([acl.token_ttl, acl.policy_ttl, acl.role_ttl], [5, 6, 7].map(Duration::from_secs));
     let tokens = [

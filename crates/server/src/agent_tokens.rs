@@ -1,0 +1,148 @@
+//! A server's own ACL tokens: set while it runs, and persisted in Consul's file `acl-tokens.json`.
+use std::{
+    collections::BTreeMap,
+    io::{self, ErrorKind},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use proconsul_admin::view::{AgentTokenRequest, AgentTokenSet};
+use proconsul_raft::storage::{FileSystem, read_file, write_durably};
+use proconsul_services::{
+    Services,
+    acl::{AclSettings, AclTokens},
+};
+use proconsul_structs::Token;
+use proconsul_types::WireText;
+
+/// Secrets by their keys in `acl.tokens`: the content of the file.
+type Persisted = BTreeMap<String, String>;
+
+/// Token for services in an agent's configuration files. A server of ours has none, and only persists it.
+const REGISTRATION: &str = "config_file_service_registration";
+
+/// Setter of a server's tokens. Its methods block on the disk.
+pub(crate) struct AgentTokens {
+    services: Arc<Services>,
+    /// Orders changes, so that the file and the tokens in use agree.
+    changing: Mutex<()>,
+}
+
+impl AgentTokens {
+    pub(crate) fn new(services: &Arc<Services>) -> Arc<Self> {
+        Arc::new(Self { services: Arc::clone(services), changing: Mutex::new(()) })
+    }
+
+    /// Sets one token, after it is on disk if tokens are persisted.
+    pub(crate) fn set(&self, AgentTokenRequest { kind, secret }: AgentTokenRequest) -> Result<AgentTokenSet, String> {
+        let settings = &self.services.features.acl;
+        if !settings.enabled {
+            return Err(WireText::ACL_DISABLED.to_string());
+        }
+        let _changing = self.changing.lock();
+        let mut tokens = AclTokens::clone(&self.services.acl.tokens());
+        match field(&mut tokens, &kind) {
+            Some(token) => *token = Token::new(secret.as_str()),
+            None if kind == REGISTRATION => {}
+            None => return Err(format!("Token {kind:?} is unknown")),
+        }
+        let file = file(settings);
+        if let Some(path) = &file {
+            persist(path, &kind, secret).map_err(|error| format!("the token is not set: {error}"))?;
+        }
+        self.services.acl.set_tokens(tokens);
+        tracing::info!(kind, persisted = file.is_some(), "an ACL token of this server is set");
+        Ok(AgentTokenSet { persisted: file.is_some() })
+    }
+
+    /// Replaces all tokens by the configured and the persisted ones.
+    pub(crate) fn reload(&self, configured: AclTokens) -> io::Result<()> {
+        let _changing = self.changing.lock();
+        self.services.acl.set_tokens(with_persisted(&self.services.features.acl, configured)?);
+        Ok(())
+    }
+}
+
+/// Overrides configured tokens by the persisted ones.
+pub(crate) fn with_persisted(settings: &AclSettings, mut tokens: AclTokens) -> io::Result<AclTokens> {
+    let Some(path) = file(settings) else { return Ok(tokens) };
+    for (kind, secret) in read(&path)? {
+        let Some(token) = field(&mut tokens, &kind) else { continue };
+        if !token.is_anonymous() {
+            tracing::warn!(kind, file = %path.display(), "a persisted token overrides the one in acl.tokens");
+        }
+        *token = Token::new(secret);
+    }
+    Ok(tokens)
+}
+
+fn field<'t>(tokens: &'t mut AclTokens, kind: &str) -> Option<&'t mut Token> {
+    match kind {
+        "default" => Some(&mut tokens.default),
+        "agent" => Some(&mut tokens.agent),
+        "agent_recovery" => Some(&mut tokens.agent_recovery),
+        "replication" => Some(&mut tokens.replication),
+        "dns" => Some(&mut tokens.dns),
+        _ => None,
+    }
+}
+
+/// Path of the file; `None`: tokens are not persisted.
+fn file(settings: &AclSettings) -> Option<PathBuf> {
+    let directory = settings.data_dir.as_ref().filter(|_| settings.enabled && settings.enable_token_persistence)?;
+    Some(directory.join("acl-tokens.json"))
+}
+
+fn read(path: &Path) -> io::Result<Persisted> {
+    let Some(text) = read_file(&FileSystem, path)? else { return Ok(Persisted::new()) };
+    // The parser's own error may quote a secret.
+    let mut persisted: Persisted = serde_json::from_slice(&text).map_err(|_| {
+        let why = format!("{} is no JSON object of secrets: correct the file, or remove it", path.display());
+        io::Error::new(ErrorKind::InvalidData, why)
+    })?;
+    persisted.retain(|_, secret| !secret.is_empty());
+    if let Some(under_older_name) = persisted.remove("agent_master") {
+        persisted.entry("agent_recovery".to_owned()).or_insert(under_older_name);
+    }
+    Ok(persisted)
+}
+
+fn persist(path: &Path, kind: &str, secret: String) -> io::Result<()> {
+    let mut persisted = read(path)?;
+    persisted.insert(kind.to_owned(), secret);
+    persisted.retain(|_, secret| !secret.is_empty());
+    write_durably(&FileSystem, path, &serde_json::to_vec(&persisted)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn persisted_tokens_override_configured_ones_on_request() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("acl-tokens.json");
+        let mut settings = AclSettings::default();
+        (settings.enabled, settings.data_dir) = (true, Some(directory.path().into()));
+        (settings.tokens.agent, settings.tokens.dns) = (Token::new("set"), Token::new("set"));
+        let secrets = |settings: &AclSettings| {
+            let AclTokens { agent, dns, agent_recovery, .. } = with_persisted(settings, settings.tokens.clone())?;
+            io::Result::Ok([agent, dns, agent_recovery].map(|token| token.reveal().to_string()))
+        };
+        fs::write(&path, r#"{"agent":"a","dns":"","agent_master":"r","config_file_service_registration":"c"}"#)?;
+        assert_eq!(secrets(&settings)?, ["set", "set", ""]);
+        settings.enable_token_persistence = true;
+        assert_eq!(secrets(&settings)?, ["a", "set", "r"]);
+
+        persist(&path, "agent_recovery", String::new())?;
+        assert_eq!(fs::read_to_string(&path)?, r#"{"agent":"a","config_file_service_registration":"c"}"#);
+
+        fs::write(&path, r#""s3cret""#)?;
+        let error = secrets(&settings).expect_err("no object").to_string();
+        assert!(error.contains("acl-tokens.json") && !error.contains("s3cret"), "{error}");
+        Ok(())
+    }
+}
