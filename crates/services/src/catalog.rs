@@ -19,44 +19,56 @@ use proconsul_structs::{
         Deregister, GatewayServices, ListDatacenters, ListNodes, ListServices, NodeServiceList, NodeServices, Register,
         ServiceList, ServiceNodes, VirtualIPForService,
     },
+    node::Node,
     query::{QueryMeta, QueryOptions},
     status::Empty,
 };
 use proconsul_types::{CallInfo, metric};
 
-use crate::{Context, blocking::query, timed::Timed, write::Write};
+use crate::{
+    Context, arguments_first::arguments_first, blocking::query, filter::check_filter, timed::Timed, write::Write,
+};
 
 pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(ListNodes::INDEX, query(context, nodes::Nodes));
-    registry.insert(ListServices::INDEX, query(context, services::Names));
-    registry.insert(ServiceNodes::INDEX, query(context, services::Instances::new()));
+    registry.insert(ListNodes::INDEX, arguments_first(check_filter::<Node, ListNodes>, query(context, nodes::Nodes)));
+    registry.insert(ListServices::INDEX, arguments_first(services::check_local, query(context, services::Names)));
+    registry.insert(
+        ServiceNodes::INDEX,
+        arguments_first(services::check_named, query(context, services::Instances::new())),
+    );
     registry.insert(ServiceList::INDEX, query(context, services::AllNames));
-    registry.insert(NodeServices::INDEX, query(context, node::Services));
-    registry.insert(NodeServiceList::INDEX, query(context, node::ServiceList));
+    registry.insert(NodeServices::INDEX, arguments_first(node::parse, query(context, node::Services)));
+    registry.insert(NodeServiceList::INDEX, arguments_first(node::parse, query(context, node::ServiceList)));
     registry.insert(GatewayServices::INDEX, query(context, gateway::Services));
     registry.insert(VirtualIPForService::INDEX, virtual_ip::handler(context));
     registry.insert(
         Register::INDEX,
         Timed::new(
             &metric::CATALOG_REGISTER,
-            Write {
-                context: Arc::clone(context),
-                prepare: register::prepare,
-                finish,
-                method: PhantomData::<fn(Register)>,
-            },
+            arguments_first(
+                register::check_local,
+                Write {
+                    context: Arc::clone(context),
+                    prepare: register::prepare,
+                    finish,
+                    method: PhantomData::<fn(Register)>,
+                },
+            ),
         ),
     );
     registry.insert(
         Deregister::INDEX,
         Timed::new(
             &metric::CATALOG_DEREGISTER,
-            Write {
-                context: Arc::clone(context),
-                prepare: deregister::prepare,
-                finish,
-                method: PhantomData::<fn(Deregister)>,
-            },
+            arguments_first(
+                deregister::check_named,
+                Write {
+                    context: Arc::clone(context),
+                    prepare: deregister::prepare,
+                    finish,
+                    method: PhantomData::<fn(Deregister)>,
+                },
+            ),
         ),
     );
     // The request names no datacenter.

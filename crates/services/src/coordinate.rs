@@ -19,6 +19,7 @@ use proconsul_types::{CallInfo, WireText};
 
 use crate::{
     Access, Caller, Context, View,
+    arguments_first::arguments_first,
     at_once::at_once,
     blocking::{Found, Query, query},
 };
@@ -27,7 +28,7 @@ pub use updates::{
 };
 
 pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(Update::INDEX, at_once::<Update, _>(context, update));
+    registry.insert(Update::INDEX, arguments_first(point_of, at_once::<Update, _>(context, update)));
     registry.insert(ListNodes::INDEX, query(context, EveryNode));
     registry.insert(Node::INDEX, query(context, OneNode));
     // The request names no datacenter, and needs no permission.
@@ -40,13 +41,19 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
 
 /// Records a node's coordinate for the next write. Registration of the node is checked only then.
 fn update(Caller { context, rights }: Caller<'_>, request: CoordinateUpdateRequest) -> Result<Empty, Fault> {
-    let point = request.coord.filter(Point::is_valid).ok_or(WireText::INVALID_COORDINATE)?;
-    if point.vec.as_ref().map_or(0, Vec::len) != DIMENSIONS {
-        return Err(WireText::INCOMPATIBLE_COORDINATE.into());
-    }
+    let point = point_of(&request)?;
     rights.demand(Access::NodeWrite(&request.node))?;
     context.coordinates.note(&request.node, &request.segment, point);
     Ok(Empty {})
+}
+
+fn point_of(request: &CoordinateUpdateRequest) -> Result<Point, WireText> {
+    let point = request.coord.clone().filter(Point::is_valid).ok_or(WireText::INVALID_COORDINATE)?;
+    if point.vec.as_ref().map_or(0, Vec::len) == DIMENSIONS {
+        Ok(point)
+    } else {
+        Err(WireText::INCOMPATIBLE_COORDINATE)
+    }
 }
 
 /// Lists the servers of every datacenter with their coordinates. A server without gossip knows only itself.
@@ -65,14 +72,17 @@ impl Query for EveryNode {
 
     fn evaluate(
         &self,
-        View { at, rights, .. }: View<'_>,
+        View { at, rights, context }: View<'_>,
         _: &DcSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedCoordinates>, Fault> {
         let (index, mut stored) = at.coordinates(watches);
+        // A list that the filter empties is not nil. The origin that a new server in memory stores for itself does not count, as
+        // Consul's table stays empty for the first 15 s.
+        let has_reports = stored.iter().any(|at| at.node != context.node || at.coord != Some(Point::origin()));
         let filtered = rights.filter(&mut stored, |rights, at| rights.allows(Access::NodeRead(&at.node)));
         let coordinates = stored.iter().map(|stored| Coordinate::clone(stored)).collect();
-        let mut reply = reply(index, (!stored.is_empty()).then_some(coordinates));
+        let mut reply = reply(index, (has_reports || !stored.is_empty()).then_some(coordinates));
         reply.query_meta.results_filtered_by_acls = filtered;
         Ok(Found { something: true, also: None, reply })
     }

@@ -4,7 +4,7 @@ pub(crate) mod mesh; // fields of config entries and intentions
 use proconsul_bexpr::{Filter, Selectable};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_structs::{List, filter::Consul};
+use proconsul_structs::{HasQueryOptions, List, Method, filter::Consul};
 use proconsul_types::WireText;
 
 /// Filter expression of a query, over rows of `T`.
@@ -46,6 +46,13 @@ impl<T: Selectable<Consul>> RowFilter<T> {
         let Some(filter) = &self.0 else { return Ok(true) };
         filter.matches(row).map_err(|error| Fault::answer(error.to_string()))
     }
+}
+
+/// Checks the expression in a request of the method `M`, over rows of `T`.
+pub(crate) fn check_filter<T: Selectable<Consul>, M: Method<Request: HasQueryOptions>>(
+    request: &M::Request,
+) -> Result<(), Fault> {
+    RowFilter::<T>::new(&request.options().filter).map(drop)
 }
 
 #[cfg(test)]

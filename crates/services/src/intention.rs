@@ -20,6 +20,7 @@ use proconsul_types::metric;
 
 use crate::{
     Services,
+    arguments_first::arguments_first,
     at_once::at_once,
     awaiting::awaiting,
     blocking::query,
@@ -31,6 +32,7 @@ pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
     let (context, default_allow) = (&services.context, services.features.intentions_allow_by_default());
     let write = Timed::new(&metric::INTENTION_APPLY, awaiting::<Apply, _>(services, apply::apply));
     let check = at_once::<Check, _>(context, move |caller, request| read::check(caller, &request, default_allow));
+    let check = arguments_first(|request| read::check_of(request).map(drop), check);
     registry.insert(Apply::INDEX, gated::<Apply>(services, apply::route, write).also_without_acls());
     registry.insert(Get::INDEX, gated::<Get>(services, in_mesh, query(context, read::One)).also_without_acls());
     registry.insert(List::INDEX, gated::<List>(services, in_mesh, query(context, read::All)).also_without_acls());

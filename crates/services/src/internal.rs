@@ -23,6 +23,7 @@ use proconsul_structs::{
 
 use crate::{
     Context,
+    arguments_first::arguments_first,
     at_once::{at_once, in_any_datacenter},
     blocking::query,
     gossip::Gossip,
@@ -33,8 +34,14 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>, gossip: 
     registry.insert(NodeInfo::INDEX, query(context, dump::OneNode));
     registry.insert(NodeDump::INDEX, query(context, dump::EveryNode));
     registry.insert(ServiceDump::INDEX, query(context, dump::Services));
-    registry.insert(GatewayServiceDump::INDEX, query(context, gateway::BehindGateway));
-    registry.insert(ServiceGateways::INDEX, query(context, gateway::GatewaysOfService));
+    registry.insert(
+        GatewayServiceDump::INDEX,
+        arguments_first(gateway::check_named, query(context, gateway::BehindGateway)),
+    );
+    registry.insert(
+        ServiceGateways::INDEX,
+        arguments_first(gateway::check_named, query(context, gateway::GatewaysOfService)),
+    );
     registry.insert(
         AssignManualServiceVIPs::INDEX,
         Write {

@@ -16,6 +16,7 @@ use crate::{
     Access, Caller, Context, Rights, View,
     blocking::{Found, Query, query},
     echo::repeating,
+    go_list::nil_if_empty,
     timed::Timed,
     write::{Refused, Write},
 };
@@ -119,7 +120,7 @@ impl Query for ListEntries {
         let filtered = readable(rights, &mut entries);
         let entries: Vec<DirEntry> = entries.iter().map(|entry| DirEntry::clone(entry)).collect();
         let query_meta = QueryMeta { results_filtered_by_acls: filtered, ..meta(index) };
-        let reply = IndexedDirEntries { entries: some(entries), query_meta };
+        let reply = IndexedDirEntries { entries: nil_if_empty(entries), query_meta };
         Ok(Found { something: true, also: None, reply })
     }
 }
@@ -145,7 +146,7 @@ impl Query for ListNames {
             Some(name) => seen.insert(name.clone()).then_some(name),
         });
         let query_meta = QueryMeta { results_filtered_by_acls: filtered, ..meta(index) };
-        let reply = IndexedKeyList { keys: some(names.collect()), query_meta };
+        let reply = IndexedKeyList { keys: nil_if_empty(names), query_meta };
         Ok(Found { something: true, also: None, reply })
     }
 }
@@ -164,11 +165,6 @@ fn cut(key: &GoStr, prefix: usize, separator: &[u8]) -> Option<GoStr> {
     let rest = key.as_bytes().get(prefix..).filter(|_| !separator.is_empty())?;
     let at = rest.windows(separator.len()).position(|window| window == separator)?;
     Some(GoStr::from(&key.as_bytes()[..prefix + at + separator.len()]))
-}
-
-/// Converts a list to Go's form: nil if empty.
-fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
-    (!list.is_empty()).then_some(list)
 }
 
 fn meta(index: u64) -> QueryMeta {

@@ -5,6 +5,7 @@
 //! `proconsul-state`'s.
 pub mod acl; // ACL: tokens, policies and roles, and the rights that they give
 mod api_gateways; // leader's duty that binds routes to API gateways
+mod arguments_first; // methods that name a bad argument before an unknown token
 mod at_once; // methods that neither wait nor write
 pub mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
@@ -27,6 +28,7 @@ mod federation; // FederationState: mesh gateways of each datacenter
 mod filter; // fields that filter expressions can select
 mod fragments; // cache of encoded list elements
 mod gate; // checks and the choice of a datacenter before a call is passed on
+mod go_list; // lists in Go's form
 pub mod gossip; // trait for the gossip of a server
 mod health; // Health: checks, and services with them
 mod intention; // Intention: allowed and denied connections between services

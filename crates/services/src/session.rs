@@ -12,7 +12,7 @@ use proconsul_structs::{
 };
 use proconsul_types::metric;
 
-use crate::{Context, at_once::at_once, blocking::query, timed::Timed, write::Write};
+use crate::{Context, arguments_first::arguments_first, at_once::at_once, blocking::query, timed::Timed, write::Write};
 
 pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
     registry.insert(Get::INDEX, query(context, read::One));
@@ -23,12 +23,15 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
         Apply::INDEX,
         Timed::new(
             &metric::SESSION_APPLY,
-            Write {
-                context: Arc::clone(context),
-                prepare: apply::prepare,
-                finish: apply::finish,
-                method: PhantomData::<fn(Apply)>,
-            },
+            arguments_first(
+                apply::check_named,
+                Write {
+                    context: Arc::clone(context),
+                    prepare: apply::prepare,
+                    finish: apply::finish,
+                    method: PhantomData::<fn(Apply)>,
+                },
+            ),
         ),
     );
 }

@@ -20,8 +20,9 @@ use proconsul_structs::{
 use super::{
     gate::{because, require},
     names::{is_identity_name, quoted},
-    stored::{Named, nil_if_empty},
+    stored::Named,
 };
+use crate::go_list::nil_if_empty;
 
 const INVALID_NAME: &str = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
 

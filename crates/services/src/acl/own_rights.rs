@@ -16,10 +16,10 @@ use proconsul_types::{WireText, fold::fold};
 use super::{
     Identity,
     names::quoted,
-    stored::{Stored, has_secret, nil_if_empty},
+    stored::{Stored, has_secret},
     token_writer::is_root_name,
 };
-use crate::{Access, Services, blocking::complete};
+use crate::{Access, Services, blocking::complete, go_list::nil_if_empty};
 
 pub(super) async fn policies(
     services: Arc<Services>,

@@ -22,11 +22,12 @@ use proconsul_types::WireText;
 use super::{
     gate::{apply, demand_write, not_found, require},
     names::{check_policy_name, is_uuid, new_id, quoted},
-    stored::{Named, Stored, found, nil_if_empty},
+    stored::{Named, Stored, found},
 };
 use crate::{
     Access, Services, View,
     blocking::{Found, Query},
+    go_list::nil_if_empty,
 };
 
 pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -> Result<AclPolicy, Fault> {

@@ -145,8 +145,3 @@ pub(super) fn links_to(links: &List<AclLink>, id: &[u8]) -> bool {
 pub(super) fn found<Reply>(reply: Reply) -> Found<Reply> {
     Found { reply, something: true, also: None }
 }
-
-/// Collects a list in Go's form: nil if empty.
-pub(super) fn nil_if_empty<T>(items: impl IntoIterator<Item = T>) -> List<T> {
-    Some(Vec::from_iter(items)).filter(|list| !list.is_empty())
-}

@@ -1,4 +1,5 @@
 //! `Catalog.Deregister`.
+use proconsul_netrpc::Fault;
 use proconsul_state::Entry;
 use proconsul_structs::{catalog::DeregisterRequest, status::Empty};
 use proconsul_types::WireText;
@@ -12,9 +13,15 @@ pub(super) fn prepare(
     Caller { context, rights }: Caller<'_>,
     request: DeregisterRequest,
 ) -> Result<Entry, Refused<Empty>> {
-    if request.node.is_empty() {
-        return Err(Err(WireText::MUST_PROVIDE_NODE.into()));
-    }
+    check_named(&request).map_err(Err)?;
     vet::deregistration(rights, &request, &context.store.snapshot()).map_err(Err)?;
     Ok(Entry::Deregister(Box::new(request)))
+}
+
+/// Checks that the request names a node.
+pub(super) fn check_named(request: &DeregisterRequest) -> Result<(), Fault> {
+    if request.node.is_empty() {
+        return Err(WireText::MUST_PROVIDE_NODE.into());
+    }
+    Ok(())
 }

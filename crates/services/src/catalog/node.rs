@@ -93,10 +93,7 @@ fn read(
     request: &NodeSpecificRequest,
     watches: &mut WatchSet,
 ) -> Result<(RowFilter<NodeService>, NodeServicesRead), Fault> {
-    if request.node.is_empty() {
-        return Err(WireText::MUST_PROVIDE_NODE.into());
-    }
-    let filter = RowFilter::new(&request.query_options.filter)?;
+    let filter = parse(request)?;
     Ok((filter, at.node_services(Peer::named(&request.peer_name), &request.node, watches)))
 }
 
@@ -111,4 +108,12 @@ fn keep(filter: &RowFilter<NodeService>, services: ById) -> Result<ById, Fault> 
         }
     }
     Ok(kept)
+}
+
+/// Checks that the request names a node, and parses its filter.
+pub(super) fn parse(request: &NodeSpecificRequest) -> Result<RowFilter<NodeService>, Fault> {
+    if request.node.is_empty() {
+        return Err(WireText::MUST_PROVIDE_NODE.into());
+    }
+    RowFilter::new(&request.query_options.filter)
 }

@@ -27,9 +27,7 @@ pub(super) fn prepare(
 }
 
 fn complete(request: &mut RegisterRequest) -> Result<(), WireText> {
-    if names_peer(request) {
-        return Err(WireText::PEER_NAME_IN_REGISTRATION);
-    }
+    check_local(request)?;
     check_node(request)?;
     if let Some(service) = &mut request.service {
         complete_service(service)?;
@@ -48,6 +46,11 @@ fn names_peer(request: &RegisterRequest) -> bool {
     let service = request.service.iter().map(|service| &service.peer_name);
     let checks = request.check.iter().chain(request.checks.iter().flatten()).map(|check| &check.peer_name);
     service.chain(checks).chain([&request.peer_name]).any(|peer| !peer.is_empty())
+}
+
+/// Checks that no part of the request names a peer.
+pub(super) fn check_local(request: &RegisterRequest) -> Result<(), WireText> {
+    if names_peer(request) { Err(WireText::PEER_NAME_IN_REGISTRATION) } else { Ok(()) }
 }
 
 /// Checks that the node has a name, and that its id, if any, is a UUID.

@@ -37,9 +37,7 @@ impl Query for Names {
         request: &DcSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedServices>, Fault> {
-        if !request.peer_name.is_empty() {
-            return Err(WireText::PEERED_SERVICE_NAMES.into());
-        }
+        check_local(request)?;
         let options = &request.query_options;
         let filter = RowFilter::<ServiceNode>::new(&options.filter)?;
         let (index, rows) = match &request.node_meta_filters {
@@ -111,9 +109,7 @@ impl Query for Instances {
         request: &ServiceSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedServiceNodes>, Fault> {
-        if request.service_name.is_empty() && request.service_address.is_empty() {
-            return Err(WireText::MUST_PROVIDE_SERVICE_NAME.into());
-        }
+        check_named(request)?;
         let peer = Peer::named(&request.peer_name);
         let filter = RowFilter::new(&request.query_options.filter)?;
         let (mut index, mut rows) = find(request, view.at, watches);
@@ -181,4 +177,20 @@ fn find(request: &ServiceSpecificRequest, at: &Snapshot, watches: &mut WatchSet)
         // Clients before 1.3 send a single tag.
         at.service_tag_nodes(peer, name, std::slice::from_ref(&request.service_tag), watches)
     }
+}
+
+/// Checks that the request names no peer.
+pub(super) fn check_local(request: &DcSpecificRequest) -> Result<(), Fault> {
+    if !request.peer_name.is_empty() {
+        return Err(WireText::PEERED_SERVICE_NAMES.into());
+    }
+    Ok(())
+}
+
+/// Checks that the request names a service or an address.
+pub(super) fn check_named(request: &ServiceSpecificRequest) -> Result<(), Fault> {
+    if request.service_name.is_empty() && request.service_address.is_empty() {
+        return Err(WireText::MUST_PROVIDE_SERVICE_NAME.into());
+    }
+    Ok(())
 }

@@ -80,11 +80,8 @@ impl Query for OfService {
         request: &ServiceSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedHealthChecks>, Fault> {
-        if request.tag_filter {
-            return Err(WireText::NO_TAG_FILTER.into());
-        }
+        let filter = filter_without_tags(request)?;
         let (peer, at) = (Peer::named(&request.peer_name), view.at);
-        let filter = RowFilter::new(&request.query_options.filter)?;
         let (found, also) = match &request.node_meta_filters {
             Some(pairs) if !pairs.is_empty() => {
                 let found = at.service_checks_by_node_meta(peer, &request.service_name, pairs, watches);
@@ -98,6 +95,14 @@ impl Query for OfService {
         near(view, &request.source, &mut checks);
         Ok(answer(found.0, also, checks, hidden))
     }
+}
+
+/// Parses the filter of a request that must not filter by tags.
+pub(super) fn filter_without_tags(request: &ServiceSpecificRequest) -> Result<RowFilter<HealthCheck>, Fault> {
+    if request.tag_filter {
+        return Err(WireText::NO_TAG_FILTER.into());
+    }
+    RowFilter::new(&request.query_options.filter)
 }
 
 /// Drops checks that the caller may not see, then filters, so that a filter cannot reveal them. True if any were hidden.

@@ -105,9 +105,7 @@ impl Query for Instances {
 /// Checks that the request names a service. Asking for its proxies or gateways also needs read access to the service itself.
 fn vet(View { rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
     let name = &request.service_name;
-    if name.is_empty() {
-        return Err(WireText::MUST_PROVIDE_SERVICE_NAME.into());
-    }
+    check_named(request)?;
     if (request.connect || request.ingress) && !visible::service(rights, &request.peer_name, name) {
         return Err(WireText::PERMISSION_DENIED.into());
     }
@@ -147,4 +145,12 @@ fn also(request: &ServiceSpecificRequest, at: &Snapshot) -> u64 {
 pub(crate) fn node_and_peer(one: &CheckServiceNode) -> (&GoStr, &GoStr) {
     static UNNAMED: GoStr = GoStr::EMPTY;
     one.node.as_ref().map_or((&UNNAMED, &UNNAMED), |node| (&node.node, &node.peer_name))
+}
+
+/// Checks that the request names a service.
+pub(super) fn check_named(request: &ServiceSpecificRequest) -> Result<(), Fault> {
+    if request.service_name.is_empty() {
+        return Err(WireText::MUST_PROVIDE_SERVICE_NAME.into());
+    }
+    Ok(())
 }

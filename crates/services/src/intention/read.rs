@@ -12,7 +12,7 @@ use proconsul_structs::{
     Shared,
     intention::{
         IndexedIntentionMatches, IndexedIntentions, Intention, IntentionListRequest, IntentionMatchEntry,
-        IntentionMatchType, IntentionQueryCheckResponse, IntentionQueryExact, IntentionQueryMatch,
+        IntentionMatchType, IntentionQueryCheck, IntentionQueryCheckResponse, IntentionQueryExact, IntentionQueryMatch,
         IntentionQueryRequest, IntentionSourceType,
     },
     methods::{
@@ -205,13 +205,17 @@ impl Query for BehindGateway {
     }
 }
 
+pub(super) fn check_of(request: &IntentionQueryRequest) -> Result<&IntentionQueryCheck, Fault> {
+    request.check.as_ref().ok_or_else(|| Fault::answer("Check must be specified on args"))
+}
+
 /// Decides on a connection. An intention with permissions denies, since there is no request to judge.
 pub(super) fn check(
     caller: Caller<'_>,
     request: &IntentionQueryRequest,
     default_allow: bool,
 ) -> Result<IntentionQueryCheckResponse, Fault> {
-    let query = request.check.as_ref().ok_or_else(|| Fault::answer("Check must be specified on args"))?;
+    let query = check_of(request)?;
     let (destination, source_type) = (&query.destination_name, &query.source_type);
     check_namespace("source namespace", &query.source_ns)?;
     check_namespace("destination namespace", &query.destination_ns)?;

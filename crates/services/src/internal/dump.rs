@@ -18,6 +18,7 @@ use crate::{
     Rights, View,
     blocking::{Found, Query},
     filter::RowFilter,
+    go_list::nil_if_empty,
     visible,
 };
 
@@ -64,7 +65,7 @@ impl Query for EveryNode {
         let (index, found) = at.nodes_with_all(Peer::LOCAL, watches);
         let (imported_index, imported) = of_all_peers(at, watches, |peer, watches| at.nodes_with_all(peer, watches));
         let index = index.max(imported_index);
-        let [mut dump, mut imported] = [found, imported].map(|nodes| some(nodes.into_iter().map(info_of).collect()));
+        let [mut dump, mut imported] = [found, imported].map(|nodes| nil_if_empty(nodes.into_iter().map(info_of)));
         let filtered = filter_nodes(rights, &mut dump) | filter_nodes(rights, &mut imported);
         let reply = IndexedNodeDump {
             dump: filter.keep(share(dump), |info| info)?,
@@ -95,14 +96,15 @@ impl Query for Services {
         let (mut index, found) = dump(Peer::named(&request.peer_name), watches);
         let mut reply = IndexedNodesWithGateways::default();
         if !request.peer_name.is_empty() {
-            reply.imported_nodes = some(found);
+            reply.imported_nodes = nil_if_empty(found);
         } else if request.nodes_only {
-            reply.nodes = some(found);
+            reply.nodes = nil_if_empty(found);
         } else {
             let (imported_index, imported) = of_all_peers(at, watches, dump);
             let (gateways_index, gateways) = at.every_gateway_service(watches);
             index = index.max(imported_index).max(gateways_index);
-            (reply.nodes, reply.imported_nodes, reply.gateways) = (some(found), some(imported), Some(gateways));
+            (reply.nodes, reply.imported_nodes, reply.gateways) =
+                (nil_if_empty(found), nil_if_empty(imported), Some(gateways));
         }
         let filtered = visible::check_service_nodes(rights, &mut reply.nodes)
             | visible::gateway_services(rights, reply.gateways.get_or_insert_default())
@@ -148,8 +150,8 @@ fn info_of(NodeWithAll { node, services, checks }: NodeWithAll) -> NodeInfo {
         address: node.address.clone(),
         tagged_addresses: node.tagged_addresses.clone(),
         meta,
-        services: some(services),
-        checks: some(checks),
+        services: nil_if_empty(services),
+        checks: nil_if_empty(checks),
     }
 }
 
@@ -171,11 +173,6 @@ fn filter_nodes(rights: &Rights, dump: &mut List<NodeInfo>) -> bool {
 
 fn share(dump: List<NodeInfo>) -> List<Shared<NodeInfo>> {
     dump.map(|infos| infos.into_iter().map(Shared::from).collect())
-}
-
-/// Converts a list to Go's form: nil if empty.
-fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
-    (!list.is_empty()).then_some(list)
 }
 
 fn meta(index: u64, results_filtered_by_acls: bool) -> QueryMeta {

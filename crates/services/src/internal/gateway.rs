@@ -83,8 +83,14 @@ impl Query for GatewaysOfService {
 
 /// Checks that the request names a gateway or service, and that the caller may read it.
 fn vet(View { rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
+    check_named(request)?;
+    rights.demand(Access::ServiceRead(&request.service_name))
+}
+
+/// Checks that the request names a gateway or service.
+pub(super) fn check_named(request: &ServiceSpecificRequest) -> Result<(), Fault> {
     if request.service_name.is_empty() {
         return Err(WireText::MUST_PROVIDE_GATEWAY_NAME.into());
     }
-    rights.demand(Access::ServiceRead(&request.service_name))
+    Ok(())
 }

@@ -16,7 +16,7 @@ use crate::{Access, Caller, Context, SESSION_TTL_MAX, echo::repeating, write::Re
 /// Checks a request in Consul's order, and gives a new session its id. The log cannot choose an id, since every server must apply
 /// the same one. Destroying a missing session succeeds.
 pub(super) fn prepare(caller: Caller<'_>, mut request: SessionRequest) -> Result<Entry, Refused<GoStr>> {
-    check_named(&request)?;
+    check_named(&request).map_err(Err)?;
     check_operation(caller, &request)?;
     let session = &mut request.session;
     check_behavior(session).map_err(Err)?;
@@ -36,10 +36,10 @@ pub(super) fn finish(outcome: Outcome) -> Result<GoStr, Fault> {
     }
 }
 
-fn check_named(SessionRequest { op, session, .. }: &SessionRequest) -> Result<(), Refused<GoStr>> {
+pub(super) fn check_named(SessionRequest { op, session, .. }: &SessionRequest) -> Result<(), Fault> {
     match op {
-        SessionOp::Destroy if session.id.is_empty() => Err(Err(WireText::MUST_PROVIDE_SESSION_ID.into())),
-        SessionOp::Create if session.node.is_empty() => Err(Err(WireText::MUST_PROVIDE_SESSION_NODE.into())),
+        SessionOp::Destroy if session.id.is_empty() => Err(WireText::MUST_PROVIDE_SESSION_ID.into()),
+        SessionOp::Create if session.node.is_empty() => Err(WireText::MUST_PROVIDE_SESSION_NODE.into()),
         _ => Ok(()),
     }
 }

@@ -188,6 +188,7 @@ async fn hidden_items_are_left_out_and_flagged() {
         ("Catalog.ServiceNodes", vec![web.clone()], &["service:read web"], "ServiceNodes", Value::List(vec![])),
         ("Catalog.ServiceList", vec![], &["service:read db", "service:read web"], "Services", Value::List(vec![])),
         ("Catalog.NodeServices", vec![text("Node", "n")], &["node:read n"], "NodeServices", Value::Nil),
+        ("Coordinate.ListNodes", vec![], &["node:read n"], "Coordinates", Value::List(vec![])),
         ("Health.NodeChecks", vec![text("Node", "n")], &["node:read n"], "HealthChecks", Value::List(vec![])),
         ("Health.ServiceNodes", vec![web.clone()], &["node:read n"], "Nodes", Value::List(vec![])),
         ("Health.ServiceChecks", vec![web.clone()], &["service:read web"], "HealthChecks", Value::List(vec![])),

@@ -149,3 +149,31 @@ async fn a_list_of_keys_needs_its_own_level_on_request() {
         assert!(ask(&server, method, json!({"Key": "b", "Prefix": "b"})).await.is_object());
     }
 }
+
+#[tokio::test]
+async fn some_bad_arguments_are_named_before_an_unknown_token() {
+    let server = guarded("", |_| ());
+    let bad_filter = || json!({"Node": "a", "ServiceName": "web", "Filter": "=="});
+    for (methods, mut request, expected) in [
+        ("Catalog.Deregister Catalog.NodeServices Catalog.NodeServiceList", json!({}), "Must provide node"),
+        ("Catalog.ServiceNodes Health.ServiceNodes", json!({}), "Must provide service name"),
+        ("Internal.GatewayServiceDump Internal.ServiceGateways", json!({}), "Must provide gateway name"),
+        ("Catalog.ListNodes Catalog.NodeServices Health.ChecksInState", bad_filter(), "boolean expression"),
+        ("Health.NodeChecks Health.ServiceChecks", bad_filter(), "boolean expression"),
+        ("Catalog.Register", json!({"PeerName": "p"}), "PeerName"),
+        ("Catalog.ListServices", json!({"PeerName": "p"}), "imported from a peer"),
+        ("Coordinate.Update", json!({}), "invalid coordinate"),
+        ("Intention.Check", json!({}), "Check must be specified"),
+        ("Session.Apply", json!({"Op": "create"}), "Must provide Node"),
+        ("Catalog.Register Catalog.ServiceNodes Health.ServiceNodes", bad_filter(), "ACL not found"),
+        ("Catalog.Deregister", json!({"Datacenter": "dc9"}), "No path to datacenter"),
+    ] {
+        request["Token"] = "unknown".into();
+        for method in methods.split(' ') {
+            let crate::Called::Refused(fault) = server.call(method, &to_vec(&request).unwrap()).await else {
+                panic!("{method} is answered");
+            };
+            assert!(fault.to_string().contains(expected), "{method}: {fault}");
+        }
+    }
+}
