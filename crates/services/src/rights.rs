@@ -193,6 +193,11 @@ pub trait Authorizers: Send + Sync {
         self.of(token)
     }
 
+    /// True if each call must ask for its accesses, so that no answer is cached: `acl.dry_run`.
+    fn reports_accesses(&self) -> bool {
+        false
+    }
+
     /// True if a list of keys needs [`Access::KeyList`]: `acl.enable_key_list_policy`.
     fn demands_key_list(&self) -> bool {
         false

@@ -316,7 +316,20 @@ impl Authorizers for Resolver {
     }
 
     fn watching(&self, token: Option<&Token>, at: &Tables, watches: &mut WatchSet) -> Result<Rights, Fault> {
-        self.resolve(secret_of(token), at, watches, Moment::Waiting).map(|(rights, _)| rights)
+        let secret = secret_of(token);
+        let (rights, holder) = self.resolve(secret, at, watches, Moment::Waiting)?;
+        if !matches!(holder, Holder::Unknown) && self.kept.find(secret).is_none() {
+            // Keeps a changed policy compiled for the next waiting call. The snapshot may be old, so no new call gets these rights.
+            self.kept.keep(
+                secret,
+                Kept { rights: rights.clone(), epoch: self.kept.epoch(), is_reusable: false, expires: None },
+            );
+        }
+        Ok(rights)
+    }
+
+    fn reports_accesses(&self) -> bool {
+        self.settings.dry_run
     }
 
     fn demands_key_list(&self) -> bool {

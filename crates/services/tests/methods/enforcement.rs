@@ -177,3 +177,12 @@ async fn some_bad_arguments_are_named_before_an_unknown_token() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_dry_run_sees_every_call() {
+    let server = guarded("", |features| features.acl.dry_run = true);
+    for _ in 0..2 {
+        assert!(ask(&server, "Health.ServiceNodes", json!({"ServiceName": "web"})).await["Nodes"][5].is_object());
+    }
+    assert_eq!(server.counts().await.reused, 0);
+}

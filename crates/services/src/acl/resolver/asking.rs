@@ -38,6 +38,9 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 /// Time after which the primary datacenter counts as down for one token.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The same where tokens are replicated, so that an unknown one is most likely wrong.
+const PRIMARY_TIMEOUT_REPLICATED: Duration = Duration::from_secs(1);
+
 /// Time for which an answer holds that is about to change: the primary datacenter is down, or replication will bring the token.
 const PASSING_TTL: Duration = Duration::from_secs(1);
 
@@ -62,7 +65,8 @@ impl Resolver {
     pub(super) async fn renew(&self, secret: Guess<'_>) -> Result<(), Fault> {
         let flight = self.flights.get_or_make(&secret.to_key(), || Ok::<_, Fault>(OnceCell::new()))?;
         let ask = || async {
-            let fetched = timeout(PRIMARY_TIMEOUT, self.fetch_whole(secret)).await;
+            let limit = if self.has_replicated_tokens() { PRIMARY_TIMEOUT_REPLICATED } else { PRIMARY_TIMEOUT };
+            let fetched = timeout(limit, self.fetch_whole(secret)).await;
             let told = match fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into())) {
                 Ok(fetched) => Told::Token(Arc::new(fetched)),
                 Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => Told::Missing,
@@ -79,8 +83,12 @@ impl Resolver {
         flight.get_or_init(ask).await.clone()
     }
 
+    fn has_replicated_tokens(&self) -> bool {
+        self.has_tokens && is_replicated::<AclToken>(&self.store.snapshot())
+    }
+
     fn while_down(&self, secret: Guess<'_>, fault: &Fault) -> Told {
-        if self.has_tokens && is_replicated::<AclToken>(&self.store.snapshot()) {
+        if self.has_replicated_tokens() {
             return Told::Missing;
         }
         if !self.warned.swap(true, Relaxed) {
@@ -92,15 +100,17 @@ impl Resolver {
 
     fn ttl(&self, told: &Told) -> Duration {
         let Told::Token(fetched) = told else { return PASSING_TTL };
+        let has_links = !(fetched.roles.is_empty() && fetched.policies.is_empty());
+        let is_replicated_soon = self.has_tokens || has_links && is_replicated::<AclPolicy>(&self.store.snapshot());
         let shorter = [
-            self.has_tokens.then_some(PASSING_TTL),
+            is_replicated_soon.then_some(PASSING_TTL),
             fetched.roles.first().map(|_| self.settings.role_ttl),
             fetched.policies.first().map(|_| self.settings.policy_ttl),
         ];
         shorter.into_iter().flatten().fold(self.settings.token_ttl, Duration::min)
     }
 
-    /// Fetches a token, and its roles and policies unless they are replicated.
+    /// Fetches a token, and those of its roles and policies that the store lacks: one that replication has yet to bring may deny.
     async fn fetch_whole(&self, secret: Guess<'_>) -> Result<Fetched, Fault> {
         let token = self.read(secret, &self.primary).await?;
         if token.local {
@@ -114,16 +124,20 @@ impl Resolver {
         let (at, datacenter) = (self.store.snapshot(), self.primary.clone());
         let mut fetched = Fetched { token, roles: Vec::new(), policies: Vec::new() };
         let role_ids: Vec<_> = ids(&fetched.token.roles).cloned().collect();
-        let has_policies = is_replicated::<AclPolicy>(&at);
-        if !(role_ids.is_empty() || has_policies && is_replicated::<AclRole>(&at)) {
+        let stored_roles: Option<Vec<_>> = role_ids.iter().map(|id| find::<AclRole>(&at, id)).collect();
+        if stored_roles.is_some_and(|roles| missing_policies(&at, &fetched.token, &roles).is_empty()) {
+            return Ok(fetched);
+        }
+        if !role_ids.is_empty() {
             let (datacenter, query_options) = (datacenter.clone(), query_options.clone());
             let request = AclRoleBatchGetRequest { role_ids: Some(role_ids), datacenter, query_options };
             fetched
                 .roles
                 .extend(self.calls.call::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
         }
-        let policy_ids = Identity::policy_ids(&fetched.token, &fetched.roles);
-        if !(policy_ids.is_empty() || has_policies) {
+        let policy_ids = missing_policies(&at, &fetched.token, &fetched.roles);
+        fetched.roles.retain(|role| find::<AclRole>(&at, &role.id).is_none());
+        if !policy_ids.is_empty() {
             let request = AclPolicyBatchGetRequest { policy_ids: Some(policy_ids), datacenter, query_options };
             let answer = self.calls.call::<PolicyResolve>(&request).await?;
             fetched.policies.extend(answer.policies.into_iter().flatten().map(|policy| policy.0));
@@ -155,6 +169,15 @@ impl Resolver {
         };
         timeout(CATCH_UP_TIMEOUT, reached).await.map_err(|_| WireText::NO_LEADER.into())
     }
+}
+
+fn find<R: Record>(at: &Tables, id: &GoStr) -> Option<Arc<R>> {
+    at.record(&[id], &mut WatchSet::off()).1
+}
+
+/// Ids of the policies of a token and its roles that the store lacks.
+fn missing_policies(at: &Tables, token: &AclToken, roles: &[Arc<AclRole>]) -> Vec<GoStr> {
+    Identity::policy_ids(token, roles).into_iter().filter(|id| find::<AclPolicy>(at, id).is_none()).collect()
 }
 
 /// True if a table was ever written to.

@@ -279,3 +279,27 @@ async fn a_subscription_ends_when_the_primary_deletes_its_token() {
     sleep(AFTER_TTL).await;
     assert!(!subscription.ender().is_open());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_denies_before_its_replication() {
+    for with_tokens in [false, true] {
+        let world =
+            World::new(Role::Secondary, |it| (it.enable_token_replication, it.default_allow) = (with_tokens, true));
+        let older = AclPolicy { id: SECRET.into(), name: "older".into(), ..AclPolicy::default() };
+        let replicated = AclPolicyBatchSetRequest { policies: Some(vec![older.into()]) };
+        apply(&world.context.store, &Entry::AclPolicySet(Box::new(replicated)));
+        grant(&world.other.store);
+        set_policy(&world.other.store, r#"key "k" { policy = "deny" }"#, None);
+        assert_eq!(world.read().await, "denied");
+    }
+}
+
+#[tokio::test]
+async fn waiting_calls_compile_a_changed_policy_once() {
+    let World { context, resolver, .. } = World::new(Role::Leader, |_| ());
+    grant(&context.store);
+    let (token, at) = (Token::new(SECRET), context.store.snapshot());
+    drop(resolver.watching(Some(&token), &at, &mut WatchSet::off()).unwrap());
+    let sources = resolver.identity(Some(&token)).await.unwrap().sources(&context.datacenter);
+    assert_eq!(Arc::strong_count(&resolver.compiler.rules(sources).unwrap()), 2, "the resolver holds the rules too");
+}
