@@ -135,3 +135,10 @@ proptest! {
         prop_assert_eq!(decided(&policies), decided(&mirrored));
     }
 }
+
+/// Agents read the same text by hashicorp/hcl, and must come to the same rights.
+#[test]
+fn a_missing_comma_ends_a_json_object() {
+    let [cut, first] = [r#"{"operator":"read" "acl":"read"}"#, r#"{"operator":"read"}"#].map(|rules| set([rules]));
+    assert_eq!(decisions(&cut.unwrap()), decisions(&first.unwrap()));
+}

@@ -32,7 +32,7 @@ pub fn parse(text: &str) -> Result<Object, Error> {
 }
 
 /// Reads HCL 1 or JSON without merging, for texts that hashicorp/hcl may have accepted. As there, a last `name =` without its value
-/// is dropped, and so is text after the end of JSON. The caller bounds the length.
+/// is dropped, and so is text after the end of JSON. Any token in place of a comma ends a JSON object. The caller bounds the length.
 ///
 /// # Errors
 /// The first syntax error.
@@ -144,7 +144,12 @@ impl<'a> Parser<'a> {
                 _ => items.extend(self.item(next)?),
             }
             self.lexer.skip()?;
-            self.lexer.pass(usize::from(self.lexer.rest().starts_with(',')));
+            let has_comma = self.lexer.rest().starts_with(',');
+            if self.is_lenient && self.lexer.json && !has_comma {
+                self.next()?;
+                return Ok(items);
+            }
+            self.lexer.pass(usize::from(has_comma));
         }
     }
 
