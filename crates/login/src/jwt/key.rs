@@ -30,6 +30,8 @@ impl PublicKey {
     /// Reads the first PEM block: a PKIX public key or a certificate.
     pub(super) fn from_pem(text: &str) -> Result<Self, &'static str> {
         const NO_KEY: &str = "data does not contain any valid RSA, ECDSA, or ED25519 public keys";
+        // Keys in HCL heredocs and YAML are often indented.
+        let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
         let (_, block) = parse_x509_pem(text.as_bytes()).map_err(|_| NO_KEY)?;
         let info = match SubjectPublicKeyInfo::from_der(&block.contents) {
             Ok((_, info)) => info,

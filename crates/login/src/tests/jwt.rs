@@ -36,6 +36,8 @@ async fn every_algorithm_is_verified_by_its_own_key_only() {
     for signer in &keys {
         for token in signer["tokens"].as_array().unwrap().iter().map(|token| token.as_str().unwrap()) {
             login(&published, token).await.unwrap();
+            let indented = signer["pem"].as_str().unwrap().replacen('\n', "\n  ", 1);
+            login(&configured("jwt", &json!({ "JWTValidationPubKeys": [indented] })).unwrap(), token).await.unwrap();
             let altered =
                 token.replace(token.split('.').nth(1).unwrap(), &BASE64.encode(json!({ "iat": NOW }).to_string()));
             for key in &keys {
