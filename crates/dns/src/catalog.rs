@@ -6,7 +6,7 @@ use proconsul_structs::{
 };
 
 /// Lookup of a service's instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServiceLookup {
     /// The service's name.
     pub service: String,
@@ -25,7 +25,7 @@ pub struct ServiceLookup {
 }
 
 /// Lookup of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeLookup {
     /// Its name, or the beginning of its id.
     pub node: String,

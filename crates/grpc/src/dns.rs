@@ -2,7 +2,7 @@
 use std::{
     cell::OnceCell,
     collections::HashMap,
-    hash::{BuildHasher, Hasher, RandomState},
+    hash::{BuildHasher, Hash, Hasher, RandomState},
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
@@ -19,6 +19,7 @@ use proconsul_structs::{
     Shared, Token,
     catalog::{HealthFilterType, NodeSpecificRequest, ServiceSpecificRequest},
     health::CheckServiceNode,
+    methods::{catalog::NodeServices, health::ServiceNodes},
     node::Node,
     prepared_query::{PreparedQueryExecuteRequest, PreparedQueryExecuteResponse},
     query::{DcSpecificRequest, QueryOptions, QuerySource},
@@ -29,8 +30,8 @@ use tonic::{Request, Response, Status, async_trait};
 
 use crate::options;
 
-/// Most prepared queries that are executed for one answer: the one in question, and those that aliases name.
-const EXECUTIONS_MAX: usize = 16;
+/// Most lookups that one answer waits for: the one in question, and those that aliases name.
+const DEFERRED_MAX: usize = 16;
 
 /// Result of a prepared query; `None`: there is no such query.
 type Execution = Result<Option<PreparedQueryExecuteResponse>, LookupError>;
@@ -49,6 +50,12 @@ struct Client {
     address: Option<IpAddr>,
 }
 
+impl Client {
+    fn options(&self) -> QueryOptions {
+        QueryOptions { token: self.token.clone(), allow_stale: true, ..QueryOptions::default() }
+    }
+}
+
 impl Dns {
     pub(crate) fn new(services: &Arc<Services>, settings: &Arc<Settings>) -> Self {
         let reader = Arc::new(Reader::new(&services.context));
@@ -63,21 +70,33 @@ impl Dns {
         }
     }
 
-    /// Makes the answer. The responder cannot wait for a prepared query, which may ask other datacenters. So an answer that
-    /// lacks one is dropped, and made again after its execution.
+    /// Makes the answer. The responder cannot wait for a prepared query or for another datacenter. So an answer that lacks such a
+    /// result is dropped, and made again with it.
     async fn answer(&self, client: &Client, transport: Transport, query: &proconsul_dns::Request) -> Vec<u8> {
         // An unknown token is not refused here: queries that need no rights are answered.
-        let rights = self.services.context.rights(Some(&client.token)).await;
+        let reads = self.reader.of(self.services.context.rights(Some(&client.token)).await);
         let mut catalog =
-            CatalogView { reads: self.reader.of(rights), executed: HashMap::new(), lacking: OnceCell::new() };
-        let now = now();
-        loop {
-            let answer = respond(&self.settings, &catalog, transport, query, now);
-            let lacking = catalog.lacking.take().filter(|_| catalog.executed.len() < EXECUTIONS_MAX);
-            let Some(lookup) = lacking else { return answer };
-            let execution = self.execute(client, &lookup).await;
-            catalog.executed.insert(lookup, execution);
+            CatalogView { reads, queries: Deferred::new(), services: Deferred::new(), nodes: Deferred::new() };
+        let (now, calls) = (now(), &self.services.calls);
+        let mut answer = respond(&self.settings, &catalog, transport, query, now);
+        for _ in 0..DEFERRED_MAX {
+            if let Some(lookup) = catalog.queries.lacking.take() {
+                let execution = self.execute(client, &lookup).await;
+                catalog.queries.done.insert(lookup, execution);
+            } else if let Some(lookup) = catalog.services.lacking.take() {
+                let request = ServiceSpecificRequest { query_options: client.options(), ..service_request(&lookup) };
+                let reply = calls.call::<ServiceNodes>(&request).await.map_err(lookup_error);
+                catalog.services.done.insert(lookup, reply.map(|reply| reply.nodes.unwrap_or_default()));
+            } else if let Some(lookup) = catalog.nodes.lacking.take() {
+                let request = NodeSpecificRequest { query_options: client.options(), ..node_request(&lookup) };
+                let reply = calls.call::<NodeServices>(&request).await.map_err(lookup_error);
+                catalog.nodes.done.insert(lookup, reply.map(|reply| reply.node_services?.node));
+            } else {
+                break;
+            }
+            answer = respond(&self.settings, &catalog, transport, query, now);
         }
+        answer
     }
 
     async fn execute(&self, client: &Client, lookup: &QueryLookup) -> Execution {
@@ -89,7 +108,7 @@ impl Dns {
             query_id_or_name: lookup.query.as_str().into(),
             source: QuerySource { ip, ..QuerySource::default() },
             agent: QuerySource { datacenter: datacenter.clone(), node: node.clone(), ..QuerySource::default() },
-            query_options: QueryOptions { token: client.token.clone(), allow_stale: true, ..QueryOptions::default() },
+            query_options: client.options(),
             ..PreparedQueryExecuteRequest::default()
         };
         match self.services.execute_query(request).await {
@@ -134,46 +153,49 @@ fn now() -> Moment {
 /// Catalog with the rights of one caller.
 struct CatalogView<'a> {
     reads: Reads<'a>,
-    executed: HashMap<QueryLookup, Execution>,
-    /// First prepared query that was looked up and is not executed yet.
-    lacking: OnceCell<QueryLookup>,
+    queries: Deferred<QueryLookup, Option<PreparedQueryExecuteResponse>>,
+    /// Services and nodes of other datacenters.
+    services: Deferred<ServiceLookup, Vec<CheckServiceNode>>,
+    nodes: Deferred<NodeLookup, Option<Shared<Node>>>,
 }
 
-impl Catalog for CatalogView<'_> {
-    fn instances(&self, lookup: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError> {
-        let tags = (!lookup.tag.is_empty()).then(|| vec![lookup.tag.as_str().into()]);
-        let request = ServiceSpecificRequest {
-            datacenter: lookup.datacenter.as_str().into(),
-            peer_name: lookup.peer.as_str().into(),
-            service_name: lookup.service.as_str().into(),
-            tag_filter: tags.is_some(),
-            service_tags: tags,
-            health_filter_type: match lookup.only_passing {
-                true => HealthFilterType::INCLUDE_ONLY_PASSING,
-                false => HealthFilterType::EXCLUDE_CRITICAL,
-            },
-            connect: lookup.connect,
-            ingress: lookup.ingress,
-            ..ServiceSpecificRequest::default()
-        };
-        self.reads.healthy_instances(&request).map_err(lookup_error)
+/// Lookups of one kind that take a call.
+struct Deferred<Lookup, Found> {
+    done: HashMap<Lookup, Result<Found, LookupError>>,
+    /// First one that was asked for and is not done.
+    lacking: OnceCell<Lookup>,
+}
+
+impl<Lookup: Clone + Eq + Hash, Found: Clone> Deferred<Lookup, Found> {
+    fn new() -> Self {
+        Self { done: HashMap::new(), lacking: OnceCell::new() }
     }
 
-    fn prepared_query(&self, lookup: &QueryLookup) -> Execution {
-        self.executed.get(lookup).cloned().unwrap_or_else(|| {
+    fn result(&self, lookup: &Lookup) -> Result<Found, LookupError> {
+        self.done.get(lookup).cloned().unwrap_or_else(|| {
             self.lacking.get_or_init(|| lookup.clone());
             Err(LookupError::Failed)
         })
     }
+}
+
+impl Catalog for CatalogView<'_> {
+    fn instances(&self, lookup: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError> {
+        match self.reads.healthy_instances(&service_request(lookup)).map_err(lookup_error) {
+            Err(LookupError::NoDatacenter) => self.services.result(lookup),
+            local => local,
+        }
+    }
+
+    fn prepared_query(&self, lookup: &QueryLookup) -> Execution {
+        self.queries.result(lookup)
+    }
 
     fn node(&self, lookup: &NodeLookup) -> Result<Option<Shared<Node>>, LookupError> {
-        let request = NodeSpecificRequest {
-            datacenter: lookup.datacenter.as_str().into(),
-            peer_name: lookup.peer.as_str().into(),
-            node: lookup.node.as_str().into(),
-            ..NodeSpecificRequest::default()
-        };
-        self.reads.node(&request).map_err(lookup_error)
+        match self.reads.node(&node_request(lookup)).map_err(lookup_error) {
+            Err(LookupError::NoDatacenter) => self.nodes.result(lookup),
+            local => local,
+        }
     }
 
     fn virtual_address(&self, service: &str, peer: &str) -> Result<Option<Ipv4Addr>, LookupError> {
@@ -190,8 +212,38 @@ impl Catalog for CatalogView<'_> {
     }
 }
 
+fn service_request(lookup: &ServiceLookup) -> ServiceSpecificRequest {
+    let tags = (!lookup.tag.is_empty()).then(|| vec![lookup.tag.as_str().into()]);
+    ServiceSpecificRequest {
+        datacenter: lookup.datacenter.as_str().into(),
+        peer_name: lookup.peer.as_str().into(),
+        service_name: lookup.service.as_str().into(),
+        tag_filter: tags.is_some(),
+        service_tags: tags,
+        health_filter_type: match lookup.only_passing {
+            true => HealthFilterType::INCLUDE_ONLY_PASSING,
+            false => HealthFilterType::EXCLUDE_CRITICAL,
+        },
+        connect: lookup.connect,
+        ingress: lookup.ingress,
+        ..ServiceSpecificRequest::default()
+    }
+}
+
+fn node_request(lookup: &NodeLookup) -> NodeSpecificRequest {
+    NodeSpecificRequest {
+        datacenter: lookup.datacenter.as_str().into(),
+        peer_name: lookup.peer.as_str().into(),
+        node: lookup.node.as_str().into(),
+        ..NodeSpecificRequest::default()
+    }
+}
+
 fn lookup_error(fault: Fault) -> LookupError {
-    if fault.text == WireText::NO_PATH_TO_DATACENTER.as_str() { LookupError::NoDatacenter } else { LookupError::Failed }
+    // The second is the answer of services that are not connected to any other server.
+    let has_no_path =
+        [WireText::NO_PATH_TO_DATACENTER, WireText::NO_SERVERS].iter().any(|text| fault.text == text.as_str());
+    if has_no_path { LookupError::NoDatacenter } else { LookupError::Failed }
 }
 
 #[cfg(test)]

@@ -1,18 +1,21 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Registry;
 use proconsul_services::{
-    Access, Appended, Authorizer, Authorizers, Features, Leadership, LeadershipFacts, Log, Rights,
+    Access, Appended, Authorizer, Authorizers, Entrance, Features, Leadership, LeadershipFacts, Log, Rights,
     blocking::{Lot, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_structs::{
-    Token,
+    METHODS, Token,
     catalog::RegisterRequest,
     check::HealthCheck,
     prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest, QueryTemplateType},
     service::NodeService,
 };
+use proconsul_types::Listener;
+use tonic::codegen::Service;
 
 use super::*;
 
@@ -211,4 +214,20 @@ async fn prepared_queries_are_executed_also_behind_an_alias() {
         assert_eq!(outcome(&dns, &[name, "query", "consul"], None).await, expected, "{name}");
     }
     assert_eq!(outcome(&dns, &["web", "query", "consul"], Some("unknown")).await.0, 2);
+}
+
+#[tokio::test]
+async fn another_datacenter_is_asked_with_the_callers_token() {
+    let dns = service(false);
+    let far = Context { datacenter: "dc2".into(), ..Context::clone(&service(true).services.context) };
+    let mut registry = Registry::new(&METHODS, Listener::Rpc);
+    proconsul_services::register(&mut registry, &Arc::new(far));
+    let methods = registry.into_service();
+    let entrance: Arc<Entrance> = Arc::new(move |call| methods.clone().call(call));
+    dns.services.calls.connect(&entrance);
+    for [name, kind] in [["web", "service"], ["n1", "node"]] {
+        assert_eq!(outcome(&dns, &[name, kind, "dc2", "consul"], None).await, (0, Some([10, 0, 0, 1])));
+        assert_eq!(outcome(&dns, &[name, kind, "dc2", "consul"], Some("unknown")).await.0, 2);
+        assert_eq!(outcome(&dns, &[name, kind, "dc3", "consul"], None).await.0, 3);
+    }
 }
