@@ -137,6 +137,10 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
             changed.extend(words);
             return changed;
         }
+        if let Some((flag, is_on)) = switch_with_value(command, text) {
+            changed.extend(is_on.then(|| format!("--{flag}").into()));
+            continue;
+        }
         let name = text.strip_prefix('-').map(|rest| rest.split('=').next().unwrap_or(rest));
         let is_flag = |name: &str| {
             let named =
@@ -160,6 +164,13 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
     changed
 }
 
+/// Reads `-flag=true` or `-flag=false`, which Go's commands take for every flag without a value.
+fn switch_with_value<'w>(command: &clap::Command, word: &'w str) -> Option<(&'w str, bool)> {
+    let (name, value) = word.strip_prefix("--").or(word.strip_prefix('-'))?.split_once('=')?;
+    let flag = command.get_arguments().find(|flag| flag.get_long() == Some(name))?;
+    matches!(flag.get_action(), clap::ArgAction::SetTrue).then_some((name, crate::operator::boolean(value).ok()?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -179,6 +190,7 @@ mod tests {
             ("proconsul tls ca create -- -days", "proconsul tls ca create -- -days"),
             ("proconsul server --admin-port -1", "proconsul server --admin-port -1"),
             ("proconsul operator raft list-peers -datacenter=a", "proconsul operator raft list-peers --datacenter=a"),
+            ("proconsul intention create -allow=false --deny=true a b", "proconsul intention create --deny a b"),
             ("proconsul server -help", "proconsul server --help"),
             ("proconsul -version", "proconsul --version"),
         ] {

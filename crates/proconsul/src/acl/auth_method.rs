@@ -69,7 +69,7 @@ pub(crate) struct Fields {
     #[arg(long, value_name = "TEXT")]
     display_name: Option<GoStr>,
     /// Note for people.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     /// Time after which the token of a login expires. Default: never.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]

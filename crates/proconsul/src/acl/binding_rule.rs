@@ -69,7 +69,7 @@ pub(crate) struct One {
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
     /// Note for people.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     /// Filter expression that a login's attributes must pass. Default: all pass.
     #[arg(long, value_name = "EXPRESSION")]

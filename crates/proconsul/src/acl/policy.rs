@@ -54,7 +54,7 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
     /// Note for people.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     /// Rules in HCL or JSON; @FILE reads a file, - the standard input.
     #[arg(long, value_name = "TEXT")]

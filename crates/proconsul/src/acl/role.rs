@@ -64,7 +64,7 @@ pub(crate) struct Update {
 #[derive(Debug, Args)]
 struct Fields {
     /// Note for people.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     #[command(flatten)]
     grants: Grants,

@@ -24,7 +24,7 @@ pub(crate) enum Command {
     /// Create a token with the rights and the expiry of another.
     Clone {
         /// Note for people. Default: that of the original.
-        #[arg(long, value_name = "TEXT")]
+        #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
         description: Option<GoStr>,
         #[command(flatten)]
         one: One,
@@ -78,7 +78,7 @@ pub(crate) struct Read {
 #[derive(Debug, Args)]
 pub(super) struct Fields {
     /// Note for people.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(super) description: Option<GoStr>,
     /// Role by its id, or enough of its first characters. Repeatable.
     #[arg(long, value_name = "ID")]
