@@ -21,6 +21,7 @@ use proconsul_state::{Exports, Peer, RecordTable, Tables, Watch, WatchSet};
 use proconsul_structs::{
     config_entry::ConfigEntry, connect_ca::CaRoot, health::CheckServiceNode, service::CONSUL_SERVICE,
 };
+use proconsul_types::fold::fold;
 use prost::Message;
 
 use crate::{Key, Kind, MESSAGE_BYTES_MAX, addresses, resource::PROXY_SUFFIX};
@@ -129,11 +130,14 @@ impl Exporter {
     fn assign_slots(&mut self) {
         let Exports { services, chains, .. } = &self.source.exports;
         let proxies = |name: &GoStr| Key(Kind::Service, format!("{name}{PROXY_SUFFIX}"));
+        // The peer's catalog ignores letter case: empty proxies of `Web` would remove those of `web`.
+        let meshed: BTreeSet<_> = chains.iter().map(|name| fold(name)).collect();
+        let unmeshed = services.iter().filter(|name| !meshed.contains(&fold(name)));
         let keys =
             [Key(Kind::TrustBundle, "roots".into()), Key(Kind::ServerAddresses, "server-addrs".into()), list_key()]
                 .into_iter()
                 .chain(services.iter().map(|name| Key(Kind::Service, name.to_string())))
-                .chain(services.union(chains).map(proxies));
+                .chain(unmeshed.chain(chains).map(proxies));
         let before = mem::take(&mut self.slots);
         self.slots = keys.map(|key| (key.clone(), before.get(&key).copied().unwrap_or_default())).collect();
         // A list makes the peer remove all that is not on it: dropped resources, but also the proxies of chains without instances.

@@ -31,6 +31,8 @@ pub struct Moment {
 pub struct Progress {
     pub(crate) is_connected: bool,
     pub(crate) has_failed: bool,
+    /// The peer's last resource was refused.
+    pub(crate) has_refused: bool,
     pub(crate) imported: Arc<[String]>,
     pub(crate) exported: Arc<[String]>,
     pub(crate) last_heartbeat: Option<SystemTime>,
@@ -73,9 +75,9 @@ impl Progress {
         self.is_connected
     }
 
-    /// True while a stream is open, and the peer takes all that it is sent in time.
+    /// True while a stream is open, the peer takes all that it is sent in time, and its last resource was imported.
     pub fn is_healthy(&self, now: Instant) -> bool {
-        self.is_connected && self.lag(now) < LAG_MAX && self.report.rejected == 0
+        self.is_connected && self.lag(now) < LAG_MAX && self.report.rejected == 0 && !self.has_refused
     }
 
     /// Number of services on the last list that was sent.

@@ -139,6 +139,7 @@ impl Session {
     pub fn answer(&mut self, receipt: Receipt, outcome: Result<Option<Arc<[String]>>, Refusal>, now: Moment) {
         let Receipt(mut answer) = receipt;
         (self.heard, self.progress.last_receive) = (Some(now.instant), Some(now.wall));
+        self.progress.has_refused = outcome.is_err();
         match outcome {
             Ok(None) => {}
             Ok(Some(names)) => self.progress.imported = names,

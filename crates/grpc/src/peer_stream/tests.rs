@@ -145,3 +145,17 @@ async fn the_stream_goes_on_after_a_refused_resource() {
     });
     assert_eq!(answers.collect::<Vec<_>>().await, [("00000001".into(), true), ("00000002".into(), false)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_secondary_datacenter_waits_for_roots_before_it_refuses_a_bundle() {
+    for (primary, seconds) in [("", 0), ("far", 10)] {
+        let mut features = Features::default();
+        (features.connect_disabled, features.primary_datacenter) = (true, primary.into());
+        let (server, began) = (PeerStreams(test_server::peers(&test_server::context(), features)), Instant::now());
+        let bundle = Resource { key: Key(Kind::TrustBundle, String::new()), content: Vec::new() }.into_response(1);
+        let stream = server.open(&server.established("a").await, vec![Payload::Response(bundle)]).await.unwrap();
+        let answer = stream.skip(3).next().await.unwrap().unwrap().payload;
+        assert!(matches!(answer, Some(Payload::Request(answer)) if answer.error.is_some()));
+        assert_eq!(began.elapsed().as_secs(), seconds);
+    }
+}

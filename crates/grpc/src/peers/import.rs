@@ -5,10 +5,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_peering::{Import, Importer, Receipt, Refusal};
+use proconsul_peering::{Import, Importer, Kind, Receipt, Refusal};
 use proconsul_proto::{pbpeering::Peering, pbpeerstream::replication_message::Response};
 use proconsul_state::Outcome;
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 use tonic::Status;
 
 use super::{End, Link, Peers, now, stream::CPU_SHARE};
@@ -16,6 +16,10 @@ use crate::{append::append, options};
 
 /// Time of an entry beyond which its peer is charged twice, so that costly entries leave the store to others half of the time.
 const SLOW_ENTRY: Duration = Duration::from_millis(10);
+
+/// Further looks of a secondary datacenter at a trust bundle that it would refuse, and the pause before each.
+const BUNDLE_RETRIES_MAX: usize = 20;
+const BUNDLE_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Outcome of a resource, as a session answers it.
 type Verdict = Result<Option<Arc<[String]>>, Refusal>;
@@ -44,7 +48,7 @@ impl Imports<'_> {
     /// An entry that the store refuses does not hold back the others. A failure of the log ends the stream, as Consul sends no refused
     /// resource again.
     async fn import(&self, response: Arc<Response>) -> Result<Verdict, End> {
-        let Import { entries, names, .. } = match self.plan(Arc::clone(&response)).await? {
+        let Import { entries, names, .. } = match self.plan_with_roots(&response).await? {
             Ok(import) => import,
             Err(refusal) => return Ok(Err(refusal)),
         };
@@ -63,6 +67,19 @@ impl Imports<'_> {
             }
         }
         Ok(verdict)
+    }
+
+    /// Plans an import. A peer that is federated with this datacenter may send a new root before it is replicated here.
+    async fn plan_with_roots(&self, response: &Arc<Response>) -> Result<Result<Import, Refusal>, End> {
+        let may_lag = !self.peers.services.is_primary() && response.resource_url == Kind::TrustBundle.url();
+        let mut retries = if may_lag { BUNDLE_RETRIES_MAX } else { 0 };
+        loop {
+            match self.plan(Arc::clone(response)).await? {
+                Err(_) if retries > 0 && !self.done.is_closed() => sleep(BUNDLE_RETRY_PAUSE).await,
+                planned => return Ok(planned),
+            }
+            retries -= 1;
+        }
     }
 
     async fn plan(&self, response: Arc<Response>) -> Result<Result<Import, Refusal>, End> {

@@ -105,3 +105,13 @@ fn a_peer_that_reads_no_answers_is_not_read() {
     }
     assert!(!end.0.can_receive());
 }
+
+#[test]
+fn a_refused_import_is_unhealthy_until_the_next_one() {
+    let mut end = End::offering(0);
+    for (outcome, is_healthy) in [(Err(Refusal { code: 3, text: "no".into() }), false), (Ok(None), true)] {
+        let Ok(Received::Resource(_, receipt)) = end.receive(Payload::Response(Response::default())) else { panic!() };
+        end.0.answer(receipt, outcome, end.1);
+        assert_eq!(end.state(), (PeeringState::Active, is_healthy));
+    }
+}

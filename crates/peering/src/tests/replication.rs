@@ -123,3 +123,15 @@ proptest! {
         prop_assert_eq!((to.summary(), to.index), (fresh.summary(), index));
     }
 }
+
+#[test]
+fn an_export_in_another_letter_case_removes_no_proxies() {
+    let (mut from, mut to) = (Cluster::new(), Cluster::new());
+    from.register("n", &gateway(), &[]);
+    from.configure(&json!({"Kind": "service-resolver", "Name": "web"}));
+    for names in [&["web"][..], &["web", "Web"], &["web"]] {
+        from.export(names);
+        from.send(&mut to);
+        assert_eq!(to.summary(), ["n web-sidecar-proxy/web-sidecar-proxy-instance-0"], "{names:?}");
+    }
+}
