@@ -42,7 +42,9 @@ pub(super) async fn adopt(
         None => store_root(services, provider, stored.trust_domain()?).await?,
     };
     if is_active {
-        return writes::set_config(services, config).await;
+        writes::set_config(services, config).await?;
+        forget_old_key(services, stored, provider).await;
+        return Ok(());
     }
     let certificate = Certificate::parse(&pem).map_err(fault)?;
     let mut root = root_record(&certificate, &pem, &config)?;

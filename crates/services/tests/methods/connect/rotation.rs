@@ -121,3 +121,14 @@ async fn a_root_is_removed_two_leaf_lifetimes_after_its_rotation() {
     let ids: Vec<_> = StoredCa::current(server.services()).roots.iter().map(|root| root.id.clone()).collect();
     assert_eq!(ids, [root.id, "recent".into()]);
 }
+
+#[tokio::test]
+async fn the_same_root_in_another_spelling_leaves_one_key() {
+    let (server, mut config) = (founded(Features::default()).await, own_root(-1, 9));
+    configure(server.services(), config.clone()).await.unwrap();
+    let root = active(server.services());
+    config["RootCert"] = config["RootCert"].as_str().unwrap().trim_end().into();
+    configure(server.services(), config).await.unwrap();
+    assert!(signs_under(server.services(), &root).await);
+    assert_eq!(server.store().snapshot().records::<CaConsulProviderState>(&mut WatchSet::off()).1.len(), 1);
+}
