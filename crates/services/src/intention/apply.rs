@@ -95,7 +95,7 @@ fn upsert(view: View<'_>, mut intention: Intention) -> Result<IntentionMutation,
             entry_of(view, &intention.destination_name).ok_or_else(|| Fault::answer("Meta must not be specified"))?;
         require!(entry.meta() == Some(&meta), "Meta must not be specified, or should be unchanged during an update.");
     }
-    let (names, source) = (by_names(&intention), source_of(intention));
+    let (names, source) = (by_names(view, &intention)?, source_of(intention));
     check_growth(view, &names.destination.name, &source)?;
     intentions::check_patterns(&source.permissions)?;
     Ok(IntentionMutation { value: Some(source), ..names })
@@ -106,13 +106,21 @@ fn delete_by_names(view: View<'_>, intention: &Intention) -> Result<Option<Inten
     demand_write(view, destination)?;
     check_names(source, destination).map_err(because(LOOKUP_FAILED))?;
     let (_, found) = intentions::with_names(view.at, (&GoStr::EMPTY, source), destination, &mut WatchSet::off());
-    Ok((!found.is_empty()).then(|| by_names(intention)))
+    (!found.is_empty()).then(|| by_names(view, intention)).transpose()
 }
 
-fn by_names(intention: &Intention) -> IntentionMutation {
+/// Names a local source. The store, as Consul's, changes the first source of that name, so that must not be a peer's.
+fn by_names(view: View<'_>, intention: &Intention) -> Result<IntentionMutation, Fault> {
+    if let Some(ConfigEntry::ServiceIntentions(entry)) = entry_of(view, &intention.destination_name).as_deref() {
+        let first = entry.sources.iter().flatten().find(|source| source.name == intention.source_name);
+        require!(
+            first.is_none_or(|source| source.peer.is_empty()),
+            "a source of a peer has the same name: write the service-intentions entry instead"
+        );
+    }
     let [source, destination] =
         [&intention.source_name, &intention.destination_name].map(|name| ServiceName { name: name.clone() });
-    IntentionMutation { source, destination, ..IntentionMutation::default() }
+    Ok(IntentionMutation { source, destination, ..IntentionMutation::default() })
 }
 
 /// Completes and checks an intention that has an id. The store keeps the time of creation of one that exists.

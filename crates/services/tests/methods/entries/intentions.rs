@@ -123,3 +123,13 @@ async fn incomplete_requests_and_a_server_without_a_mesh_are_refused() {
         assert!(ask(server, method, request).await.unwrap_err().contains(fault), "{method}: {fault}");
     }
 }
+
+#[tokio::test]
+async fn a_change_by_names_leaves_the_source_of_a_peer_alone() {
+    let server = server();
+    let sources = json!([{"Name": "web", "Peer": "east", "Action": "deny"}, {"Name": "web", "Action": "allow"}]);
+    write(&server, json!({"Kind": "service-intentions", "Name": "db", "Sources": sources})).await.unwrap();
+    for op in ["upsert", "delete"] {
+        assert!(apply(&server, op, "", ends("web", "db"), "allow").await.unwrap_err().contains("source of a peer"));
+    }
+}
