@@ -30,6 +30,9 @@ pub(super) fn convert(path: &str, value: &Value, shape: Shape, mode: Mode) -> Re
         (Shape::Text | Shape::Words(_), _, Some(number)) if is_weak => Value::Str(number.to_string().into()),
         (Shape::Bool, _, Some(number)) if is_weak => Value::Bool(number != 0.0),
         (Shape::Float { .. }, _, Some(number)) => Value::F64(number),
+        (Shape::Int { signed: false, bits }, _, Some(number)) if is_weak && number < 0.0 => {
+            Value::Uint((number as i64).cast_unsigned() & (u64::MAX >> (64 - bits)))
+        }
         (Shape::Int { signed: false, .. }, _, Some(number)) if number < 0.0 => {
             let decimals = if matches!(value, Value::Int(_)) { 0 } else { 6 };
             return Err(format!("cannot parse '{path}', {number:.decimals$} overflows uint"));

@@ -192,4 +192,7 @@ async fn settings_that_cannot_be_resolved_are_refused() {
     assert!(resolve(300).await.ends_with("too large for 300 upstreams"));
     write(&server, json!({"Kind": "proxy-defaults", "Config": {"connect_timeout_ms": "soon"}})).await.unwrap();
     assert!(resolve(0).await.starts_with("failed to parse upstream config map for proxy-defaults: 1 error(s)"));
+    let wrapping = json!({"passive_health_check": {"max_failures": -1}});
+    write(&server, json!({"Kind": "proxy-defaults", "Config": wrapping})).await.unwrap();
+    ask(&server, "ConfigEntry.ResolveServiceConfig", json!({"Name": "web"})).await.expect("Consul takes the number");
 }
