@@ -103,7 +103,10 @@ fn an_inline_certificate_needs_its_own_key_and_valid_hosts() {
 fn entries_that_would_harm_their_readers_are_refused() {
     let http = json!({"PathRegex": "(a{1000}){1000}"});
     let sources: Vec<_> = (0..300).map(|at| json!({"Name": at.to_string(), "Action": "allow"})).collect();
+    let subsets: serde_json::Map<_, _> = (0..100).map(|at| (format!("s{at}"), json!({}))).collect();
+    let failover = json!({"*": {"Datacenters": subsets.keys().collect::<Vec<_>>()}});
     for (kind, mut entry, fault) in [
+        ("service-resolver", json!({"Subsets": subsets, "Failover": failover}), "more than 10000 failover targets"),
         ("service-defaults", json!({"ExternalSNI": "x".repeat(ENTRY_BYTES_MAX)}), "larger than the limit"),
         ("proxy-defaults", json!({"Config": {"a": {"b": [[null]]}}}), "on zero Value"),
         ("service-router", json!({"Routes": [{"Match": {"HTTP": http}}]}), "Route[0] regular expression expands"),

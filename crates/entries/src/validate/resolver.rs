@@ -12,6 +12,9 @@ use crate::{
     syntax::{LABEL_BYTES_MAX, is_lower_case_label},
 };
 
+/// Failover targets of all subsets of one resolver, at most. Every server walks them when it applies a change of the chain.
+const STANDBYS_MAX: usize = 10_000;
+
 pub(super) fn check(entry: &ServiceResolver) -> Verdict {
     named(&entry.name)?;
     meta(&entry.meta)?;
@@ -30,10 +33,23 @@ pub(super) fn check(entry: &ServiceResolver) -> Verdict {
         each(".Targets", ": ", &to.targets, |to| failover_target(entry, to)).within(&place)?;
         require!(!items(&to.datacenters).contains(&GoStr::EMPTY), "{place}.Datacenters: found empty datacenter");
     }
+    require!(
+        standbys(entry) <= STANDBYS_MAX,
+        "the subsets have more than {STANDBYS_MAX} failover targets together: list fewer"
+    );
     for (field, timeout) in [("ConnectTimeout", entry.connect_timeout), ("RequestTimeout", entry.request_timeout)] {
         require!(timeout.0 >= 0, "Bad {field} '{timeout}', must be >= 0");
     }
     entry.load_balancer.iter().try_for_each(load_balancer).within("Bad LoadBalancer ")
+}
+
+/// Counts the failover targets. Those of `*` count for the service and for each subset.
+fn standbys(entry: &ServiceResolver) -> usize {
+    let subsets = entry.subsets.iter().flatten().count();
+    let count = |(subset, to): (&GoStr, &ServiceResolverFailover)| {
+        (items(&to.datacenters).len() + items(&to.targets).len()) * if subset == "*" { 1 + subsets } else { 1 }
+    };
+    entry.failover.iter().flatten().map(count).sum()
 }
 
 pub(super) fn locality(preference: &PrioritizeByLocality) -> Verdict {

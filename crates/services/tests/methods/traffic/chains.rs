@@ -112,3 +112,15 @@ async fn without_a_mesh_calls_are_refused_before_they_are_passed_on() {
         assert_says(&ask(&server, method, json!({"Datacenter": "far"})).await, "Connect must be enabled");
     }
 }
+
+#[tokio::test]
+async fn targets_that_repeat_a_long_filter_are_bounded() {
+    let (server, datacenters) = (open(), Vec::from_iter((0..300).map(|at| format!("d{at}"))));
+    let subsets = json!({"v1": {"Filter": format!("Node.Node == {}", "n".repeat(1 << 16))}});
+    let failover = json!({"*": {"Datacenters": datacenters}});
+    configure::<ServiceResolver>(
+        &server,
+        json!({"Name": "web", "DefaultSubset": "v1", "Subsets": subsets, "Failover": failover}),
+    );
+    assert_says(&ask(&server, "DiscoveryChain.Get", json!({"Name": "web"})).await, "targets exceed");
+}

@@ -166,3 +166,11 @@ async fn a_query_without_a_name_is_known_by_its_id_and_ends_with_its_session() {
     server.log(Entry::Deregister(typed(json!({"Node": "a"}))));
     assert_eq!(ask(&server, "PreparedQuery.Get", request).await, "Query not found");
 }
+
+#[tokio::test]
+async fn no_regular_expression_runs_on_a_long_name() {
+    let server = open();
+    create(&server, template("q", "^(q)", "${match(1)}")).await;
+    assert_eq!(explained(&server, "q".repeat(1024)).await, "q");
+    assert_says(&explained(&server, "q".repeat(1025)).await, "the name is longer than 1024 bytes");
+}

@@ -4,7 +4,7 @@
 //! gaps: a change that breaks a chain which Consul does not look at is accepted. Of several broken chains Consul names any; this
 //! module names the first by name.
 //!
-//! Nothing here recurses, and no collection outlives one check or holds more than the names and targets that the entries spell.
+//! Nothing here recurses, and no collection outlives one check. The largest holds the failover targets of each subset that a chain reaches.
 //! Source: `config_entry.go`.
 
 mod affected; // chains, listeners and intentions that a change may break

@@ -1,6 +1,6 @@
 //! A walked chain in the form in which proxies get it: nodes and targets by their keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
@@ -8,7 +8,7 @@ use proconsul_structs::config_entry::{
     ServiceRoute, ServiceRouteDestination, ServiceRouteHttpMatch, ServiceRouteMatch, ServiceRouter,
 };
 use proconsul_structs::discovery_chain::{
-    CompiledDiscoveryChain, DiscoveryGraphNode, DiscoveryGraphNodeType, DiscoveryRoute,
+    CompiledDiscoveryChain, DiscoveryGraphNode, DiscoveryGraphNodeType, DiscoveryRoute, DiscoveryTarget,
 };
 use proconsul_structs::proxy::EnvoyExtension;
 use proconsul_types::WireText;
@@ -18,13 +18,17 @@ use super::chain::{Chain, Hop, Step, node_key, qualified};
 use super::endpoints::{Endpoints, is_blank};
 use super::scope::Scope;
 use super::splits::Splitters;
+use crate::tables::records::refusal::refuse_if;
+
+/// Bytes of names and filters in the targets of one chain, at most. Each failover target repeats its subset's filter.
+const TARGETS_BYTES_MAX: usize = 16 << 20;
 
 /// Compiles all of a chain but its virtual addresses.
 pub(super) fn compile(chain: &Chain<'_>, mut endpoints: Endpoints<'_>) -> Result<CompiledDiscoveryChain, WireText> {
     let (resolution, scope) = (&chain.resolution, &chain.resolution.scope);
     let mut nodes = dividing_nodes(chain)?;
     nodes.extend(resolution.primary.iter().map(|(id, end)| endpoints.node(id, end)));
-    let targets = resolution.targets().map(|it| endpoints.target(it)).map(|it| (it.id.clone(), it)).collect();
+    let targets = by_id(resolution.targets().map(|it| endpoints.target(it)))?;
     let protocol = endpoints.overrides.protocol.over(resolution.protocol.clone());
     let key = |node: &DiscoveryGraphNode| node_key(&node.node_type, &node.name);
     Ok(CompiledDiscoveryChain {
@@ -42,6 +46,19 @@ pub(super) fn compile(chain: &Chain<'_>, mut endpoints: Endpoints<'_>) -> Result
         targets: Some(targets),
         ..CompiledDiscoveryChain::default()
     })
+}
+
+fn by_id(targets: impl Iterator<Item = DiscoveryTarget>) -> Result<BTreeMap<GoStr, DiscoveryTarget>, WireText> {
+    let (mut all, mut bytes) = (BTreeMap::new(), 0);
+    for target in targets {
+        bytes += target.id.len() + target.name.len() + target.sni.len() + target.subset.filter.len();
+        refuse_if!(
+            bytes > TARGETS_BYTES_MAX,
+            "the chain's targets exceed {TARGETS_BYTES_MAX} bytes: list fewer, or shorten filters"
+        );
+        all.insert(target.id.clone(), target);
+    }
+    Ok(all)
 }
 
 /// The router, then the outermost splitters.

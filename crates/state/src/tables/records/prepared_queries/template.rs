@@ -14,6 +14,8 @@ use proconsul_structs::prepared_query::{PreparedQuery, QueryTemplateType, Servic
 pub const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
 /// Length of all texts with interpolations in one template, before and after they are filled in, at most.
 pub const TEMPLATE_TEXT_BYTES_MAX: usize = 256 * 1024;
+/// Length of a name that a regular expression is run on, at most. Callers need no right for that. DNS names have 255 bytes.
+const MATCHED_NAME_BYTES_MAX: usize = 1024;
 
 /// Fault of a template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +66,9 @@ impl Template {
 
     /// Fills the template in for a name, and for the network segment of the caller's agent.
     pub(super) fn render(&self, name: &GoStr, segment: &GoStr) -> Result<PreparedQuery, Flaw> {
+        if self.pattern.is_some() && name.len() > MATCHED_NAME_BYTES_MAX {
+            return Err(Flaw::TooLarge(format!("the name is longer than {MATCHED_NAME_BYTES_MAX} bytes")));
+        }
         let full = &*name.to_str_lossy();
         let groups = self.pattern.as_ref().map(|pattern| pattern.submatches(full)).unwrap_or_default();
         let scope = Asked { full, prefix: &self.query.name.to_str_lossy(), segment: &segment.to_str_lossy(), groups };
