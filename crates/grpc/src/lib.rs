@@ -38,9 +38,11 @@ pub use proconsul_grpc_server::{
     KEEPALIVE_TIMEOUT, MethodFilter, PASSED_ON_BYTES_MAX, PENDING_RESETS_MAX, Peer, Refusal, Surface,
     UNFINISHED_BYTES_MAX,
 };
-pub use proconsul_services::WAITING_MAX;
 pub use reach::Reach;
 pub use registered::{Deps, Surfaces};
 pub use resource::{Reaper, SECOND_PASS_DELAY, WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, WATCHES_MAX};
 pub use server_discovery::READY_SERVERS_EVERY;
 pub use tonic_reflection::server::Error as ReflectionError;
+
+/// Blocking reads that wait at once. One more is answered without a wait.
+pub const WAITING_MAX: usize = proconsul_services::WAITING_MAX;

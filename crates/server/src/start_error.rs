@@ -73,12 +73,6 @@ pub enum StartError {
         /// Cause, with the file.
         source: io::Error,
     },
-    /// The persisted ACL tokens cannot be read.
-    #[error("the server's tokens cannot be loaded (acl.enable_token_persistence)")]
-    AclTokens {
-        /// Cause, with the file.
-        source: io::Error,
-    },
     /// The data directory cannot be opened.
     #[error("the server's data cannot be opened (data_dir)")]
     Raft {
@@ -98,6 +92,12 @@ pub enum StartError {
     Admin {
         /// Cause, with the address or path.
         source: BindError,
+    },
+    /// The persisted ACL tokens cannot be read.
+    #[error("the server's tokens cannot be loaded (acl.enable_token_persistence)")]
+    AclTokens {
+        /// Cause, with the file.
+        source: io::Error,
     },
     /// Auto-config is enabled, and cannot authorize agents.
     #[error("auto_config.authorization.static is invalid")]
