@@ -1,6 +1,7 @@
 //! Finds the end of a value while its bytes arrive.
 
 use crate::error::DecodeError;
+use crate::marker::STR16;
 use crate::skip::{Open, SIZES, Token, key_token, token};
 
 /// Result of scanning a chunk.
@@ -104,13 +105,21 @@ impl Scanner {
         }
     }
 
-    /// Skips the parts that are complete in `chunk` and whose size follows from their first byte: nearly all parts.
+    /// Skips the parts that are complete in `chunk` and whose size follows from their first byte, and strings such as ids and
+    /// tokens: nearly all parts.
     #[inline]
     fn pass_small(&mut self, chunk: &[u8], mut at: usize) -> usize {
         while let Some(&byte) = chunk.get(at) {
-            let end = at + usize::from(SIZES[usize::from(byte)]);
+            let end = at
+                + match SIZES[usize::from(byte)] {
+                    0 => match chunk[at..] {
+                        [STR16, high, low, ..] => 3 + usize::from(u16::from_be_bytes([high, low])),
+                        _ => break,
+                    },
+                    size => usize::from(size),
+                };
             let long_key = byte >= 0xe0 && self.open.key_is_due();
-            if end == at || end > chunk.len() || long_key {
+            if end > chunk.len() || long_key {
                 break;
             }
             at = end;
