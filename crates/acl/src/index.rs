@@ -28,6 +28,8 @@ pub(crate) struct Index {
 #[derive(Debug)]
 struct Slot {
     rule: Arc<Rule>,
+    /// [`Name::head`] of the rule.
+    head: u64,
     /// Position in its group of the longest other rule whose name this one's begins with.
     within: Option<usize>,
 }
@@ -35,6 +37,35 @@ struct Slot {
 impl Slot {
     fn name(&self) -> &[u8] {
         self.rule.name.as_bytes()
+    }
+
+    fn order(&self, name: Name<'_>) -> Ordering {
+        self.head.cmp(&name.head).then_with(|| self.name().cmp(name.bytes))
+    }
+
+    /// Length of the longest prefix that the rule's name has in common with `name`.
+    fn shared(&self, name: Name<'_>) -> usize {
+        match self.head ^ name.head {
+            0 => self.name().iter().zip(name.bytes).take_while(|(one, other)| one == other).count(),
+            bits => (bits.leading_zeros() as usize / 8).min(self.name().len()).min(name.bytes.len()),
+        }
+    }
+}
+
+/// Name that is looked up.
+#[derive(Clone, Copy)]
+pub(crate) struct Name<'a> {
+    /// First eight bytes, big-endian and padded with zeros. Names with different heads sort as these do, so that a search seldom
+    /// reads a rule.
+    head: u64,
+    bytes: &'a [u8],
+}
+
+impl<'a> Name<'a> {
+    #[inline]
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+        let padded = || bytes.iter().rfold(0, |head, byte| head >> 8 | u64::from(*byte) << 56);
+        Self { head: bytes.first_chunk().copied().map_or_else(padded, u64::from_be_bytes), bytes }
     }
 }
 
@@ -53,8 +84,9 @@ impl Index {
             std::array::from_fn(|group| rules.partition_point(|rule| group_of(rule.resource, rule.is_prefix) < group));
         let mut slots = Vec::with_capacity(rules.len());
         for rule in rules {
-            let within = covering(&slots[starts[group_of(rule.resource, rule.is_prefix)]..], rule.name.as_bytes());
-            slots.push(Slot { rule, within });
+            let name = Name::new(rule.name.as_bytes());
+            let within = covering(&slots[starts[group_of(rule.resource, rule.is_prefix)]..], name);
+            slots.push(Slot { head: name.head, rule, within });
         }
         Self { slots: slots.into(), starts }
     }
@@ -63,17 +95,21 @@ impl Index {
         self.slots.iter().map(|slot| &slot.rule)
     }
 
-    #[inline]
     pub(crate) fn get(&self, (resource, is_prefix, name): Key<'_>) -> Option<&Rule> {
-        let group = self.group(resource, is_prefix);
-        Some(&group[group.binary_search_by(|slot| order(slot.name(), name)).ok()?].rule)
+        exact(self.group(resource, is_prefix), Name::new(name))
+    }
+
+    /// The rule for exactly this name, else the longest prefix rule that covers it.
+    #[inline]
+    pub(crate) fn closest(&self, resource: Resource, name: Name<'_>) -> Option<&Rule> {
+        exact(self.group(resource, false), name).or_else(|| self.longest_prefix(resource, name))
     }
 
     /// The longest prefix rule that covers a name.
     #[inline]
-    pub(crate) fn longest_prefix(&self, resource: Resource, name: &[u8]) -> Option<&Rule> {
+    pub(crate) fn longest_prefix(&self, resource: Resource, name: Name<'_>) -> Option<&Rule> {
         let group = self.group(resource, true);
-        let end = group.partition_point(|slot| order(slot.name(), name).is_le());
+        let end = group.partition_point(|slot| slot.order(name).is_le());
         Some(&group[covering(&group[..end], name)?].rule)
     }
 
@@ -92,13 +128,40 @@ impl Index {
     }
 }
 
-/// Compares two names. Different first bytes need no call of `memcmp`.
-fn order(one: &[u8], other: &[u8]) -> Ordering {
-    one.first().cmp(&other.first()).then_with(|| one.cmp(other))
+#[inline]
+fn exact<'a>(group: &'a [Slot], name: Name<'_>) -> Option<&'a Rule> {
+    Some(&group[group.binary_search_by(|slot| slot.order(name)).ok()?].rule)
 }
 
 /// Position of the longest prefix of `name` among the slots of a group that sort up to it. Each such prefix is one of the last slot too.
-fn covering(before: &[Slot], name: &[u8]) -> Option<usize> {
-    let shared = before.last()?.name().iter().zip(name).take_while(|(one, other)| one == other).count();
+#[inline]
+fn covering(before: &[Slot], name: Name<'_>) -> Option<usize> {
+    let shared = before.last()?.shared(name);
     std::iter::successors(Some(before.len() - 1), |at| before[*at].within).find(|at| before[*at].name().len() <= shared)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+    use crate::Policy;
+
+    /// Names that end before, at and after the head's end, with the byte that pads it.
+    const NAME: &str = "(aaaaaa)?[\0ab]{0,4}";
+
+    proptest! {
+        #[test]
+        fn a_search_finds_what_a_scan_finds(rules in vec((any::<bool>(), NAME), 0..40), names in vec(NAME, 20)) {
+            let policy = Policy::parse(br#"key "" { policy = "read" }"#).unwrap();
+            let model = policy.rules().next().unwrap();
+            let rule = |(is_prefix, name): &(bool, String)| Rule { is_prefix: *is_prefix, name: (**name).into(), ..model.clone() };
+            let index = Index::new(rules.iter().map(rule).map(Arc::new).collect());
+            for name in names {
+                let covers = rules.iter().filter(|(is_prefix, own)| *own == name || *is_prefix && name.starts_with(own));
+                let scanned = covers.max_by_key(|(is_prefix, own)| (own.len(), !is_prefix)).map(rule);
+                prop_assert_eq!(index.closest(Resource::Key, Name::new(name.as_bytes())), scanned.as_ref());
+            }
+        }
+    }
 }

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use crate::{
     Level, Policy, Resource, Rule,
-    index::{Index, Key, key},
+    index::{Index, Key, Name, key},
 };
 
 /// Most policies that are searched one by one. A set of more has an index of its own.
@@ -73,7 +73,7 @@ impl PolicySet {
             || self.find_below(resource, b"", |rule| rule.level >= level).or_else(|| self.at((resource, true, b"")));
         let all = |prefix| {
             self.find_below(resource, prefix, |rule| rule.level < level)
-                .or_else(|| self.longest_prefix(resource, prefix))
+                .or_else(|| self.longest_prefix(resource, Name::new(prefix)))
         };
         let rule = match (resource, scope) {
             (Resource::Mesh | Resource::Peering, _) => whole(resource).or_else(|| whole(Resource::Operator)),
@@ -81,7 +81,7 @@ impl PolicySet {
             (Resource::Intention, Scope::Name(b"*")) if level == Level::Write => all(b""),
             (Resource::Intention, Scope::Name(b"*")) | (_, Scope::Any) => any(),
             (_, Scope::Prefix(prefix)) => all(prefix),
-            (_, Scope::Name(name)) => self.at((resource, false, name)).or_else(|| self.longest_prefix(resource, name)),
+            (_, Scope::Name(name)) => self.closest(resource, Name::new(name)),
         };
         match rule {
             Some(rule) if rule.level >= level => Decision::Allow(rule),
@@ -109,7 +109,17 @@ impl PolicySet {
         self.indexes().filter_map(|index| index.get(key)).reduce(stronger)
     }
 
-    fn longest_prefix(&self, resource: Resource, name: &[u8]) -> Option<&Rule> {
+    fn closest(&self, resource: Resource, name: Name<'_>) -> Option<&Rule> {
+        let mut closest = None;
+        for index in self.indexes() {
+            if let Some(rule) = index.closest(resource, name) {
+                closest = Some(closest.map_or(rule, |earlier| stronger(earlier, rule)));
+            }
+        }
+        closest
+    }
+
+    fn longest_prefix(&self, resource: Resource, name: Name<'_>) -> Option<&Rule> {
         self.indexes().filter_map(|index| index.longest_prefix(resource, name)).reduce(stronger)
     }
 
@@ -122,6 +132,6 @@ impl PolicySet {
 
 /// Chooses between two rules that cover one name.
 fn stronger<'a>(earlier: &'a Rule, later: &'a Rule) -> &'a Rule {
-    let (had, has) = (earlier.name.len(), later.name.len());
+    let [had, has] = [earlier, later].map(|rule| (rule.name.len(), !rule.is_prefix));
     if has > had || has == had && later.rank.beats(earlier.rank) { later } else { earlier }
 }

@@ -356,7 +356,8 @@ impl Follower for Resolver {
 
 /// Secret of a token, never empty.
 fn secret_of(token: Option<&Token>) -> Guess<'_> {
-    Guess(token.filter(|token| !token.is_anonymous()).map_or(ANONYMOUS_SECRET.as_bytes(), |token| token.reveal()))
+    let secret = token.map(|token| token.reveal().as_bytes());
+    Guess(secret.filter(|secret| !secret.is_empty()).unwrap_or(ANONYMOUS_SECRET.as_bytes()))
 }
 
 fn server_token(at: &Tables) -> Token {

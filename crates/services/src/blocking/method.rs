@@ -204,10 +204,10 @@ impl<Q: Query> BoundQuery<Q> {
         let snapshot = self.context.store.snapshot();
         let view = View { context: &self.context, at: &snapshot, rights };
         // A follower's answers tell their age, which changes all the time.
-        let version = rights.version().filter(|_| self.context.leadership.leads());
-        let version = version.filter(|_| rights.allows_all() || !self.context.authorizers.reports_accesses());
+        let index = self.context.leadership.leads().then(|| self.query.index(view, request)).flatten();
+        let index = index.filter(|_| rights.allows_all() || !self.context.authorizers.reports_accesses());
         // The token is part of the request, and the version of its rights part of the index that a cached answer must have.
-        let index = version.and_then(|version| Some(self.query.index(view, request)? ^ version));
+        let index = index.and_then(|index| Some(index ^ rights.version()?));
         if let Some(answer) = index.and_then(|index| cache.find(method, body, index)) {
             return Ok(Reply::Encoded(answer));
         }

@@ -6,6 +6,9 @@ use hashbrown::{Equivalent, HashMap};
 use proconsul_msgpack::GoStr;
 use subtle::ConstantTimeEq;
 
+/// Length of nearly every secret. These are compared as nine words, without a loop.
+const UUID_BYTES: usize = 36;
+
 /// Map whose look-ups take no longer for a guess that is nearly right: hashes are seeded, and comparisons take constant time.
 pub(super) type BySecret<V> = HashMap<Secret, V, RandomState>;
 
@@ -20,8 +23,15 @@ pub(super) struct Guess<'a>(pub(super) &'a [u8]);
 impl Guess<'_> {
     /// Compares in a time that depends only on the lengths.
     pub(super) fn is(self, secret: &[u8]) -> bool {
-        let differences = self.0.iter().zip(secret).fold(0, |found, (one, other)| found | (one ^ other));
-        self.0.len() == secret.len() && differences.ct_eq(&0).into()
+        match (<&[u8; UUID_BYTES]>::try_from(self.0), <&[u8; UUID_BYTES]>::try_from(secret)) {
+            (Ok(one), Ok(other)) => {
+                let words = one.as_chunks().0.iter().zip(other.as_chunks().0);
+                let differences = words
+                    .fold(0, |found, (one, other)| found | (u32::from_ne_bytes(*one) ^ u32::from_ne_bytes(*other)));
+                differences.ct_eq(&0).into()
+            }
+            _ => self.0.ct_eq(secret).into(),
+        }
     }
 
     pub(super) fn to_key(self) -> Secret {
@@ -44,5 +54,23 @@ impl PartialEq for Secret {
 impl Hash for Secret {
     fn hash<H: Hasher>(&self, state: &mut H) {
         Guess(&self.0).hash(state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_and_the_length_count() {
+        for length in 1..=UUID_BYTES + 1 {
+            let secret = vec![b'a'; length];
+            assert!(Guess(&secret).is(&secret) && !Guess(&secret[1..]).is(&secret) && !Guess(&secret).is(&secret[1..]));
+            for at in 0..length {
+                let mut guess = secret.clone();
+                guess[at] = b'b';
+                assert!(!Guess(&guess).is(&secret), "byte {at} of {length}");
+            }
+        }
     }
 }
