@@ -16,10 +16,10 @@ use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use proconsul_client::{Client, Options, Transport};
+use proconsul_client::{Client, Options, SharedToken, Transport};
 use tokio::{net::lookup_host, runtime, time::timeout};
 
-use crate::{number::within, rpc::TlsArguments};
+use crate::{number::within, rpc::TlsArguments, snapshot::TokenArguments};
 use scenario::{Kind, Scenario};
 
 /// Most connections.
@@ -69,6 +69,8 @@ pub(crate) struct Arguments {
     pub(crate) remote: bool,
     #[command(flatten)]
     pub(crate) tls: TlsArguments,
+    #[command(flatten)]
+    pub(crate) secret: TokenArguments,
 }
 
 /// Runs the command.
@@ -135,6 +137,7 @@ async fn measure(scenario: &'static Scenario, arguments: &Arguments, clients: &[
 
 async fn connect(arguments: &Arguments) -> Result<Vec<Client>> {
     let via = arguments.tls.via()?;
+    let token = Some(arguments.secret.token()).filter(|token| !token.is_anonymous());
     let mut clients = Vec::new();
     for _ in 0..arguments.connections {
         // No retries: a failed call is counted.
@@ -143,6 +146,7 @@ async fn connect(arguments: &Arguments) -> Result<Vec<Client>> {
             calls_max: COUNT_MAX as usize,
             waiting_max: 1,
             idle_streams_max: IN_FLIGHT_MAX,
+            token: token.as_ref().map(|token| SharedToken::new(token.reveal().clone())),
             ..Options::default()
         };
         clients.push(Client::lazy([arguments.server.clone()], Transport::Via(via.clone()), options));

@@ -63,6 +63,19 @@ pub(crate) struct ServerArguments {
     pub(crate) server: String,
     #[command(flatten)]
     pub(crate) tls: crate::rpc::TlsArguments,
+    #[command(flatten)]
+    pub(crate) secret: TokenArguments,
+}
+
+impl ServerArguments {
+    pub(crate) fn token(&self) -> Token {
+        self.secret.token()
+    }
+}
+
+/// Flags that give an ACL token.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TokenArguments {
     /// ACL token, which for snapshots needs acl:write. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = crate::rpc::secret)]
     pub(crate) token: Option<Token>,
@@ -71,7 +84,7 @@ pub(crate) struct ServerArguments {
     pub(crate) token_file: Option<Token>,
 }
 
-impl ServerArguments {
+impl TokenArguments {
     /// Token of the flags, or else of the environment.
     pub(crate) fn token(&self) -> Token {
         let given = self.token.as_ref().or(self.token_file.as_ref());

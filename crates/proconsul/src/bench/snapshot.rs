@@ -28,8 +28,11 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
     if filled.errors > 0 {
         bail!("{} of {keys} keys were not written", filled.errors);
     }
-    let server =
-        ServerArguments { server: arguments.server.clone(), tls: arguments.tls.clone(), token: None, token_file: None };
+    let server = ServerArguments {
+        server: arguments.server.clone(),
+        tls: arguments.tls.clone(),
+        secret: arguments.secret.clone(),
+    };
     let before = cpu::of(arguments.pid)?;
     let began = Instant::now();
     let file = save(&server).await?;

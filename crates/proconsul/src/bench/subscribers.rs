@@ -54,10 +54,10 @@ const READS_MAX: usize = 1_024;
 pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clients: &[Client]) -> Result<Row> {
     let count = arguments.count.unwrap_or(SUBSCRIPTIONS);
     let via = arguments.tls.via_to(Route::InternalGrpc)?;
-    first(&arguments.server, &via).await?;
+    first(arguments, &via).await?;
     let empty = cpu::of(arguments.pid)?;
     let connections = u32::from(arguments.connections).min(count);
-    let mut subscribers = Subscribers::start(&arguments.server, &via, count, connections);
+    let mut subscribers = Subscribers::start(arguments, &via, count, connections);
     subscribers.all(u64::from(count), |arrived| arrived.snapshots, |_, _| ()).await?;
     sleep(SETTLE).await;
     let subscribed = cpu::of(arguments.pid)?;
@@ -92,20 +92,21 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
     Ok(Row { scenario: scenario.name, shape, calls: latency.len(), errors: 0, took, latency, usage, facts })
 }
 
-fn request() -> SubscribeRequest {
+fn request(arguments: &Arguments) -> SubscribeRequest {
     let subject = NamedSubject { key: PREFIX.to_owned(), ..NamedSubject::default() };
     SubscribeRequest {
         topic: Topic::ServiceHealth.into(),
         subject: Some(Subject::NamedSubject(subject)),
+        token: arguments.secret.token().reveal().to_string(),
         ..SubscribeRequest::default()
     }
 }
 
 /// Subscribes once by a complete client, which can say why a server refuses.
-async fn first(server: &str, via: &Via) -> Result<()> {
+async fn first(arguments: &Arguments, via: &Via) -> Result<()> {
     let options = GrpcOptions { dial_timeout: CONNECT_MAX, retries: false, ..GrpcOptions::default() };
-    let channel = GrpcChannel::new(server.to_owned(), Transport::Via(via.clone()), options);
-    let event = async { channel.subscribe(request()).await?.next().await.transpose() };
+    let channel = GrpcChannel::new(arguments.server.clone(), Transport::Via(via.clone()), options);
+    let event = async { channel.subscribe(request(arguments)).await?.next().await.transpose() };
     match timeout(ARRIVAL_MAX, event).await.context("a subscription has no first event")? {
         Ok(Some(_)) => Ok(()),
         Ok(None) => bail!("the server ended a subscription at once"),
@@ -120,14 +121,14 @@ struct Subscribers {
 }
 
 impl Subscribers {
-    fn start(server: &str, via: &Via, count: u32, connections: u32) -> Self {
+    fn start(arguments: &Arguments, via: &Via, count: u32, connections: u32) -> Self {
         let (reads, arrivals) = mpsc::channel(READS_MAX);
-        let request = request().encode_to_vec();
+        let request = request(arguments).encode_to_vec();
         let mut tasks = JoinSet::new();
         for number in 0..connections {
             let share = count / connections + u32::from(number < count % connections);
             let subscriptions = Subscriptions::new(share as usize, SUBSCRIBE, &request);
-            tasks.spawn(subscribe(server.to_owned(), via.clone(), subscriptions, reads.clone()));
+            tasks.spawn(subscribe(arguments.server.clone(), via.clone(), subscriptions, reads.clone()));
         }
         Self { connections: tasks, arrivals }
     }

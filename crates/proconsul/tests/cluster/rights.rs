@@ -127,3 +127,29 @@ fn a_persisted_token_outlasts_a_crash_and_a_damaged_file_stops_the_start() {
     std::fs::write(node.data().join("acl-tokens.json"), "{").expect("written");
     assert!(node.refusal().contains("acl-tokens.json is no JSON object"));
 }
+
+#[test]
+fn every_bench_runs_with_a_token() {
+    let server = guarded("");
+    let bench = |token| {
+        run(&[
+            "bench",
+            &server.address.to_string(),
+            "all",
+            "--duration",
+            "100ms",
+            "-n",
+            "5",
+            "--rate",
+            "100",
+            "--token",
+            token,
+            "--json",
+        ])
+    };
+    assert!(err(&bench(SECRET)).contains("Permission denied"));
+    let output = bench(MANAGEMENT);
+    assert!(output.status.success(), "{}", err(&output));
+    let rows: Vec<Value> = out(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(!rows.is_empty() && rows.iter().all(|row| row["errors"] == 0), "{rows:?}");
+}
