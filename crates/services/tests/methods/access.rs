@@ -1,5 +1,6 @@
 //! Access checks of each method: the same as Consul's, in the same order.
 mod rows; // expected access checks, method by method
+mod served; // tokens that the methods of ACLs and of the mesh serve
 
 use std::{
     collections::BTreeSet,
