@@ -106,8 +106,7 @@ impl Port {
     pub(crate) fn server_args(self) -> &'static [&'static str] {
         match self {
             Self::Plain | Self::Grpc | Self::GrpcBesideBare => &[],
-            Self::GrpcTls => &["--config-file", "variants/tls-open.hcl", "--grpc-tls-port", "0"],
-            Self::Tls => &["--config-file", "variants/tls-open.hcl"],
+            Self::Tls | Self::GrpcTls => &["--config-file", "variants/tls-open.hcl"],
             Self::MutualTls => &["--config-file", "variants/tls.hcl"],
         }
     }

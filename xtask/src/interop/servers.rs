@@ -148,6 +148,8 @@ impl Server {
             &port,
             "--grpc-port",
             &grpc,
+            "--grpc-tls-port",
+            "0",
             "--admin-port",
             "-1",
             "--json",
