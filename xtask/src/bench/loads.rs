@@ -106,7 +106,8 @@ impl Port {
     pub(crate) fn server_args(self) -> &'static [&'static str] {
         match self {
             Self::Plain | Self::Grpc | Self::GrpcBesideBare => &[],
-            Self::Tls | Self::GrpcTls => &["--config-file", "variants/tls-open.hcl"],
+            Self::GrpcTls => &["--config-file", "variants/tls-open.hcl", "--grpc-tls-port", "0"],
+            Self::Tls => &["--config-file", "variants/tls-open.hcl"],
             Self::MutualTls => &["--config-file", "variants/tls.hcl"],
         }
     }

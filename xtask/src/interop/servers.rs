@@ -148,15 +148,15 @@ impl Server {
             &port,
             "--grpc-port",
             &grpc,
-            "--grpc-tls-port",
-            "0",
             "--admin-port",
             "-1",
             "--json",
             "--log-level",
             "warn",
         ];
-        Self::start(binary, &[&args, more].concat(), |line| {
+        // The gRPC TLS port is off for the same reason, unless the caller sets it.
+        let grpc_tls: &[&str] = if more.contains(&"--grpc-tls-port") { &[] } else { &["--grpc-tls-port", "-1"] };
+        Self::start(binary, &[&args, grpc_tls, more].concat(), |line| {
             let facts: Value = serde_json::from_str(line).ok()?;
             let at = |what: &str| facts["listening"][what].as_str().map(str::to_owned);
             Some(Listening { addr: at("rpc")?, grpc: at("grpc")?, grpc_tls: at("grpc_tls").unwrap_or_default() })

@@ -112,7 +112,11 @@ impl Certs {
         );
         let path = self.0.join("server.hcl");
         fs::write(&path, config).with_context(|| format!("writing {}", path.display()))?;
-        Server::start_proconsul_with(binary, Ports::default(), &["--config-file", &path.to_string_lossy()])
+        Server::start_proconsul_with(
+            binary,
+            Ports::default(),
+            &["--config-file", &path.to_string_lossy(), "--grpc-tls-port", "0"],
+        )
     }
 
     /// Runs the checks of a current grpc-go.
