@@ -1,18 +1,22 @@
 //! Replication of policies, roles and global tokens from the primary datacenter, and `ACL.ReplicationStatus`.
 mod kinds; // calls and entries of each kind of record
 mod plan; // differences between the datacenters, and the entries that remove them
+#[cfg(test)]
+mod tests;
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use proconsul_msgpack::{GoStr, Time};
 use proconsul_netrpc::Fault;
-use proconsul_state::Entry;
+use proconsul_state::{Entry, RecordTable, Watch, WatchSet};
 use proconsul_structs::{
+    Shared,
     acl::{AclPolicy, AclReplicationStatus, AclReplicationType, AclRole, AclToken},
     query::DcSpecificRequest,
 };
 use proconsul_types::WireText;
+use tokio::time::{Instant, timeout_at};
 
 use self::{kinds::Replicated, plan::Plan};
 use super::{
@@ -25,6 +29,9 @@ use crate::{Services, replication::Pace};
 const FETCHED_MAX: usize = 1024;
 /// Time between two looks for a replication token, which a reload may bring.
 const TOKEN_POLL: Duration = Duration::from_secs(1);
+
+/// Time that one round waits for the roles and policies that its records link to.
+const LINKS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Progress of this server's replication.
 #[derive(Default)]
@@ -84,6 +91,9 @@ async fn reported_round<R: Replicated>(services: &Services, reached: u64) -> Res
 }
 
 /// Waits for a change in the primary datacenter, and copies it. Deletions come first: they free names, and end rights.
+///
+/// No record is stored ahead of a role or policy that it links to: a token would lack their rules meanwhile, `deny` rules too. Such a
+/// record is left to the next round. The primary datacenter sends no links to deleted records, so none is left out for good.
 async fn round<R: Replicated>(services: &Services, reached: u64) -> Result<u64, Fault> {
     let failed = |step| because(format!("failed to {step} ACL {}", R::REPLICATION.what));
     let (mut index, listed) = R::list(services, reached).await.map_err(failed("retrieve remote"))?;
@@ -93,14 +103,38 @@ async fn round<R: Replicated>(services: &Services, reached: u64) -> Result<u64, 
     let mut pace = Pace::of_writes();
     let deletions = obsolete.chunks(DELETIONS_MAX).map(<[GoStr]>::to_vec).map(R::deletion).collect();
     write(services, &mut pace, deletions).await.map_err(failed("delete local"))?;
+    let deadline = Instant::now() + LINKS_TIMEOUT;
     for ids in wanted.chunks(FETCHED_MAX) {
-        let (fetched_at, records) = R::fetch(services, ids.to_vec()).await?;
+        let (fetched_at, mut records) = R::fetch(services, ids.to_vec()).await?;
         // If another server has answered, and lags, the next round must not wait.
         index = index.min(fetched_at);
-        let upserts = plan::upserts(&services.context.store.snapshot(), records);
+        let is_complete = timeout_at(deadline, links_replicated(services, &records)).await.is_ok();
+        let at = services.context.store.snapshot();
+        if !is_complete {
+            tracing::debug!(what = R::REPLICATION.what, "records wait for the replication of their roles or policies");
+            records.retain(|record| record.has_links(&at));
+            // The next round must not block.
+            index = reached.min(index.saturating_sub(1));
+        }
+        let upserts = plan::upserts(&at, records);
+        drop(at);
         write(services, &mut pace, upserts).await.map_err(failed("update local"))?;
     }
     Ok(index)
+}
+
+/// Waits until the store has every role and policy that these records link to.
+async fn links_replicated<R: Replicated>(services: &Services, records: &[Shared<R>]) {
+    loop {
+        let (at, mut watches) = (services.context.store.snapshot(), WatchSet::new());
+        if records.iter().all(|record| record.has_links(&at)) {
+            return;
+        }
+        for table in [RecordTable::AclPolicies, RecordTable::AclRoles] {
+            watches.add(|| Watch::Records(table));
+        }
+        services.changed(at, watches).await;
+    }
 }
 
 async fn write(services: &Services, pace: &mut Pace, entries: Vec<Entry>) -> Result<(), Fault> {

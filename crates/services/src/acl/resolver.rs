@@ -4,6 +4,7 @@ mod cache; // answers of the primary datacenter
 mod compiled; // compiled policies, shared between tokens
 mod dry_run; // reports of what a default of `deny` would refuse
 mod kept; // rights by token
+mod links; // roles and policies that a replicated token is ahead of
 mod secrets; // secrets as keys of maps
 mod shared; // values that all users of one key share
 #[cfg(test)]
@@ -41,6 +42,7 @@ use self::{
     cache::{Cache, Fetched, Told},
     compiled::Compiler,
     kept::{Kept, KeptRights, is_past},
+    links::LinkCache,
     secrets::{Guess, Secret},
     shared::InUse,
     token_rights::{Fallback, TokenRights},
@@ -72,9 +74,11 @@ pub struct Resolver {
     compiler: Compiler,
     kept: KeptRights,
     cache: Cache,
+    links: LinkCache,
     /// A cached token has changed since waiting calls were last reviewed.
     cache_changed: AtomicBool,
     flights: InUse<Secret, OnceCell<Result<(), Fault>>>,
+    link_flights: InUse<Secret, OnceCell<()>>,
     /// The log has told of a primary datacenter that is down.
     warned: AtomicBool,
     resolving: Histogram,
@@ -122,8 +126,10 @@ impl Resolver {
             compiler: Compiler::default(),
             kept: KeptRights::default(),
             cache: Cache::default(),
+            links: LinkCache::default(),
             cache_changed: AtomicBool::new(false),
             flights: InUse::default(),
+            link_flights: InUse::default(),
             warned: AtomicBool::new(false),
             resolving: metrics::histogram!(metric::ACL_RESOLVE_TOKEN.name),
             hits: metrics::counter!(metric::ACL_TOKEN_CACHE_HIT.name),
@@ -240,8 +246,7 @@ impl Resolver {
 
     fn holder(&self, secret: Guess<'_>, at: &Tables, watches: &mut WatchSet, moment: Moment) -> Result<Holder, Fault> {
         if let Some(token) = self.stored(secret, at) {
-            let alone = Fetched { token, roles: Vec::new(), policies: Vec::new() };
-            return self.gather(&alone, at, watches).map(Holder::Stored);
+            return self.stored_holder(token, at, watches, moment);
         }
         let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leadership.leads());
         match (self.cached(secret, moment), moment) {
@@ -249,8 +254,36 @@ impl Resolver {
             (Some(Told::Down), _) => Ok(Holder::Unknown),
             (_, Moment::Begin) if may_ask => Err(WireText::ACL_UNRESOLVED.into()),
             (None, Moment::Waiting) if !self.has_tokens => Err(WireText::ACL_UNRESOLVED.into()),
-            _ => Err(self.not_found(at)),
+            _ => {
+                // Replication may have moved the token from the cache into the store since `at` was taken.
+                let now = self.store.snapshot();
+                let token = self.stored(secret, &now).filter(|_| !self.is_primary());
+                self.stored_holder(token.ok_or_else(|| self.not_found(at))?, &now, watches, moment)
+            }
         }
+    }
+
+    fn stored_holder(
+        &self,
+        token: Arc<AclToken>,
+        at: &Tables,
+        watches: &mut WatchSet,
+        moment: Moment,
+    ) -> Result<Holder, Fault> {
+        let (fetched, due) = self.with_links(token, at);
+        if moment == Moment::Begin && !due.is_empty() {
+            return Err(WireText::ACL_UNRESOLVED.into());
+        }
+        let is_settled = due.is_empty() && fetched.roles.is_empty() && fetched.policies.is_empty();
+        self.gather(&fetched, at, watches).map(if is_settled { Holder::Stored } else { Holder::Cached })
+    }
+
+    /// Returns a stored token with the records that it is ahead of, and the ids that the primary datacenter must be asked for.
+    fn with_links(&self, token: Arc<AclToken>, at: &Tables) -> (Fetched, Vec<GoStr>) {
+        if self.is_primary() || token.local {
+            return (Fetched { token, roles: Vec::new(), policies: Vec::new() }, Vec::new());
+        }
+        self.links.complete(token, at)
     }
 
     fn stored(&self, secret: Guess<'_>, at: &Tables) -> Option<Arc<AclToken>> {
@@ -349,7 +382,9 @@ impl Follower for Resolver {
     fn replaced(&self) {
         self.kept.outdate();
         if self.has_tokens {
-            self.cache.drop_replicated(&self.store.snapshot());
+            let at = self.store.snapshot();
+            self.cache.drop_replicated(&at);
+            self.links.prune(&at);
         }
     }
 }

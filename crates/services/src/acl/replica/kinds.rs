@@ -6,10 +6,10 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Tables, WatchSet};
 use proconsul_structs::{
-    Shared,
+    List, Shared,
     acl::{
-        AclPolicy, AclPolicyBatchGetRequest, AclPolicyListRequest, AclPolicyListStub, AclReplicationStatus, AclRole,
-        AclRoleBatchGetRequest, AclRoleBatchSetRequest, AclRoleListRequest, AclToken, AclTokenBatchGetRequest,
+        AclLink, AclPolicy, AclPolicyBatchGetRequest, AclPolicyListRequest, AclPolicyListStub, AclReplicationStatus,
+        AclRole, AclRoleBatchGetRequest, AclRoleBatchSetRequest, AclRoleListRequest, AclToken, AclTokenBatchGetRequest,
         AclTokenBatchSetRequest, AclTokenListRequest, AclTokenListStub,
     },
     methods::acl::{PolicyBatchRead, PolicyList, RoleBatchRead, RoleList, TokenBatchRead, TokenList},
@@ -21,6 +21,7 @@ use crate::{
     Services,
     acl::{
         gate::{because, require},
+        identity::ids,
         policies, roles,
         stored::Stored,
         token_reads::REDACTED,
@@ -66,6 +67,11 @@ pub(super) trait Replicated: Stored + Serialize {
 
     /// True for a record that belongs to the primary datacenter.
     fn is_copy(&self) -> bool {
+        true
+    }
+
+    /// True if the store has every role and policy that this record links to.
+    fn has_links(&self, _: &Tables) -> bool {
         true
     }
 
@@ -165,6 +171,10 @@ impl Replicated for AclRole {
         &mut status.replicated_role_index
     }
 
+    fn has_links(&self, at: &Tables) -> bool {
+        are_stored::<AclPolicy>(at, &self.policies)
+    }
+
     fn displaced(&self, at: &Tables) -> Option<Self> {
         let other = at.role_by_name(&self.name, &mut WatchSet::off()).1.filter(|other| other.id != self.id)?;
         Some(Self { name: provisional_name(&other.id), hash: None, ..Self::clone(&other) })
@@ -234,6 +244,14 @@ impl Replicated for AclToken {
     fn is_copy(&self) -> bool {
         !self.local
     }
+
+    fn has_links(&self, at: &Tables) -> bool {
+        are_stored::<AclPolicy>(at, &self.policies) && are_stored::<AclRole>(at, &self.roles)
+    }
+}
+
+fn are_stored<R: Stored>(at: &Tables, links: &List<AclLink>) -> bool {
+    ids(links).all(|id| at.record::<R>(&[id], &mut WatchSet::off()).1.is_some())
 }
 
 fn not_fetched<R: Stored>(cause: Fault) -> Fault {

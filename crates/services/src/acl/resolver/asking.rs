@@ -42,12 +42,40 @@ const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 const PRIMARY_TIMEOUT_REPLICATED: Duration = Duration::from_secs(1);
 
 /// Time for which an answer holds that is about to change: the primary datacenter is down, or replication will bring the token.
-const PASSING_TTL: Duration = Duration::from_secs(1);
+pub(super) const PASSING_TTL: Duration = Duration::from_secs(1);
 
 impl Resolver {
-    /// Asks for a token, so that the store or the cache has it afterwards if it exists.
+    /// Asks for a token, so that the store or the caches have it afterwards if it exists, with its roles and policies.
     pub(super) async fn ask(&self, secret: Guess<'_>) -> Result<(), Fault> {
         self.misses.increment(1);
+        if self.stored(secret, &self.store.snapshot()).is_none() {
+            self.ask_for_token(secret).await?;
+        }
+        self.ask_for_links(secret).await
+    }
+
+    /// Asks the primary datacenter for the roles and policies that a stored token lacks. Concurrent calls wait for one response.
+    async fn ask_for_links(&self, secret: Guess<'_>) -> Result<(), Fault> {
+        let due = || {
+            let at = self.store.snapshot();
+            self.stored(secret, &at).map(|token| self.with_links(token, &at).1).unwrap_or_default()
+        };
+        if due().is_empty() {
+            return Ok(());
+        }
+        let flight = self.link_flights.get_or_make(&secret.to_key(), || Ok::<_, Fault>(OnceCell::new()))?;
+        let ask = || async {
+            match timeout(PRIMARY_TIMEOUT_REPLICATED, self.fetch_whole(secret)).await {
+                Ok(Ok(_)) => self.links.put_absent(due()),
+                // Replicated tokens must outlast the primary datacenter.
+                Ok(Err(_)) | Err(_) => self.links.extend(due()),
+            }
+        };
+        flight.get_or_init(ask).await;
+        Ok(())
+    }
+
+    async fn ask_for_token(&self, secret: Guess<'_>) -> Result<(), Fault> {
         if self.has_tokens && !self.leadership.leads() {
             match self.read(secret, &self.datacenter).await {
                 Ok(token) => return self.catch_up(token.raft_index.create_index).await,
@@ -142,6 +170,9 @@ impl Resolver {
             let answer = self.calls.call::<PolicyResolve>(&request).await?;
             fetched.policies.extend(answer.policies.into_iter().flatten().map(|policy| policy.0));
         }
+        if self.has_tokens {
+            self.links.put(&fetched);
+        }
         Ok(fetched)
     }
 
@@ -171,12 +202,12 @@ impl Resolver {
     }
 }
 
-fn find<R: Record>(at: &Tables, id: &GoStr) -> Option<Arc<R>> {
+pub(super) fn find<R: Record>(at: &Tables, id: &GoStr) -> Option<Arc<R>> {
     at.record(&[id], &mut WatchSet::off()).1
 }
 
 /// Ids of the policies of a token and its roles that the store lacks.
-fn missing_policies(at: &Tables, token: &AclToken, roles: &[Arc<AclRole>]) -> Vec<GoStr> {
+pub(super) fn missing_policies(at: &Tables, token: &AclToken, roles: &[Arc<AclRole>]) -> Vec<GoStr> {
     Identity::policy_ids(token, roles).into_iter().filter(|id| find::<AclPolicy>(at, id).is_none()).collect()
 }
 

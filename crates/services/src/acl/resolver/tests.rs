@@ -14,6 +14,7 @@ use crate::{Access, Entrance, LeadershipFacts, stub};
 const SECRET: &str = "5ec2e700-0000-4000-8000-000000000000";
 const ID: &str = "1d000000-0000-4000-8000-000000000000";
 const READ: &str = r#"key_prefix "" { policy = "read" }"#;
+const DENY: &str = r#"key "k" { policy = "deny" }"#;
 const AFTER_TTL: Duration = Duration::from_secs(32);
 
 /// The leader or the primary datacenter.
@@ -33,6 +34,10 @@ impl Other {
         if call.info.method.name == "ACL.PolicyResolve" {
             let policies = Some(at.records(off).1.into_iter().map(Shared).collect());
             return Ok(Reply::value(AclPolicyBatchResponse { policies, ..Default::default() }));
+        }
+        if call.info.method.name == "ACL.RoleResolve" {
+            let roles = Some(at.records(off).1.into_iter().map(Shared).collect());
+            return Ok(Reply::value(AclRoleBatchResponse { roles, ..Default::default() }));
         }
         self.token_reads.fetch_add(1, Relaxed);
         let request: AclTokenGetRequest = decode(call.body)?;
@@ -292,6 +297,70 @@ async fn a_policy_denies_before_its_replication() {
         set_policy(&world.other.store, r#"key "k" { policy = "deny" }"#, None);
         assert_eq!(world.read().await, "denied");
     }
+}
+
+/// Stores a token as replication does, whether or not its links exist.
+fn replicate_token(store: &Store, token: AclToken) {
+    let tokens = Some(vec![AclToken { accessor_id: ID.into(), secret_id: Token::new(SECRET), ..token }.into()]);
+    let request = AclTokenBatchSetRequest { tokens, allow_missing_links: true, ..Default::default() };
+    apply(store, &Entry::AclTokenSet(Box::new(request)));
+}
+
+fn delete_policy(store: &Store) {
+    apply(store, &Entry::AclPolicyDelete(Box::new(AclPolicyBatchDeleteRequest { policy_ids: Some(vec![ID.into()]) })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_that_is_replicated_ahead_of_its_policy_or_role_has_their_rules() {
+    const ROLE: &str = "701e0000-0000-4000-8000-000000000000";
+    let by_role = AclToken { roles: Some(vec![AclLink { id: ROLE.into(), ..AclLink::default() }]), ..<_>::default() };
+    for token in [AclToken { policies: link(), ..AclToken::default() }, by_role] {
+        for (default_allow, rules, expected) in [(false, READ, "allowed"), (true, DENY, "denied")] {
+            let world = World::new(Role::Secondary, |it| {
+                (it.enable_token_replication, it.default_allow) = (true, default_allow);
+            });
+            set_policy(&world.other.store, rules, None);
+            let role = AclRole { id: ROLE.into(), name: "r".into(), policies: link(), ..AclRole::default() };
+            let roles = AclRoleBatchSetRequest { roles: Some(vec![role.into()]), allow_missing_links: true };
+            let roles = Entry::AclRoleSet(Box::new(roles));
+            apply(&world.other.store, &roles);
+            set_token(&world.other.store, token.clone());
+            replicate_token(&world.context.store, token.clone());
+            assert_eq!(world.read().await, expected);
+            apply(&world.context.store, &roles);
+            world.other.is_down.store(true, Relaxed);
+            sleep(2 * asking::PASSING_TTL).await;
+            assert_eq!(world.read().await, expected, "the fetched policy outlasts the primary datacenter");
+            set_policy(&world.context.store, rules, None);
+            delete_policy(&world.context.store);
+            assert_ne!(world.read().await, expected, "the fetched policy does not come back");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_to_a_deleted_policy_is_asked_for_once() {
+    let world = World::new(Role::Secondary, |it| it.enable_token_replication = true);
+    for store in [&world.other.store, &*world.context.store] {
+        grant(store);
+        delete_policy(store);
+    }
+    for _ in 0..3 {
+        assert_eq!(tokio::join!(world.read(), world.read()), ("denied".into(), "denied".into()));
+        world.resolver.kept.outdate();
+    }
+    assert_eq!(world.other.token_reads.load(Relaxed), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_finds_a_token_that_moves_from_the_cache_into_the_store_meanwhile() {
+    let world = World::new(Role::Secondary, |it| it.enable_token_replication = true);
+    grant(&world.other.store);
+    assert_eq!(world.read().await, "allowed");
+    let before = world.context.store.snapshot();
+    grant(&world.context.store);
+    let rights = world.resolver.watching(Some(&Token::new(SECRET)), &before, &mut WatchSet::off()).unwrap();
+    assert!(rights.allows(Access::KeyRead(&"k".into())));
 }
 
 #[tokio::test]
