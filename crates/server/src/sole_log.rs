@@ -49,7 +49,7 @@ impl Log for SoleLog {
         // Held while the entry is applied, so that the store sees indexes in order.
         let mut last = self.last_index.lock();
         *last += 1;
-        Appended::Done(Ok(self.store.apply(*last, &entry).outcome))
+        Appended::Done(Ok(self.store.apply_unreplicated(*last, &entry).outcome))
     }
 }
 

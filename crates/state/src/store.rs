@@ -77,8 +77,18 @@ impl Store {
     ///
     /// Indexes must grow from call to call, as in the log.
     pub fn apply(&self, index: u64, entry: &Entry) -> Applied {
+        self.publish(index, |tables| tables.apply(index, entry))
+    }
+
+    /// Like [`apply`](Self::apply), for a log that no other server applies, as in `--dev`. Virtual IPs are then always assigned,
+    /// without the flags that a cluster's leader sets.
+    pub fn apply_unreplicated(&self, index: u64, entry: &Entry) -> Applied {
+        self.publish(index, |tables| tables.apply_unreplicated(index, entry))
+    }
+
+    fn publish(&self, index: u64, apply: impl FnOnce(&Tables) -> (Tables, Applied)) -> Applied {
         let followers = self.followers.lock();
-        let (tables, applied) = self.newest.load().tables.apply(index, entry);
+        let (tables, applied) = apply(&self.newest.load().tables);
         self.newest.store(Arc::new(Snapshot { index, tables }));
         tell(&followers, |follower| follower.applied(&applied));
         applied

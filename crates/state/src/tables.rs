@@ -83,6 +83,8 @@ pub struct Tables {
     queries: CopyOnWrite<records::prepared_queries::QueryLookup>,
     resources: CopyOnWrite<resources::ResourceTable>,
     chunking: CopyOnWrite<ChunkingState>,
+    /// The entry that is being applied is in no other server's log. False between entries.
+    is_unreplicated: bool,
     /// Modify indexes of tables, services and nodes.
     pub indexes: Indexes,
 }
@@ -102,6 +104,14 @@ impl Tables {
     pub fn apply(&self, index: u64, entry: &Entry) -> (Tables, Applied) {
         let mut next = self.clone();
         let applied = next.advance(index, entry);
+        (next, applied)
+    }
+
+    /// Like [`apply`](Self::apply), for a log that no other server applies. Virtual IPs are then assigned without the leader's flags.
+    pub(crate) fn apply_unreplicated(&self, index: u64, entry: &Entry) -> (Tables, Applied) {
+        let mut next = Tables { is_unreplicated: true, ..self.clone() };
+        let applied = next.advance(index, entry);
+        next.is_unreplicated = false;
         (next, applied)
     }
 

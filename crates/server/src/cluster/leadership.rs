@@ -4,8 +4,6 @@ use std::{sync::Arc, time::Duration};
 use proconsul_grpc::Health;
 use proconsul_raft::Role;
 use proconsul_services::{Leadership, Log};
-use proconsul_state::{Entry, WatchSet};
-use proconsul_structs::system_metadata::{SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest};
 use proconsul_types::metric;
 use tokio::{
     sync::mpsc::channel,
@@ -24,9 +22,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time between two updates of the health service.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
-
-/// System metadata without which Consul's servers assign no virtual addresses. This store always does.
-const VIRTUAL_IP_FLAGS: [&str; 2] = ["virtual-ips", "virtual-ips-term-gateway"];
 
 impl Cluster {
     /// Does the duties in each term that this server leads, until the future is dropped.
@@ -95,20 +90,9 @@ impl Cluster {
 
     /// Has the cluster's Consul servers, present and future, assign virtual addresses as this one does.
     pub(crate) async fn enable_virtual_ips(self: Arc<Self>) {
-        for key in VIRTUAL_IP_FLAGS {
-            while self
-                .store
-                .snapshot()
-                .record::<SystemMetadataEntry>(&[key.as_bytes()], &mut WatchSet::off())
-                .1
-                .is_none()
-            {
-                let entry = SystemMetadataEntry { key: key.into(), value: "true".into(), ..Default::default() };
-                let request =
-                    SystemMetadataRequest { op: SystemMetadataOp::Upsert, entry: Some(entry), ..Default::default() };
-                if self.replicated.log.append(Entry::SystemMetadata(Box::new(request))).outcome().await.is_err() {
-                    sleep(RETRY_INTERVAL).await;
-                }
+        while let Some(flag) = self.store.snapshot().missing_virtual_ip_flags().into_iter().next() {
+            if self.replicated.log.append(flag).outcome().await.is_err() {
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }

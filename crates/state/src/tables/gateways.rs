@@ -47,6 +47,11 @@ impl Gateways {
         self.by_gateway.values_below(&compose(&[gateway]))
     }
 
+    /// Services behind one gateway, or behind every gateway.
+    pub(super) fn of_one_or_all(&self, gateway: Option<&[u8]>) -> impl Iterator<Item = &Arc<GatewayService>> {
+        self.by_gateway.values_below(&compose(gateway.as_slice()))
+    }
+
     /// Gateways in front of a service.
     pub(super) fn serving(&self, service: &[u8]) -> impl Iterator<Item = &Arc<GatewayService>> {
         self.by_service.values_below(&compose(&[service]))

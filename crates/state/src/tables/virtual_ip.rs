@@ -4,6 +4,8 @@
 //! service with an address may also have manual ones, each of which belongs to one service only. Source: `catalog.go`; golden case
 //! `catalog/connect-proxy`.
 
+mod flags; // the system metadata that turns virtual IPs on
+mod gateway_claims; // services whose virtual IP a terminating gateway keeps
 mod release; // rules for freeing an address
 
 pub(super) use release::Release;
@@ -15,6 +17,7 @@ use crate::peer::Peer;
 use crate::radix::Radix;
 use crate::watch::{Change, RecordTable};
 use bytes::Bytes;
+use gateway_claims::GatewayClaims;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::catalog::ServiceName;
 use proconsul_structs::exported::PeeredServiceName;
@@ -43,8 +46,8 @@ pub(super) struct VirtualIp {
     pub(super) raft_index: RaftIndex,
 }
 
-/// Addresses by peer and folded service name, holders of manual addresses, freed offsets, and the last offset taken from the
-/// range.
+/// Addresses by peer and folded service name, holders of manual addresses, freed offsets, the last offset taken from the
+/// range, and the claims of terminating gateways.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct VirtualIps {
     assigned: Radix<Arc<VirtualIp>>,
@@ -52,6 +55,7 @@ pub(super) struct VirtualIps {
     manual: Radix<Arc<[u8]>>,
     freed: Radix<()>,
     counter: u32,
+    claims: GatewayClaims,
 }
 
 impl VirtualIps {
@@ -129,7 +133,7 @@ impl Tables {
 const NO_ADDRESS: &str = "a virtual address in it is none";
 
 impl Transaction<'_> {
-    /// Returns the service's address. Assigns one if there is none yet.
+    /// Returns the service's address. Assigns one if there is none yet. The caller has checked that virtual IPs are turned on.
     pub(super) fn assign_virtual_ip(&mut self, peer: Peer<'_>, service: &GoStr) -> Result<Ipv4Addr, String> {
         let key = of_peer(peer, [service]);
         let table = &mut self.tables.virtual_ips;

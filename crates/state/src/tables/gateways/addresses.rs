@@ -39,13 +39,16 @@ impl Tables {
 }
 
 impl Transaction<'_> {
-    /// Adds the addresses of the services that a gateway's entry names to an instance of the gateway.
+    /// Prepares a registration: updates the gateways' claims on its virtual IP, and gives an instance of a terminating gateway the
+    /// addresses of the services that the gateway's entry names.
     pub(in crate::tables) fn with_service_addresses(
         &mut self,
         mut service: NodeService,
     ) -> Result<NodeService, String> {
+        self.claim_for_registration(&service);
         if service.kind == ServiceKind::TerminatingGateway
             && service.peer_name.is_empty()
+            && self.tables.assigns_gateway_virtual_ips()
             && let Some(names) = self.tables.terminating_gateway(&service.service).map(named)
         {
             service.tagged_addresses.get_or_insert_default().extend(self.addresses_of(&names)?);
@@ -68,7 +71,7 @@ impl Transaction<'_> {
         let (old, new) = (terminating(old), terminating(new));
         let Some(any) = new.as_ref().or(old.as_ref()) else { return Ok(()) };
         let is_shared = self.tables.shares_virtual_ips();
-        if is_shared && new.is_none() {
+        if (is_shared && new.is_none()) || !self.tables.assigns_gateway_virtual_ips() {
             return Ok(());
         }
         let names = new.as_deref().map(named).unwrap_or_default();
@@ -77,12 +80,14 @@ impl Transaction<'_> {
         let gateways = instances.filter(|it| is_shared || it.row.service_kind == ServiceKind::TerminatingGateway);
         let gateways: Vec<_> = gateways.cloned().collect();
         gateways.iter().for_each(|instance| self.refresh_addresses(instance, &addresses));
-        if is_shared && !gateways.is_empty() {
-            // Consul still counts these instances as proxies for the services of the old entry.
-            return Ok(());
-        }
         for name in old.as_deref().map(named).unwrap_or_default() {
-            if !names.iter().any(|kept| fold::same(kept, &name)) {
+            // For Consul a name in another letter case is another name here, though both have one address.
+            if names.iter().any(|kept| if is_shared { *kept == name } else { fold::same(kept, &name) }) {
+                continue;
+            }
+            // Consul still counts the gateway's instances as proxies for the services of the old entry.
+            let is_proxied = self.drop_gateway_claim(&name, &any.name) && !gateways.is_empty();
+            if !(is_shared && is_proxied) {
                 self.release_virtual_ip(Peer::LOCAL, &name, Release::Unlisted);
             }
         }

@@ -226,7 +226,11 @@ impl Transaction<'_> {
         }
         // Also needed if no service is behind the gateway, before or now.
         self.touch_gateway(gateway, &kind);
-        self.update_service_addresses(old, new)
+        self.update_service_addresses(old, new)?;
+        if kind == ServiceKind::TerminatingGateway {
+            self.reset_gateway_claims(gateway);
+        }
+        Ok(())
     }
 
     /// Updates gateways after the settings of a service changed: it may have become a destination outside the mesh, or stopped
@@ -237,6 +241,10 @@ impl Transaction<'_> {
             (false, false) => return,
             (_, true) => self.add_kind_name(&ServiceKind::Destination, name),
             (true, false) => self.destination_left(name),
+        }
+        // Consul overlooks settings that are rewritten without their destination.
+        if self.tables.service_defaults_of(name).is_none_or(|settings| settings.destination.is_some()) {
+            self.update_claims_of_destination(name);
         }
         let kind = self.tables.backend_kind(name);
         self.update_wildcard_rows(name, Some(&kind));
@@ -260,6 +268,9 @@ impl Transaction<'_> {
             self.instance_came(new);
         }
         let Some(old) = old else { return };
+        if new.is_none() {
+            self.unclaim_for_deregistration(old);
+        }
         let unreachable = destination_of(old).filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
         for name in unreachable.into_iter().chain([&old.service_name]) {
             self.update_wildcard_rows(name, None);

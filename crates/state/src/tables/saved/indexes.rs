@@ -95,6 +95,10 @@ impl Saved {
         }
     }
 
+    fn last_index(&self) -> u64 {
+        TABLES.iter().filter_map(|name| self.0.get(name.as_bytes()).copied()).max().unwrap_or(0)
+    }
+
     fn put_of(&mut self, peer: &[u8], prefix: &str, name: &[u8], index: u64) {
         let peer = if peer.is_empty() { LOCAL.into() } else { String::from_utf8_lossy(peer) };
         self.put(&format!("{PEER}{peer}:{prefix}"), name, index);
@@ -137,6 +141,8 @@ impl Tables {
                 saved.0.insert(name.as_bytes().to_vec(), index);
             }
         }
+        let last_index = saved.last_index();
+        saved.0.extend(self.saved_gateway_claims().into_iter().map(|name| (name, last_index)));
         saved.0
     }
 
@@ -166,6 +172,7 @@ impl Tables {
             let index = told.unwrap_or_else(|| derive(indexes));
             *field(indexes) = index;
         }
+        self.restore_gateway_claims();
     }
 
     /// Sets the indexes that Consul has no record of to the values that a restore derives, so that a snapshot need not hold them.
@@ -178,9 +185,7 @@ impl Tables {
 
     /// Index of the last change of any table, for a snapshot's header.
     pub(crate) fn last_index(&self) -> u64 {
-        let records = self.saved_indexes();
-        let of = |name: &&str| records.get(name.as_bytes()).copied();
-        TABLES.iter().filter_map(of).max().unwrap_or(0)
+        Saved(self.saved_indexes()).last_index()
     }
 }
 

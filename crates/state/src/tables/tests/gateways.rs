@@ -1,5 +1,7 @@
 //! Services behind gateways, case by case. `histories` tests that deriving the table again changes nothing.
 
+mod virtual_ips;
+
 use super::model::configured;
 use super::*;
 use proconsul_msgpack::Value;

@@ -5,15 +5,10 @@
 //! leader has marked frees an address exactly when nothing uses it.
 
 use proconsul_msgpack::GoStr;
-use proconsul_structs::system_metadata::SystemMetadataEntry;
 
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::transaction::Transaction;
-use crate::watch::WatchSet;
-
-/// System metadata with which the leader of a cluster turns virtual addresses on.
-const ENABLED_KEY: &[u8] = b"virtual-ips";
 
 /// Event after which a name may no longer need its address.
 #[derive(Clone, Copy)]
@@ -29,25 +24,21 @@ pub(in crate::tables) enum Release {
 }
 
 impl Tables {
-    /// True if other servers, which may be Consul's, compute the same addresses.
-    pub(in crate::tables) fn shares_virtual_ips(&self) -> bool {
-        let (_, mark) = self.record::<SystemMetadataEntry>(&[ENABLED_KEY], &mut WatchSet::off());
-        mark.is_some_and(|mark| !mark.value.is_empty())
-    }
-
     fn keeps_virtual_ip(&self, peer: Peer<'_>, name: &[u8], event: Release) -> bool {
         if self.services.has_instance_of(peer, name) {
             return true;
         }
         let (proxied, configured) = (self.services.has_way_to(peer, name), self.has_virtual_ip_by_config(name));
-        let mut gateways = self.terminating_rows(name);
         if !self.shares_virtual_ips() {
+            let mut gateways = self.terminating_rows(name);
             return proxied || (peer.is_local() && (configured || gateways.any(|row| !row.from_wildcard)));
         }
         match event {
             Release::Renamed | Release::Unreachable => true,
             Release::Unlisted if proxied => true,
-            Release::Unlisted | Release::Removed => configured || gateways.next().is_some(),
+            Release::Unlisted | Release::Removed => {
+                configured || (self.virtual_ips.claims.has(name) && self.assigns_gateway_virtual_ips())
+            }
         }
     }
 }

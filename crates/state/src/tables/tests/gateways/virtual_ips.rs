@@ -1,0 +1,106 @@
+//! Virtual IPs in a cluster: when they are first assigned, and which ones a terminating gateway keeps.
+
+use super::*;
+use crate::snapshot::tests::{restored, saved};
+use crate::{Snapshot, Store};
+use proconsul_structs::connect_ca::{CaOp, CaRequest, CaRoot};
+use proconsul_structs::raft::IndexEntry;
+
+fn autopilot() -> Entry {
+    Entry::Autopilot(Box::default())
+}
+
+fn roots() -> Entry {
+    let root = CaRoot { id: text("root"), active: true, ..CaRoot::default() };
+    Entry::ConnectCa(Box::new(CaRequest { op: CaOp::SetRoots, roots: Some(vec![root.into()]), ..Default::default() }))
+}
+
+fn flags() -> [Entry; 2] {
+    Tables::new().missing_virtual_ip_flags().try_into().unwrap()
+}
+
+fn after(entries: impl IntoIterator<Item = Entry>) -> World {
+    let mut world = World::default();
+    for entry in entries {
+        world.done(&entry);
+    }
+    world
+}
+
+/// Last byte of each name's address; 0 without one.
+fn addresses<const N: usize>(tables: &Tables, names: [&str; N]) -> [u8; N] {
+    names.map(|name| tables.virtual_ip(Peer::LOCAL, name.as_bytes()).map_or(0, |address| address.octets()[3]))
+}
+
+fn restarted(world: &World) -> World {
+    let snapshot = Snapshot { index: world.index, tables: world.tables.clone() };
+    World { index: world.index, tables: restored(&saved(&snapshot)).unwrap().tables }
+}
+
+#[test]
+fn a_log_of_the_first_release_keeps_the_addresses_that_it_assigned_before_the_flags() {
+    let [services, gateways] = flags();
+    let behind = upsert(terminating("gw", &["behind"]));
+    let world =
+        after([proxy_for("a"), autopilot(), proxy_for("b"), services, behind, gateways, roots(), proxy_for("c")]);
+    assert_eq!(addresses(&world.tables, ["a", "b", "behind", "c"]), [1, 2, 3, 4]);
+}
+
+#[test]
+fn an_unreplicated_log_needs_no_flags() {
+    let store = Store::new();
+    for (index, entry) in (1..).zip([autopilot(), roots(), upsert(terminating("gw", &["behind"])), proxy_for("web")]) {
+        store.apply_unreplicated(index, &entry);
+    }
+    assert_eq!(addresses(&store.snapshot(), ["behind", "web"]), [1, 2]);
+}
+
+/// Histories after which Consul's links differ from the derived ones, and whether `web` then keeps its address.
+fn histories() -> [(Vec<Entry>, bool); 5] {
+    let renamed = register(with_service(node("n"), NodeService { service: text("other"), ..service("web") }));
+    let (any, settings) = (|| upsert(terminating("gw", &["*"])), || upsert(speaking("web", "tcp")));
+    let named = || upsert(terminating("gw", &["*", "web"]));
+    [
+        (vec![any(), settings(), instance("web"), renamed], true),
+        (vec![any(), upsert(destination("web")), settings()], true),
+        (vec![named(), settings(), instance("web"), deregister("n", "web", "")], false),
+        (vec![named(), upsert(destination("web")), remove(destination("web")), settings()], false),
+        // The link of a gateway that is gone claims nothing.
+        (vec![any(), upsert(destination("web")), settings(), remove(terminating("gw", &[]))], false),
+    ]
+}
+
+#[test]
+fn an_address_is_freed_by_consuls_links_of_a_wildcard_also_after_a_restart() {
+    for (number, (history, is_kept)) in histories().into_iter().enumerate() {
+        let world = after(flags().into_iter().chain(history));
+        for mut world in [restarted(&world), world] {
+            world.done(&remove(speaking("web", "tcp")));
+            assert_eq!(world.tables.virtual_ip(Peer::LOCAL, b"web").is_some(), is_kept, "history {number}");
+        }
+    }
+}
+
+#[test]
+fn an_instance_that_became_native_leaves_its_address_behind() {
+    let history = [upsert(terminating("gw", &["*"])), instance("web"), native("web"), deregister("n", "web", "")];
+    assert_eq!(addresses(&after(flags().into_iter().chain(history)).tables, ["*", "web"]), [1, 2]);
+}
+
+#[test]
+fn a_name_that_an_entry_spells_differently_loses_its_address() {
+    let history = [upsert(terminating("gw", &["web"])), upsert(terminating("gw", &["Web"]))];
+    assert_eq!(addresses(&after(flags().into_iter().chain(history)).tables, ["web"]), [0]);
+}
+
+#[test]
+fn outdated_claims_in_a_snapshot_of_consul_are_dropped() {
+    let [(history, _), ..] = histories();
+    let world = after(flags().into_iter().chain(history));
+    let records: Vec<_> = world.tables.saved_gateway_claims();
+    assert_eq!(records.len(), 1);
+    let mut tables = world.tables.clone();
+    tables.restore_index(&IndexEntry { key: records[0].clone().into(), value: world.index - 1 });
+    tables.restore_gateway_claims();
+    assert!(tables.saved_indexes().keys().all(|name| !records.contains(name)));
+}
