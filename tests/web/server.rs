@@ -38,7 +38,7 @@ impl Server {
         Self::start_with(&[&["--bind", "127.0.0.1", "--data-dir", &path], more].concat(), Some(data))
     }
 
-    fn start_with(more: &[&str], data: Option<TempDir>) -> Self {
+    pub(crate) fn start_with(more: &[&str], data: Option<TempDir>) -> Self {
         let mut child = Command::new(binary().expect("the binary is built"))
             .args([
                 "server",
@@ -73,7 +73,10 @@ impl Server {
             child,
             rpc: text(&line["listening"]["rpc"]),
             page: format!("http://{}/", text(&line["listening"]["admin"])),
-            token: text(&line["admin_token"]),
+            token: match line["admin_token_file"].as_str() {
+                Some(path) => std::fs::read_to_string(path).expect("it is written").trim().to_owned(),
+                None => text(&line["admin_token"]),
+            },
             gossip: text(&line["listening"]["serf_lan"]),
             _data: data,
         }

@@ -57,7 +57,7 @@ fn a_call_is_seen_counted_and_a_connection_is_ended() {
     page.eval("document.getElementById('token').value = 'wrong'");
     click(&mut page, "document.getElementById('kill-do')");
     let why = page.until("document.getElementById('kill-error').innerText");
-    assert!(why.as_str().is_some_and(|why| why.contains("the token that the server printed")), "{why}");
+    assert!(why.as_str().is_some_and(|why| why.contains("the token of the admin listener")), "{why}");
     let refused = page.errors();
     assert!(refused.len() == 1 && refused[0].contains("403"), "{refused:?}");
     page.until(&format!("{conn} && 'still there'"));
@@ -210,4 +210,22 @@ fn the_leader_shows_its_indexes_and_the_follower_that_lags() {
     drop(replica);
     page.until("document.querySelector('#peers .lags')");
     assert_eq!(page.errors(), Vec::<String>::new());
+}
+
+#[test]
+fn with_acls_the_page_shows_nothing_until_it_is_given_a_token() {
+    const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+    let Some(mut browser) = Browser::start() else { return };
+    let acl =
+        format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
+    let server = Server::start_with(&["--dev", "--node", "guarded", "--hcl", &acl], None);
+    let mut page = browser.page();
+    page.open(&server.page);
+    page.until("!document.getElementById('login').hidden && document.getElementById('login-why').innerText.includes('agent:read')");
+    assert_eq!(page.eval("document.getElementById('who').innerText"), "");
+    page.eval(&format!("document.getElementById('acl-token').value = '{MANAGEMENT}'"));
+    click(&mut page, "document.querySelector('#login button')");
+    page.until(
+        "document.getElementById('login').hidden && document.getElementById('who').innerText.includes('guarded')",
+    );
 }

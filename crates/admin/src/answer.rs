@@ -1,5 +1,5 @@
 //! Responses to requests.
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
@@ -12,14 +12,15 @@ use hyper::{
     },
 };
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    Page, Source,
+    ANSWER_TIME_MAX, Page, Source,
+    access::{Caller, acl_token, gossip_permissions},
     events::{Feed, Subscription, snapshot_with_members},
     guard::{Denied, Guard},
     request::{BadBody, Endpoint, RouteError, find_endpoint, read_body},
-    serve::CONNS_LISTED_MAX,
+    serve::{CONNS_LISTED_MAX, stopped},
     view::{GossipRequest, Killed},
 };
 
@@ -41,42 +42,59 @@ pub(crate) struct Handler<S> {
     pub(crate) guard: Guard,
     pub(crate) page: Page,
     pub(crate) feed: Feed,
+    pub(crate) stopping: watch::Receiver<bool>,
 }
 
 impl<S: Source> Handler<S> {
     /// Answers a request. Failures are answers, too, with their status.
-    pub(crate) async fn answer(&self, request: Request<Incoming>) -> Result<Answer, Infallible> {
+    pub(crate) async fn answer(self: &Arc<Self>, request: Request<Incoming>) -> Result<Answer, Infallible> {
         let (head, body) = request.into_parts();
-        let answer = match self.authorize(&head.method, &head.uri, &head.headers) {
+        let answer = match self.authorize(&head.method, &head.uri, &head.headers).await {
             Err(refused) => refused.into(),
-            Ok(endpoint) => match read_body(body, endpoint.body_bytes_max()).await {
+            Ok((endpoint, caller)) => match read_body(body, endpoint.body_bytes_max()).await {
                 Err(BadBody::TooLong) => {
                     let text = format!("a body has at most {} bytes here\n", endpoint.body_bytes_max());
                     closing(plain(StatusCode::PAYLOAD_TOO_LARGE, text))
                 }
                 Err(BadBody::TooSlow) => closing(plain(StatusCode::REQUEST_TIMEOUT, "the body did not come\n")),
-                Ok(body) => timeout(endpoint.answer_time_max(), self.respond(endpoint, &body))
+                Ok(body) => timeout(endpoint.answer_time_max(), self.respond(endpoint, &caller, &head.headers, &body))
                     .await
-                    .unwrap_or_else(|_| plain(StatusCode::SERVICE_UNAVAILABLE, "the server did not answer in time\n")),
+                    .unwrap_or_else(|_| Refused::Late.into()),
             },
         };
         Ok(with_security_headers(answer))
     }
 
-    /// Returns the endpoint that a request's head names, if the client has access to it.
-    fn authorize(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Endpoint, Refused> {
+    /// Returns the endpoint that a request's head names and its caller, if the caller has access to the endpoint.
+    async fn authorize(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(Endpoint, Caller), Refused> {
         if *method != Method::GET && *method != Method::POST {
             return Err(Refused::RouteError(RouteError::Only("GET, POST")));
         }
         self.guard.admit(uri, headers).map_err(Refused::Denied)?;
         let endpoint = find_endpoint(method, uri.path()).map_err(Refused::RouteError)?;
-        if endpoint.is_for_changes() {
-            self.guard.permit(headers).map_err(Refused::Denied)?;
+        if endpoint.is_public() || self.guard.permit(headers).is_ok() {
+            return Ok((endpoint, Caller::default()));
         }
-        Ok(endpoint)
+        let token = acl_token(headers);
+        let resolved = timeout(ANSWER_TIME_MAX, self.source.authorizer(&token)).await.map_err(|_| Refused::Late)?;
+        let authorizer = resolved.map_err(Refused::Acl)?;
+        // Changes always take a secret, so that ACLs with a default policy of `allow` permit no more than a server without ACLs.
+        let has_secret = !token.is_empty() && authorizer.as_ref().is_some_and(|authorizer| !authorizer.is_anonymous());
+        if endpoint.is_for_changes() && !has_secret {
+            return Err(Refused::Denied(Denied::Token));
+        }
+        let caller = Caller(authorizer);
+        caller.require(endpoint.permission()).map_err(Refused::Acl)?;
+        Ok((endpoint, caller))
     }
 
-    async fn respond(&self, endpoint: Endpoint, body: &[u8]) -> Answer {
+    async fn respond(
+        self: &Arc<Self>,
+        endpoint: Endpoint,
+        caller: &Caller,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Answer {
         let source = &self.source;
         match endpoint {
             Endpoint::Page => self.page(),
@@ -86,7 +104,7 @@ impl<S: Source> Handler<S> {
                 with_status(json(&health), status)
             }
             Endpoint::Metrics => whole(EXPOSITION, source.metrics_text()),
-            Endpoint::Events => match self.feed.subscribe() {
+            Endpoint::Events => match self.subscribe(caller, headers) {
                 Some(events) => of_type(Response::new(Either::Right(events)), EVENTS),
                 None => plain(StatusCode::SERVICE_UNAVAILABLE, "too many watch already\n"),
             },
@@ -98,9 +116,9 @@ impl<S: Source> Handler<S> {
             Endpoint::Routes => json(&source.routes().await),
             Endpoint::Methods => json(&source.methods().await),
             Endpoint::Server => json(&source.server()),
-            Endpoint::Snapshot => json(&snapshot_with_members(source).await),
+            Endpoint::Snapshot => json(&snapshot_with_members(source, caller).await),
             Endpoint::Members { wan } => match source.members(wan).await {
-                Ok(members) => json(&members),
+                Ok(members) => json(&caller.filter(members)),
                 Err(why) => plain(StatusCode::NOT_FOUND, why + "\n"),
             },
             Endpoint::Servers => match source.servers().await {
@@ -111,7 +129,7 @@ impl<S: Source> Handler<S> {
                 Some(raft) => json(&raft),
                 None => plain(StatusCode::NOT_FOUND, "this server replicates nothing\n"),
             },
-            Endpoint::Gossip => self.gossip(body).await,
+            Endpoint::Gossip => self.gossip(caller, body).await,
             Endpoint::AgentToken => self.set_agent_token(body).await,
             Endpoint::Kill(id) if source.kill(id).await => {
                 tracing::info!(conn = id, "a connection is ended from the admin listener");
@@ -121,11 +139,30 @@ impl<S: Source> Handler<S> {
         }
     }
 
-    async fn gossip(&self, body: &[u8]) -> Answer {
+    /// Adds a subscriber of snapshots; `None`: there are too many already.
+    fn subscribe(self: &Arc<Self>, caller: &Caller, headers: &HeaderMap) -> Option<Subscription> {
+        if caller.0.is_none() {
+            return self.feed.subscribe();
+        }
+        let (subscription, feed) = self.feed.subscribe_filtered()?;
+        let (handler, mut stopping, token) = (Arc::clone(self), self.stopping.clone(), acl_token(headers));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = feed.run(&handler.source, &token) => {}
+                () = stopped(&mut stopping) => {}
+            }
+        });
+        Some(subscription)
+    }
+
+    async fn gossip(&self, caller: &Caller, body: &[u8]) -> Answer {
         let request: GossipRequest = match serde_json::from_slice(body) {
             Ok(request) => request,
             Err(error) => return plain(StatusCode::BAD_REQUEST, format!("this is no gossip request: {error}\n")),
         };
+        if let Err(denial) = caller.require(gossip_permissions(&request, &self.source.server().node)) {
+            return Refused::Acl(denial).into();
+        }
         tracing::info!(?request, "a gossip request came over the admin listener");
         match self.source.gossip(request).await {
             Ok(answer) => json(&answer),
@@ -153,16 +190,22 @@ impl<S: Source> Handler<S> {
     }
 }
 
-/// Reason for refusing a request, known from its head.
+/// Reason for refusing a request.
 enum Refused {
     Denied(Denied),
     RouteError(RouteError),
+    /// The ACL token is unknown or lacks a permission, as this text says.
+    Acl(String),
+    /// The source missed its time limit.
+    Late,
 }
 
 impl From<Refused> for Answer {
     fn from(refused: Refused) -> Self {
         match refused {
             Refused::Denied(denied) => plain(denied.status(), denied.text()),
+            Refused::Acl(why) => plain(StatusCode::FORBIDDEN, why + "\n"),
+            Refused::Late => plain(StatusCode::SERVICE_UNAVAILABLE, "the server did not answer in time\n"),
             Refused::RouteError(RouteError::Unknown) => plain(StatusCode::NOT_FOUND, "there is nothing here\n"),
             Refused::RouteError(RouteError::Only(allow)) => {
                 let mut answer = plain(StatusCode::METHOD_NOT_ALLOWED, format!("only {allow} here\n"));

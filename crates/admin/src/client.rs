@@ -85,12 +85,19 @@ impl ClientError {
 #[derive(Clone, Debug)]
 pub struct Client {
     address: Address,
+    token: Option<Token>,
 }
 
 impl Client {
     /// Makes a client of the listener at `address`.
     pub fn new(address: Address) -> Self {
-        Self { address }
+        Self { address, token: None }
+    }
+
+    /// Sets the token of all requests that are given none of their own: an ACL token, or the admin token.
+    #[must_use]
+    pub fn with_token(self, token: Token) -> Self {
+        Self { token: Some(token), ..self }
     }
 
     /// Address of the listener.
@@ -193,7 +200,7 @@ impl Client {
             Address::Tcp(address) => address.to_string(),
         };
         let mut request = Request::builder().method(method).uri(path).header(HOST, host).header(CONNECTION, "close");
-        if let Some(token) = token {
+        if let Some(token) = token.or(self.token.as_ref()) {
             request = request.header(TOKEN_HEADER, token.reveal());
         }
         let request = request.body(Full::new(body)).map_err(|error| self.broken(path, error))?;

@@ -1,4 +1,5 @@
-//! Event stream: one snapshot a second, made once for all subscribers, and only while there are any.
+//! Event stream: one snapshot a second, made once for all subscribers, and only while there are any. A subscriber with an ACL
+//! token has a feed of its own, since its snapshots are filtered.
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -16,7 +17,8 @@ use tokio::{
 };
 
 use crate::{
-    Source,
+    Permission, Source,
+    access::Caller,
     members::{Members, members},
     serve::ANSWER_TIME_MAX,
     view::{RaftView, Snapshot},
@@ -78,6 +80,16 @@ impl Feed {
         Some(Subscription { next: None, latest: Some(latest), _permit: permit, has_started: false })
     }
 
+    /// Adds a subscriber that gets none of the shared snapshots, but those of the returned feed; `None`: there are too many already.
+    pub(crate) fn subscribe_filtered(&self) -> Option<(Subscription, FilteredFeed)> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().ok()?;
+        let (sender, latest) = watch::channel(Latest::Nothing);
+        Some((
+            Subscription { next: None, latest: Some(latest), _permit: permit, has_started: false },
+            FilteredFeed(sender),
+        ))
+    }
+
     /// Makes the snapshots. Never ends; may be dropped at any moment.
     pub(crate) async fn run<S: Source>(&self, source: &S) {
         loop {
@@ -86,7 +98,7 @@ impl Feed {
                 self.wanted.notified().await;
             }
             // Without an answer subscribers keep the last snapshot, and see that it grows old.
-            if let Ok(snapshot) = timeout(ANSWER_TIME_MAX, snapshot_with_members(source)).await
+            if let Ok(snapshot) = timeout(ANSWER_TIME_MAX, snapshot_with_members(source, &Caller::default())).await
                 && let Ok(event) = event(&snapshot)
             {
                 self.latest.send_replace(Latest::Event(event));
@@ -101,6 +113,30 @@ impl Feed {
     }
 }
 
+/// Snapshots for one subscriber with an ACL token. Dropping the feed ends the subscription.
+pub(crate) struct FilteredFeed(watch::Sender<Latest>);
+
+impl FilteredFeed {
+    /// Makes snapshots until the subscriber is gone, or its token loses the permission. The token is resolved for each snapshot.
+    pub(crate) async fn run<S: Source>(self, source: &S, token: &str) {
+        let permitted_snapshot = || async {
+            let caller = Caller(source.authorizer(token).await.ok()?);
+            caller.require([Permission::AgentRead]).ok()?;
+            event(&snapshot_with_members(source, &caller).await).ok()
+        };
+        loop {
+            match timeout(ANSWER_TIME_MAX, permitted_snapshot()).await {
+                Ok(Some(event)) => drop(self.0.send_replace(Latest::Event(event))),
+                Ok(None) => return,
+                Err(_late) => {}
+            }
+            if timeout(SNAPSHOT_INTERVAL, self.0.closed()).await.is_ok() {
+                return;
+            }
+        }
+    }
+}
+
 /// A snapshot as it is sent. [`Snapshot`] has neither members nor Raft: programs make values of it, which one more field would break.
 #[derive(Debug, Serialize)]
 pub(crate) struct WithMembers {
@@ -112,9 +148,11 @@ pub(crate) struct WithMembers {
     raft: Option<RaftView>,
 }
 
-/// Makes a snapshot with the members of the gossip pools, within its bounds.
-pub(crate) async fn snapshot_with_members<S: Source>(source: &S) -> WithMembers {
-    WithMembers { snapshot: snapshot(source).await, members: members(source).await, raft: source.raft() }
+/// Makes a snapshot with the members of the gossip pools, within its bounds. It has only the members and the Raft state that `caller`
+/// may read.
+pub(crate) async fn snapshot_with_members<S: Source>(source: &S, caller: &Caller) -> WithMembers {
+    let raft = source.raft().filter(|_| caller.allows(Permission::OperatorRead));
+    WithMembers { snapshot: snapshot(source).await, members: members(source, caller).await, raft }
 }
 
 /// Makes a snapshot, within its bounds.

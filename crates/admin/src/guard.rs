@@ -2,7 +2,7 @@
 //!
 //! Every program of the machine can reach a loopback port, and so can every web page that a browser there shows. Pages
 //! are kept out by `Host` (a foreign name that resolves to the loopback is refused) and by `Origin`. Programs of other
-//! users may read, and may not change anything without the token.
+//! users may not change anything without a token. What they may read is up to the server's ACLs: see [`access`](crate::access).
 use hyper::{
     HeaderMap, StatusCode, Uri,
     header::{HOST, HeaderName, ORIGIN},
@@ -14,7 +14,7 @@ use crate::Token;
 pub const TOKEN_HEADER: &str = "X-Proconsul-Token";
 
 /// The same name in lower case, for lookups.
-static TOKEN: HeaderName = HeaderName::from_static("x-proconsul-token");
+pub(crate) static TOKEN: HeaderName = HeaderName::from_static("x-proconsul-token");
 
 /// Access rules of a listener.
 #[derive(Clone, Debug)]
@@ -46,7 +46,10 @@ impl Denied {
         match self {
             Self::Host => "Host must be 127.0.0.1, [::1] or localhost, with this listener's port\n",
             Self::Origin => "only this listener's own page may ask\n",
-            Self::Token => "this takes the token that the server printed at its start, in X-Proconsul-Token\n",
+            Self::Token => {
+                "this takes the token of the admin listener in X-Proconsul-Token: the server writes it to admin-token in its data \
+                 directory, or prints it with --dev. If ACLs are enabled, an ACL token is accepted too\n"
+            }
         }
     }
 }
@@ -87,10 +90,10 @@ impl Guard {
         }
     }
 
-    /// Checks that a request which was admitted may change something.
+    /// Checks that a request which was admitted comes from the server's owner, who may do everything.
     ///
     /// # Errors
-    /// It may not.
+    /// It came over TCP, without the admin token.
     pub(crate) fn permit(&self, headers: &HeaderMap) -> Result<(), Denied> {
         let Self::Loopback { token, .. } = self else { return Ok(()) };
         let mut told = headers.get_all(&TOKEN).iter();

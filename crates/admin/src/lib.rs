@@ -3,6 +3,7 @@
 //!
 #![doc = include_str!("../README.md")]
 
+mod access; // ACLs: the permission of each request
 mod answer; // responses to requests
 mod bind; // unix sockets with restricted access, and loopback ports
 mod events; // event stream: one snapshot a second, shared by all subscribers
@@ -23,6 +24,7 @@ pub mod view; // types of the JSON answers
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use events::EVERY;
 pub use {
+    access::{Authorizer, Permission},
     bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix},
     events::{CONNS_SHOWN_MAX, LATEST_SHOWN_MAX, NAME_CHARS_MAX, NAMES_SHOWN_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX},
     guard::TOKEN_HEADER,

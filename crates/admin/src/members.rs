@@ -3,6 +3,7 @@ use serde::Serialize;
 
 use crate::{
     Source,
+    access::Caller,
     events::{NAME_CHARS_MAX, truncate},
     view::{MemberStatus, MemberView},
 };
@@ -26,13 +27,14 @@ pub(crate) struct Members {
     members_total: u64,
 }
 
-/// Collects the members, within their bounds; `None`: the server has no gossip.
-pub(crate) async fn members<S: Source>(source: &S) -> Option<Members> {
+/// Collects the members that `caller` may read, within their bounds; `None`: the server has no gossip.
+pub(crate) async fn members<S: Source>(source: &S, caller: &Caller) -> Option<Members> {
     let mut members = source.members(false).await.ok()?;
     let here = source.server().datacenter;
     // A server may be in no pool between datacenters. Servers of its own datacenter are in both.
     let elsewhere = source.members(true).await.unwrap_or_default();
     members.extend(elsewhere.into_iter().filter(|member| member.tags.get("dc").is_none_or(|dc| *dc != here)));
+    let mut members = caller.filter(members);
     let members_total = members.len() as u64;
     members.sort_by_key(urgency);
     members.truncate(MEMBERS_SHOWN_MAX);

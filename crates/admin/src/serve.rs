@@ -50,8 +50,9 @@ impl Admin {
     /// Serves until `stop` is ready. Then answers in progress are finished, for at most [`DRAIN_TIME_MAX`], event streams are
     /// ended, and a unix socket's file is removed. Dropping the future ends everything at once.
     pub async fn serve<S: Source>(self, source: S, page: Page, stop: impl Future<Output = ()>) {
-        let handler = Arc::new(Handler { source, guard: self.guard, page, feed: Feed::new() });
         let stopping = watch::Sender::new(false);
+        let handler =
+            Arc::new(Handler { source, guard: self.guard, page, feed: Feed::new(), stopping: stopping.subscribe() });
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let mut open = JoinSet::new();
         {
@@ -129,7 +130,7 @@ async fn serve_one<S: Source>(io: Box<dyn Io>, handler: Arc<Handler<S>>, mut sto
 }
 
 /// Waits until the listener stops; its sender being gone is a stop, too.
-async fn stopped(stopping: &mut watch::Receiver<bool>) {
+pub(crate) async fn stopped(stopping: &mut watch::Receiver<bool>) {
     let _stop = stopping.wait_for(|stopping| *stopping).await;
 }
 

@@ -1,4 +1,7 @@
 //! Traits that supply the answers.
+use std::sync::Arc;
+
+use crate::Authorizer;
 use crate::view::{
     AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
     MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
@@ -87,6 +90,16 @@ pub trait Source: Send + Sync + 'static {
         request: AgentTokenRequest,
     ) -> impl Future<Output = Result<AgentTokenSet, String>> + Send {
         async { Err("this server has no ACLs".to_owned()) }
+    }
+
+    /// Resolves the ACL token of a request that came over TCP without the admin token; `token` is empty if the request has none.
+    /// `None`, the default: the server has no ACLs, so every client may read, and changes need the admin token.
+    ///
+    /// # Errors
+    /// The token is unknown, or cannot be resolved. The request is denied with this text.
+    #[expect(unused_variables, reason = "implementations need the name")]
+    fn authorizer(&self, token: &str) -> impl Future<Output = Result<Option<Arc<dyn Authorizer>>, String>> + Send {
+        async { Ok(None) }
     }
 
     /// Every metric, in Prometheus's text format 0.0.4.

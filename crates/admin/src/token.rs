@@ -3,7 +3,8 @@ use std::fmt;
 
 use uuid::Uuid;
 
-/// Token required for changes over the TCP admin listener; new at each start, when the server prints it.
+/// Secret for the TCP admin listener. The listener's own token is new at each start, and permits everything. A client may hold an ACL
+/// token in this type too.
 #[derive(Clone)]
 pub struct Token(Box<str>);
 

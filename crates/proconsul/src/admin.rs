@@ -9,7 +9,6 @@ use std::{future::Future, time::Duration};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use proconsul_admin::{
-    Token,
     client::ClientError,
     view::{ConnView, ResetView, SlowView, StreamView},
 };
@@ -17,7 +16,7 @@ use serde_json::json;
 use tokio::runtime;
 
 use self::{
-    listener::AdminListener,
+    listener::{AdminListener, TOKEN_HINT},
     lists::{PeerFilter, conn_cells, reset_cells, slow_cells, stream_cells},
 };
 use crate::print;
@@ -50,9 +49,6 @@ struct KillArguments {
     /// Number of the connection, as `proconsul conns` shows it.
     #[arg(value_parser = crate::number::whole::<u64>)]
     id: u64,
-    /// Admin token, which the server prints when it starts; not needed over its unix socket. Default: PROCONSUL_ADMIN_TOKEN.
-    #[arg(long, value_name = "TOKEN")]
-    token: Option<String>,
 }
 
 /// Arguments of `proconsul streams`.
@@ -89,10 +85,6 @@ pub(crate) struct TopArguments {
     /// Number of updates; the default is 1 without a terminal, and unlimited with one or with --json.
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]
     count: Option<u64>,
-    /// Admin token for ending connections, which the server prints when it starts; not needed over its unix socket. Default:
-    /// PROCONSUL_ADMIN_TOKEN.
-    #[arg(long, value_name = "TOKEN")]
-    token: Option<String>,
 }
 
 pub(crate) fn conns(arguments: &ConnsArguments, json: bool) -> Result<()> {
@@ -142,11 +134,7 @@ pub(crate) fn slow(arguments: &ListArguments, json: bool) -> Result<()> {
 
 pub(crate) fn top(arguments: &TopArguments, json: bool) -> Result<()> {
     let client = arguments.listener.client()?;
-    let watch = top::Watch {
-        interval: arguments.interval.max(top::INTERVAL_MIN),
-        count: arguments.count,
-        token: token(arguments.token.as_deref()),
-    };
+    let watch = top::Watch { interval: arguments.interval.max(top::INTERVAL_MIN), count: arguments.count };
     run(async {
         if json {
             top::json_lines(&client, &watch).await
@@ -167,8 +155,7 @@ impl ListArguments {
 
 fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()> {
     let client = listener.client()?;
-    let token = token(kill.token.as_deref());
-    let killed = run(async { client.kill(kill.id, token.as_ref()).await.map_err(explain) })?;
+    let killed = run(async { client.kill(kill.id, None).await.map_err(explain) })?;
     if !killed {
         bail!("there is no connection {} (`proconsul conns` lists them)", kill.id);
     }
@@ -178,12 +165,6 @@ fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()>
         print::line(&format!("ended connection {}", kill.id));
     }
     Ok(())
-}
-
-/// Token required for changes over TCP, from the flag or the environment.
-fn token(given: Option<&str>) -> Option<Token> {
-    let told = given.map(str::to_owned).or_else(|| std::env::var("PROCONSUL_ADMIN_TOKEN").ok());
-    told.filter(|told| !told.trim().is_empty()).map(|told| Token::told(&told))
 }
 
 fn get<T: serde::de::DeserializeOwned>(listener: &AdminListener, path: &str) -> Result<T> {
@@ -219,9 +200,7 @@ fn hint(error: &ClientError) -> &'static str {
             "; is the server running, and is this its admin listener? It says where that is when it starts: name it with \
              --admin or PROCONSUL_ADMIN"
         }
-        ClientError::Refused { status: 401 | 403, .. } => {
-            "; give the token with --token or PROCONSUL_ADMIN_TOKEN, or use the server's unix socket, which takes none"
-        }
+        ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,
         _ => "",
     }
 }

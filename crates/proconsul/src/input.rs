@@ -1,5 +1,6 @@
 //! Texts that commands take from a file, from the standard input or from a flag.
 use std::{
+    env,
     fs::File,
     io::{self, Read},
     path::Path,
@@ -24,6 +25,24 @@ pub(crate) fn inline_or_file(value: &str) -> Result<String> {
         Some(path) => file_or_stdin(Path::new(path)),
         None => Ok(value.to_owned()),
     }
+}
+
+/// Returns the ACL token of the environment: the content of the file `CONSUL_HTTP_TOKEN_FILE`, or else `CONSUL_HTTP_TOKEN`. That is
+/// the order of Consul's commands. `None`: neither gives one.
+///
+/// # Errors
+/// The file cannot be read, or the token is not UTF-8.
+pub(crate) fn token_from_environment() -> Result<Option<String>> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+    if let Some(path) = variable("CONSUL_HTTP_TOKEN_FILE") {
+        let text = file_or_stdin(Path::new(&path)).context("CONSUL_HTTP_TOKEN_FILE")?;
+        if !text.trim().is_empty() {
+            return Ok(Some(text.trim().to_owned()));
+        }
+    }
+    variable("CONSUL_HTTP_TOKEN")
+        .map(|token| token.into_string().ok().context("CONSUL_HTTP_TOKEN is not UTF-8"))
+        .transpose()
 }
 
 fn bounded(source: impl Read) -> Result<String> {

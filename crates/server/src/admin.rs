@@ -1,4 +1,5 @@
 //! Admin listeners of a server, and the data source behind them.
+mod acl; // ACL tokens on the TCP listener
 mod raft; // admin view of the server's place in its cluster
 mod views; // admin views of connections, streams, calls and routes
 
@@ -6,13 +7,14 @@ pub(crate) use views::millis;
 
 use std::{
     fmt,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt, stream};
 use proconsul_admin::{
-    Address, Admin, BindError, Listen, Page, Recorded, Source, Token,
+    Address, Admin, Authorizer, BindError, Listen, Page, Recorded, Source, Token,
     view::{
         AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
         MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
@@ -24,8 +26,12 @@ use proconsul_mux::{
     driver::{Entry, Registry},
 };
 use proconsul_netrpc::server::{Connection, Description};
-use proconsul_raft::Raft;
+use proconsul_raft::{
+    Raft,
+    storage::{FileSystem, write_durably},
+};
 use proconsul_router::Router;
+use proconsul_services::Services;
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -39,6 +45,9 @@ pub const DESCRIBE_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Maximum connections that describe their calls at a time.
 pub const DESCRIBED_AT_ONCE: usize = 256;
+
+/// Name of the file with the admin token, in the data directory.
+const TOKEN_FILE: &str = "admin-token";
 
 /// Answer of a server whose gossip is off.
 const NO_GOSSIP: &str = "this server has no gossip: ports.serf_lan is taken or off";
@@ -61,6 +70,7 @@ pub(crate) struct Facts {
     pub(crate) router: Option<Router>,
     /// Consensus; `None`: the server replicates nothing.
     pub(crate) raft: Option<Raft>,
+    pub(crate) services: Arc<Services>,
     pub(crate) agent_tokens: Arc<AgentTokens>,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
@@ -177,6 +187,10 @@ impl Source for AdminSource {
         Some(raft::view(raft, &known))
     }
 
+    async fn authorizer(&self, token: &str) -> Result<Option<Arc<dyn Authorizer>>, String> {
+        acl::authorizer(&self.0.services, token).await
+    }
+
     fn metrics_text(&self) -> String {
         self.0.recorded.as_ref().map(|recorded| recorded.metrics_text()).unwrap_or_default()
     }
@@ -227,8 +241,20 @@ impl Bound {
         Ok(Self { admins, token })
     }
 
-    /// Serves the listeners in tasks of their own.
-    pub(crate) fn serve(self, source: &AdminSource) -> Admins {
+    /// Writes the token to a file that only its owner can read, and returns the path; `None`: no listener takes a token.
+    fn write_token(&self, data_dir: &Path) -> Option<PathBuf> {
+        self.admins.iter().find(|admin| matches!(admin.address(), Address::Tcp(_)))?;
+        let path = data_dir.join(TOKEN_FILE);
+        // A full disk does not stop the start.
+        if let Err(error) = write_durably(&FileSystem, &path, format!("{}\n", self.token.reveal()).as_bytes()) {
+            tracing::warn!(%error, "the admin token was not written; use the admin socket, or an ACL token");
+        }
+        Some(path)
+    }
+
+    /// Serves the listeners in tasks of their own. `data_dir` gets the token's file.
+    pub(crate) fn serve(self, data_dir: Option<&Path>, source: &AdminSource) -> Admins {
+        let token_file = data_dir.and_then(|data_dir| self.write_token(data_dir));
         let stopping = watch::Sender::new(false);
         let addresses = self.admins.iter().map(|admin| admin.address().clone()).collect();
         let mut serving = JoinSet::new();
@@ -240,7 +266,7 @@ impl Bound {
                 let _gone = stopping.wait_for(|stopping| *stopping).await;
             }));
         }
-        Admins { addresses, token: self.token, stopping, serving }
+        Admins { addresses, token: self.token, token_file, stopping, serving }
     }
 }
 
@@ -248,6 +274,7 @@ impl Bound {
 pub(crate) struct Admins {
     pub(crate) addresses: Vec<Address>,
     pub(crate) token: Token,
+    pub(crate) token_file: Option<PathBuf>,
     stopping: watch::Sender<bool>,
     serving: JoinSet<()>,
 }

@@ -14,7 +14,7 @@ mod stats; // Status.RaftStats
 mod store_check; // comparison of the servers' stores
 mod transport; // Raft's connections to other servers
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use proconsul_gossip::{Event, Member, consul::ServerMeta};
@@ -90,6 +90,10 @@ impl Cluster {
 
     pub(crate) fn raft(&self) -> &Raft {
         self.replicated.raft()
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.config.data_dir
     }
 
     /// The cluster as gRPC services need it. `hold`: time for which a call waits for a leader.

@@ -112,8 +112,8 @@ pub enum PortAt {
 pub enum AdminAt {
     /// A unix socket, created at the start with mode 0600. Its clients need no token.
     Socket(PathBuf),
-    /// This port of 127.0.0.1; 0: the operating system chooses. Changes need the token. The server does not start if the port
-    /// is taken.
+    /// This port of 127.0.0.1; 0: the operating system chooses. Changes need a token, and with ACLs reads do too. The server
+    /// does not start if the port is taken.
     Loopback(u16),
     /// As [`Loopback`](Self::Loopback), but by default, not by request: if the port is taken, the server logs a warning and runs
     /// without it.

@@ -2,7 +2,7 @@
 mod reload; // configuration changes at run time
 mod start; // assembly of a server
 
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use proconsul_admin::{Address, Recorded, Token};
 use proconsul_gossip::Pool;
@@ -314,9 +314,14 @@ impl Server {
         &self.admins.addresses
     }
 
-    /// Token required for changes over the TCP admin listener; new at each start.
+    /// Token that permits everything over the TCP admin listener, whatever the ACLs say; new at each start.
     pub fn admin_token(&self) -> &Token {
         &self.admins.token
+    }
+
+    /// File with the [admin token](Self::admin_token), of mode 0600; `None`: the server has no data directory, or no TCP admin listener.
+    pub fn admin_token_file(&self) -> Option<&Path> {
+        self.admins.token_file.as_deref()
     }
 
     /// Stops the server. A leader first hands leadership over.

@@ -19,7 +19,7 @@ async fn members_in_trouble_come_first_and_servers_of_here_once() {
     ];
     let wan = vec![member("b.dc1", "dc1", Alive, &[]), member("b.dc2", "dc2", Failed, &["No answer."])];
     for (wan, expected) in [(Some(wan), "e b.dc2 d b c a"), (None, "e d b c a")] {
-        let shown = members(&TestSource { lan: Some(lan.clone()), wan, ..TestSource::default() })
+        let shown = members(&TestSource { lan: Some(lan.clone()), wan, ..TestSource::default() }, &Caller::default())
             .await
             .expect("there is gossip");
         let names: Vec<&str> = shown.members.iter().map(|member| member.name.as_str()).collect();
@@ -29,7 +29,7 @@ async fn members_in_trouble_come_first_and_servers_of_here_once() {
 
 #[tokio::test]
 async fn without_gossip_there_are_none() {
-    assert!(members(&TestSource::default()).await.is_none());
+    assert!(members(&TestSource::default(), &Caller::default()).await.is_none());
 }
 
 #[tokio::test]
@@ -38,7 +38,7 @@ async fn members_are_bounded_whatever_they_are_called() {
     let mut one = member(&long, &long, MemberStatus::Alive, &[long.as_str(); 3 * WHY_SHOWN_MAX]);
     one.tags.extend((0..20).map(|tag| (tag.to_string(), long.clone())));
     let source = TestSource { lan: Some(vec![one; 3 * MEMBERS_SHOWN_MAX]), ..TestSource::default() };
-    let shown = members(&source).await.expect("gossip");
+    let shown = members(&source, &Caller::default()).await.expect("gossip");
     assert_eq!((shown.members.len(), shown.members_total), (MEMBERS_SHOWN_MAX, 3 * MEMBERS_SHOWN_MAX as u64));
     for member in &shown.members {
         let longest = |texts: &mut dyn Iterator<Item = &String>| texts.map(|text| text.chars().count()).max();

@@ -217,24 +217,63 @@
     if (source) source.close();
     source = null;
   };
+  const update = (snapshot) => {
+    last = Date.now();
+    show(snapshot);
+    $("login").hidden = true;
+    link("live", "live");
+  };
+
+  // An EventSource can neither send a token nor tell why it was refused, so a page that needs a token polls.
+  let aclToken = "";
+  const poll = () => {
+    let timer = 0;
+    const own = { close: () => clearTimeout(timer) };
+    const once = async () => {
+      let [status, text] = [0, ""];
+      try {
+        const answer = await fetch("/v1/snapshot", { headers: { "X-Proconsul-Token": aclToken } });
+        [status, text] = [answer.status, await answer.text()];
+      } catch (error) {
+        // Reported below, as a lost connection.
+      }
+      if (source !== own) return;
+      if (status === 403) {
+        stop();
+        link("lost", "needs a token");
+        write($("login-why"), text);
+        $("login").hidden = false;
+        return;
+      }
+      timer = setTimeout(once, 1000);
+      if (status === 200) update(JSON.parse(text));
+      else link("lost", "no connection; trying again");
+    };
+    source = own;
+    once();
+  };
+  $("login").addEventListener("submit", (event) => {
+    event.preventDefault();
+    aclToken = $("token").value = $("acl-token").value.replace(/[^ -~]/g, "").trim();
+    start();
+  });
+
   const start = () => {
     stop();
     if (paused || document.hidden) return;
     link("", "connecting");
     last = Date.now();
+    if (aclToken) return poll();
     source = new EventSource("/events");
-    source.addEventListener("snapshot", (event) => {
-      last = Date.now();
-      show(JSON.parse(event.data));
-      link("live", "live");
+    source.addEventListener("snapshot", (event) => update(JSON.parse(event.data)));
+    source.addEventListener("error", () => {
+      link("lost", "no connection; trying again");
+      // A browser gives up for good when it is refused.
+      if (source && source.readyState === EventSource.CLOSED) poll();
     });
-    source.addEventListener("error", () => link("lost", "no connection; trying again"));
   };
   setInterval(() => {
-    if (!source) return;
-    // A browser gives up for good when it is refused.
-    if (source.readyState === EventSource.CLOSED) start();
-    else if (Date.now() - last > 5000) link("lost", "nothing new for " + span(Date.now() - last));
+    if (source && Date.now() - last > 5000) link("lost", "nothing new for " + span(Date.now() - last));
   }, 3000);
   document.addEventListener("visibilitychange", () => (document.hidden ? stop() : start()));
   $("pause").addEventListener("click", () => {

@@ -1,4 +1,4 @@
-//! Address of a server's admin listener.
+//! Address of a server's admin listener, and the token for it.
 use std::{
     net::{Ipv4Addr, SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
@@ -6,36 +6,61 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::Args;
-use proconsul_admin::{Address, client::Client};
+use proconsul_admin::{Address, Token, client::Client};
 
 use crate::{
     address::read,
     config::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET},
+    input::{file_or_stdin, token_from_environment},
 };
 
-/// Flag for the admin listener.
+/// Flags for the admin listener.
 #[derive(Debug, Args)]
 pub(crate) struct AdminListener {
     /// Admin listener of the server: HOST:PORT of the loopback (8310 if the port is left out), or the path of its socket or data
     /// directory. Default: PROCONSUL_ADMIN, or 127.0.0.1:8310.
     #[arg(long, value_name = "HOST:PORT|PATH", global = true)]
     admin: Option<String>,
+    /// ACL token, or the admin token; not needed over the unix socket. Default: PROCONSUL_ADMIN_TOKEN, or the ACL token of
+    /// CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN.
+    #[arg(long, value_name = "TOKEN", global = true, value_parser = |text: &str| Ok::<_, String>(Token::told(text)))]
+    token: Option<Token>,
+    /// File with that token, such as admin-token in the server's data directory.
+    #[arg(long, value_name = "FILE", global = true, conflicts_with = "token")]
+    token_file: Option<PathBuf>,
 }
 
 impl AdminListener {
     /// Client of the chosen listener.
     ///
     /// # Errors
-    /// The flag or the environment variable is no address.
+    /// The flag or the environment variable is no address, or the token cannot be read.
     pub(crate) fn client(&self) -> Result<Client> {
         let given = self.admin.clone().or_else(|| std::env::var("PROCONSUL_ADMIN").ok());
         let address = match given.filter(|given| !given.trim().is_empty()) {
             Some(given) => address(given.trim())?,
             None => Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, ADMIN_PORT_DEFAULT))),
         };
-        Ok(Client::new(address))
+        let token = if matches!(address, Address::Tcp(_)) { self.token()? } else { None };
+        Ok(token.into_iter().fold(Client::new(address), Client::with_token))
+    }
+
+    /// Token of the flags, or else of the environment.
+    fn token(&self) -> Result<Option<Token>> {
+        let admin_token = std::env::var("PROCONSUL_ADMIN_TOKEN").ok().filter(|token| !token.trim().is_empty());
+        let text = match (&self.token, &self.token_file, admin_token) {
+            (Some(token), ..) => token.reveal().to_owned(),
+            (None, Some(path), _) => file_or_stdin(path)?,
+            (None, None, Some(token)) => token,
+            (None, None, None) => token_from_environment()?.unwrap_or_default(),
+        };
+        Ok(Some(Token::told(&text)).filter(|token| !token.reveal().is_empty()))
     }
 }
+
+/// Advice after the listener has denied a request.
+pub(crate) const TOKEN_HINT: &str = "; give an ACL token with --token or CONSUL_HTTP_TOKEN, the admin token with --token-file or \
+    PROCONSUL_ADMIN_TOKEN, or use the server's unix socket (--admin DATA_DIR), which takes none";
 
 /// Parses an address in the forms that people write and servers print.
 fn address(text: &str) -> Result<Address> {

@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::Result;
-use proconsul_admin::{Token, client::Client, view::Snapshot};
+use proconsul_admin::{client::Client, view::Snapshot};
 
 pub(super) use screen::full_screen;
 
@@ -35,8 +35,6 @@ pub(super) struct Watch {
     pub(super) interval: Duration,
     /// Number of snapshots after which it ends.
     pub(super) count: Option<u64>,
-    /// Admin token, needed to end connections over TCP.
-    pub(super) token: Option<Token>,
 }
 
 /// Prints each snapshot as one line of JSON.

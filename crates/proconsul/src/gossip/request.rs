@@ -2,13 +2,12 @@
 use anyhow::{Context, Result};
 use clap::Args;
 use proconsul_admin::{
-    Token,
     client::ClientError,
     view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, MemberView, RoutedServerView},
 };
 use tokio::runtime;
 
-use crate::admin::listener::AdminListener;
+use crate::admin::listener::{AdminListener, TOKEN_HINT};
 use crate::exit::{ANSWERED_WITH_ERROR, NO_ANSWER};
 
 /// Flags for the admin listener and its token.
@@ -16,9 +15,6 @@ use crate::exit::{ANSWERED_WITH_ERROR, NO_ANSWER};
 pub(crate) struct AdminAccess {
     #[command(flatten)]
     listener: AdminListener,
-    /// Admin token, which the server prints when it starts; not needed over its unix socket. Default: PROCONSUL_ADMIN_TOKEN.
-    #[arg(long, value_name = "TOKEN")]
-    token: Option<String>,
 }
 
 impl AdminAccess {
@@ -27,7 +23,7 @@ impl AdminAccess {
     /// # Errors
     /// A [`Failure`], or a listener that is no address.
     pub(super) fn ask(&self, request: &GossipRequest) -> Result<GossipAnswer> {
-        wait(self.listener.client()?.gossip(request, self.token().as_ref()))
+        wait(self.listener.client()?.gossip(request, None))
     }
 
     /// Sets one of the server's own ACL tokens.
@@ -35,13 +31,8 @@ impl AdminAccess {
     /// # Errors
     /// A [`Failure`], or a listener that is no address.
     pub(crate) async fn set_agent_token(&self, request: &AgentTokenRequest) -> Result<AgentTokenSet> {
-        let answer = self.listener.client()?.set_agent_token(request, self.token().as_ref()).await;
+        let answer = self.listener.client()?.set_agent_token(request, None).await;
         Ok(answer.map_err(|cause| Failure::Client { cause })?)
-    }
-
-    fn token(&self) -> Option<Token> {
-        let token = self.token.clone().or_else(|| std::env::var("PROCONSUL_ADMIN_TOKEN").ok());
-        token.filter(|token| !token.trim().is_empty()).map(|token| Token::told(&token))
     }
 }
 
@@ -99,9 +90,7 @@ fn hint(error: &ClientError) -> &'static str {
             "; is the server running, and is this its admin listener? It says where that is when it starts: name it with \
              --admin or PROCONSUL_ADMIN"
         }
-        ClientError::Refused { status: 401 | 403, .. } => {
-            "; give the token with --token or PROCONSUL_ADMIN_TOKEN, or use the server's unix socket, which takes none"
-        }
+        ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,
         ClientError::TimedOut { .. } => "; the server's log may say why",
         _ => "",
     }

@@ -8,7 +8,10 @@ use serde_json::json;
 
 use crate::config::Clustered;
 
-/// Prints addresses and commands on the standard output. The admin token is printed nowhere else.
+/// Prints addresses and commands on the standard output.
+///
+/// The admin token is printed with `--dev` only. The output of any other server goes to a journal that others read, so it gets the path
+/// of the token's file instead.
 pub(super) fn announce(server: &Server, cluster: Option<&Clustered>, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
@@ -53,7 +56,8 @@ fn line(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
         },
         "advertised": server.advertised_address().to_string(),
         // Only the TCP port requires the token.
-        "admin_token": port.map(|_| server.admin_token().reveal()),
+        "admin_token": port.filter(|_| cluster.is_none()).map(|_| server.admin_token().reveal()),
+        "admin_token_file": server.admin_token_file().map(|path| path.display().to_string()),
         "node": server.node_name(),
         "datacenter": server.datacenter(),
         "cluster": cluster.map(|cluster| json!({
@@ -88,7 +92,10 @@ fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
     }
     if let Some(port) = port {
         writeln!(out, "  admin page    http://{port}/")?;
-        writeln!(out, "  admin token   {}  (to end connections there)", server.admin_token().reveal())?;
+        match server.admin_token_file() {
+            Some(path) => writeln!(out, "  admin token   in {}", path.display())?,
+            None => writeln!(out, "  admin token   {}  (permits everything there)", server.admin_token().reveal())?,
+        }
     }
     let at = at(if address.ip().is_unspecified() { server.advertised_address() } else { address });
     if let Some(cluster) = cluster {

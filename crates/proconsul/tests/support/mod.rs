@@ -42,9 +42,14 @@ pub(crate) const DEV: [&str; 13] = [
 pub(crate) fn proconsul() -> Command {
     let mut command = Command::new(BINARY);
     command.stdin(Stdio::null());
-    for name in
-        ["RUST_LOG", "CONSUL_HTTP_TOKEN", "PROCONSUL_ADMIN", "PROCONSUL_ADMIN_TOKEN", "PROCONSUL_MIXED_CLUSTER_ROLE"]
-    {
+    for name in [
+        "RUST_LOG",
+        "CONSUL_HTTP_TOKEN",
+        "CONSUL_HTTP_TOKEN_FILE",
+        "PROCONSUL_ADMIN",
+        "PROCONSUL_ADMIN_TOKEN",
+        "PROCONSUL_MIXED_CLUSTER_ROLE",
+    ] {
         command.env_remove(name);
     }
     command

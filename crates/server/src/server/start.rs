@@ -237,26 +237,30 @@ impl Server {
             }));
         let left = Arc::new(Notify::new());
         let agent_tokens = AgentTokens::new(&services);
-        let admins = bound.serve(&AdminSource::new(Facts {
-            node: config.node_name.clone(),
-            datacenter: config.datacenter.clone(),
-            rpc_address: rpc_address.to_string(),
-            since,
-            port: Arc::clone(&port),
-            registry: Arc::clone(&registry),
-            slow: Arc::clone(&slow),
-            gossip: pools.as_ref().map(|pools| AskedPools {
-                pools: Arc::clone(pools),
-                cluster: cluster.clone(),
+        let admins = bound.serve(
+            cluster.as_deref().map(Cluster::data_dir),
+            &AdminSource::new(Facts {
                 node: config.node_name.clone(),
                 datacenter: config.datacenter.clone(),
-                left: Arc::clone(&left),
+                rpc_address: rpc_address.to_string(),
+                since,
+                port: Arc::clone(&port),
+                registry: Arc::clone(&registry),
+                slow: Arc::clone(&slow),
+                gossip: pools.as_ref().map(|pools| AskedPools {
+                    pools: Arc::clone(pools),
+                    cluster: cluster.clone(),
+                    node: config.node_name.clone(),
+                    datacenter: config.datacenter.clone(),
+                    left: Arc::clone(&left),
+                }),
+                router,
+                raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
+                services: Arc::clone(&services),
+                agent_tokens: Arc::clone(&agent_tokens),
+                recorded,
             }),
-            router,
-            raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
-            agent_tokens: Arc::clone(&agent_tokens),
-            recorded,
-        }));
+        );
         let background_tasks = vec![
             leading,
             tokio::spawn(Arc::clone(&services.acl).run(Arc::clone(&context))),

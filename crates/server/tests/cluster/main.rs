@@ -1,5 +1,6 @@
 //! Clusters of servers with data directories, in one process.
 mod acl_replication; // ACL records in two datacenters
+mod admin_acl; // ACLs on the admin listeners
 mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
 mod connect; // the certificate authority

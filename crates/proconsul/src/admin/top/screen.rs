@@ -80,7 +80,7 @@ async fn show(mut terminal: DefaultTerminal, client: &Client, watch: &Watch, mut
                 Some(Event::Key(key)) => match state.on_key(key) {
                     Action::Quit => return Ok(()),
                     Action::Kill(id) => pending = Some(Box::pin(async move {
-                        Answer::Killed(id, client.kill(id, watch.token.as_ref()).await)
+                        Answer::Killed(id, client.kill(id, None).await)
                     })),
                     Action::Refresh if pending.is_none() => pending = Some(snapshot(client)),
                     Action::Refresh | Action::Nothing => {}

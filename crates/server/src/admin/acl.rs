@@ -1,0 +1,55 @@
+//! ACL tokens on the TCP admin listener.
+use std::sync::Arc;
+
+use proconsul_admin::{Authorizer, Permission};
+use proconsul_msgpack::GoStr;
+use proconsul_services::{Access, Rights, Services};
+use proconsul_structs::Token;
+
+/// Permissions of a token on the server `node`.
+struct TokenAuthorizer {
+    rights: Rights,
+    node: GoStr,
+}
+
+/// Resolves a token; `None`: ACLs are disabled. A request without a token has `acl.tokens.default`, as on Consul's HTTP API.
+pub(super) async fn authorizer(services: &Services, token: &str) -> Result<Option<Arc<dyn Authorizer>>, String> {
+    if !services.features.acl.enabled {
+        return Ok(None);
+    }
+    let token = if token.is_empty() { services.acl.tokens().default.clone() } else { Token::new(token) };
+    let rights = services.context.rights(Some(&token)).await.map_err(|fault| fault.to_string())?;
+    Ok(Some(Arc::new(TokenAuthorizer { rights, node: services.context.node.clone() })))
+}
+
+impl TokenAuthorizer {
+    fn with_access<T>(&self, permission: Permission<'_>, decide: impl FnOnce(Access<'_>) -> T) -> T {
+        match permission {
+            Permission::AgentRead => decide(Access::AgentRead(&self.node)),
+            Permission::AgentWrite => decide(Access::AgentWrite(&self.node)),
+            Permission::NodeRead(node) => decide(Access::NodeRead(&node.into())),
+            Permission::OperatorRead => decide(Access::OperatorRead),
+            Permission::OperatorWrite => decide(Access::OperatorWrite),
+            Permission::KeyringRead => decide(Access::KeyringRead),
+            Permission::KeyringWrite => decide(Access::KeyringWrite),
+            Permission::EventWrite(name) => decide(Access::EventWrite(&name.into())),
+            // A permission that is not mapped above is granted to management tokens only.
+            _ => decide(Access::AclWrite),
+        }
+    }
+}
+
+impl Authorizer for TokenAuthorizer {
+    fn allows(&self, permission: Permission<'_>) -> bool {
+        self.with_access(permission, |access| self.rights.allows(access))
+    }
+
+    fn denial(&self, permission: Permission<'_>) -> String {
+        let denial = self.with_access(permission, |access| self.rights.demand(access)).err();
+        denial.map(|fault| fault.to_string()).unwrap_or_default()
+    }
+
+    fn is_anonymous(&self) -> bool {
+        self.rights.is_anonymous()
+    }
+}
