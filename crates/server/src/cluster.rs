@@ -1,6 +1,7 @@
 //! A server that keeps its data and replicates it.
 mod chunks; // large entries in pieces
 mod config; // configuration
+pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
 mod lane; // threads apart from calls
 mod leader_channel; // gRPC calls for the leader
 mod leadership; // start and end of the leader's duties
@@ -39,7 +40,10 @@ use self::{
     leader_channel::LeaderChannels,
     membership::{Membership, Parts},
 };
-pub(crate) use self::{node_id::node_id, replicated::Replicated};
+pub(crate) use self::{
+    node_id::{NodeIdentity, canonical_id},
+    replicated::Replicated,
+};
 use crate::{duties::Duties, gossip::Pools};
 
 /// Gossip tag of proconsul's servers; its value is their version.
@@ -54,6 +58,7 @@ pub(crate) struct Cluster {
     pub(crate) membership: Arc<Membership>,
     config: ClusterConfig,
     here: Here,
+    identity: NodeIdentity,
     store: Arc<Store>,
     pools: Arc<Pools>,
     /// ACLs are on.
@@ -69,6 +74,7 @@ impl Cluster {
         replicated: Replicated,
         config: ClusterConfig,
         here: Here,
+        identity: NodeIdentity,
         store: Arc<Store>,
         pools: Arc<Pools>,
         acls: bool,
@@ -85,7 +91,7 @@ impl Cluster {
             datacenter: here.datacenter.clone(),
         });
         let (to_duties, refusal) = Default::default();
-        Arc::new(Self { replicated, membership, config, here, store, pools, acls, to_duties, refusal })
+        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_duties, refusal })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -111,6 +117,7 @@ impl Cluster {
             Box::pin(self.lead(&duties)),
             Box::pin(self.keep_own_node(&own, &duties.services)),
             self.replicated.machine.checkpoints.expire(),
+            data_dir::keep_marked(self.data_dir()),
         );
     }
 

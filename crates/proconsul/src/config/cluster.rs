@@ -17,6 +17,9 @@ use super::{
 /// Largest `performance.raft_multiplier`.
 const MULTIPLIER_MAX: u32 = 10;
 
+/// Smallest `server_rejoin_age_max`. A server records only once an hour that it runs.
+const REJOIN_AGE_MIN: Duration = Duration::from_secs(6 * 3600);
+
 /// Purpose for which a configuration is read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -276,6 +279,13 @@ pub(super) fn raft_protocol(to: &mut Settings, value: &Value) -> Result<(), Stri
 
 pub(super) fn store_check_interval(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.cluster_config().store_check_interval = to.time(value)?;
+    Ok(())
+}
+
+pub(super) fn rejoin_age_max(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let age = to.time(value)?;
+    to.invalid((age < REJOIN_AGE_MIN).then(|| format!("is {:?}: it cannot be less than 6h", text(value))));
+    to.cluster_config().rejoin_age_max = age;
     Ok(())
 }
 

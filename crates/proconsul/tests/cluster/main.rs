@@ -8,6 +8,7 @@ mod disk; // a full disk and damaged files
 mod entries; // config and intention commands
 mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum
+mod identity; // ids, and starts that must not happen
 mod metrics; // metrics of clusters
 mod operator; // operator commands and doctor
 mod peering; // peering commands

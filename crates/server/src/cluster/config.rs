@@ -31,6 +31,8 @@ pub struct ClusterConfig {
     pub store_check_interval: Duration,
     /// `performance.leave_drain_time`: time for which a server still answers after it has left.
     pub leave_drain_time: Duration,
+    /// `server_rejoin_age_max`: a server that was offline for longer does not start.
+    pub rejoin_age_max: Duration,
     /// The `autopilot` block. A cluster's first leader stores it; later, the stored one counts.
     pub autopilot: AutopilotConfig,
 }
@@ -74,6 +76,7 @@ impl ClusterConfig {
             trailing_logs: 10_240,
             store_check_interval: Duration::from_secs(300),
             leave_drain_time: Duration::from_secs(5),
+            rejoin_age_max: Duration::from_secs(7 * 24 * 3600),
             autopilot: proconsul_services::autopilot::default_config(),
         }
     }

@@ -31,8 +31,15 @@ impl Cluster {
         if let Some(reason) = self.membership.withholds_stats() {
             return Err(Fault::answer(reason));
         }
+        // No leader asks a server that has none, so this refusal reaches `doctor cluster` only.
+        let view = self.raft().view();
+        if view.leader.is_none()
+            && let Some(mismatch) = self.identity.mismatch(&view.configuration)
+        {
+            return Err(Fault::answer(mismatch));
+        }
         let last_contact = match self.replicated.log.last_contact() {
-            _ if self.raft().view().role == Role::Leader => "0".into(),
+            _ if view.role == Role::Leader => "0".into(),
             None => "never".into(),
             Some(since) => GoDuration::from(since).to_string().into(),
         };

@@ -15,6 +15,7 @@ use tokio::{
 };
 
 use super::point::point;
+use crate::cluster::canonical_id;
 
 /// Interval at which all members are compared with the catalog.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
@@ -96,10 +97,14 @@ impl Leader {
             return;
         }
         let versions = member.versions;
+        let mut tags = (*member.tags).clone();
+        if let Some(id) = tags.get_mut("id") {
+            *id = canonical_id(id);
+        }
         let member = members::Member {
             name: member.name.to_string(),
             address: member.address,
-            tags: (*member.tags).clone(),
+            tags,
             status,
             protocol: [versions.min, versions.max, versions.current],
         };

@@ -1,5 +1,5 @@
 //! Assembly of a server at its start.
-use std::{net::SocketAddr, sync::Arc, time::Instant};
+use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use proconsul_client::Options as CallOptions;
 use proconsul_grpc::{Deps, OtherDatacenters, Surfaces};
@@ -23,7 +23,7 @@ use crate::{
     admin::{AdminSource, Bound, Facts},
     agent_network::AgentNetwork,
     agent_tokens::{AgentTokens, with_persisted},
-    cluster::{Cluster, Replicated, node_id},
+    cluster::{Cluster, NodeIdentity, Replicated, canonical_id, data_dir},
     duties::Duties,
     forwarding::{Forward, Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
     founding::{self, OwnNode},
@@ -56,16 +56,22 @@ impl Server {
         let grpc_ports = GrpcPorts::bind(&config)?;
         let grpc_addresses = grpc_ports.addresses();
         let advertised = SocketAddr::new(config.advertise.lan(rpc_address.ip()), rpc_address.port());
-        let id = match &cluster {
-            Some(cluster) => node_id(&FileSystem, &cluster.data_dir, config.node_id.as_deref())
-                .map_err(|source| StartError::Raft { source: source.into() })?,
-            None => config.node_id.clone().unwrap_or_else(|| Uuid::new_v4().to_string()),
+        let unusable = |source: io::Error| StartError::Raft { source: source.into() };
+        let identity = cluster.as_ref().map(|cluster| {
+            data_dir::check_rejoin_age(&cluster.data_dir, cluster.rejoin_age_max)?;
+            NodeIdentity::load(&FileSystem, &cluster.data_dir, config.node_id.as_deref(), advertised.to_string())
+        });
+        let identity = identity.transpose().map_err(unusable)?;
+        let id = match &identity {
+            Some(identity) => identity.id.clone(),
+            None => config.node_id.as_deref().map_or_else(|| Uuid::new_v4().to_string(), canonical_id),
         };
+        let catalog_id = canonical_id(&id);
         let restore = config.restore.take();
         let here = Here { datacenter: config.datacenter.clone(), node: config.node_name.clone() };
         let own_node = OwnNode {
             node: &here.node,
-            id: &id,
+            id: &catalog_id,
             meta: &config.node_meta,
             datacenter: &here.datacenter,
             bound: rpc_address,
@@ -85,6 +91,12 @@ impl Server {
             (Some(cluster), None) => {
                 let own = proconsul_raft::Server { id: id.clone(), address: advertised.to_string(), voter: true };
                 let replicated = Replicated::start(cluster, own, &here.datacenter, &store, &tls).await?;
+                data_dir::mark(cluster.data_dir.clone()).await;
+                if let Some(Err(error)) = identity.as_ref().map(|it| it.check(&replicated.raft().view().configuration))
+                {
+                    replicated.raft().shutdown().await;
+                    return Err(unusable(error));
+                }
                 (Arc::clone(&replicated.log) as _, Some(replicated), Stock::Replicated)
             }
             (None, Some(snapshot)) => {
@@ -115,10 +127,16 @@ impl Server {
         };
         let (pools, events) = started.map(|(pools, events)| (Arc::new(pools), events)).unzip();
         let router = pools.as_ref().map(|pools| pools.router.clone());
-        let cluster = match (replicated.zip(cluster), &pools) {
-            (Some((replicated, cluster)), Some(pools)) => {
-                Some(Cluster::new(replicated, cluster, here.clone(), Arc::clone(&store), Arc::clone(pools), acls))
-            }
+        let cluster = match (replicated.zip(cluster).zip(identity), &pools) {
+            (Some(((replicated, cluster), identity)), Some(pools)) => Some(Cluster::new(
+                replicated,
+                cluster,
+                here.clone(),
+                identity,
+                Arc::clone(&store),
+                Arc::clone(pools),
+                acls,
+            )),
             (Some(_), None) => return Err(StartError::NoGossip),
             (None, _) => None,
         };

@@ -215,7 +215,10 @@ pub(in crate::config) static TOP: Keys = Keys(&[
         .sets(|to, value| addresses::store(to, "serf_wan", value), "the same for `ports.serf_wan`"),
     key("server", Bool).default("true").sets(set::server_mode, "server mode of the agent: always on here. If it is set, only `bootstrap` or `bootstrap_expect` found a cluster"),
     key("server_name", Text),
-    key("server_rejoin_age_max", Duration).default("168h"),
+    key("server_rejoin_age_max", Duration).default("168h").sets(
+        cluster::rejoin_age_max,
+        "a server that was offline for longer [does not start](data-directory.md#faults); at least 6h",
+    ),
     key("service", Table(&SERVICE)),
     key("services", Tables(&SERVICE)),
     key("session_ttl_min", Duration)

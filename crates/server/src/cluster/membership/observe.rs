@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Membership;
-use crate::cluster::VERSION_TAG;
+use crate::cluster::{VERSION_TAG, canonical_id};
 
 /// Time that a server has to answer a method of `Status`: Consul's for stats.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,8 +102,11 @@ impl Membership {
         let (followers, snapshot) = (self.parts.raft.progress().followers, self.parts.store.snapshot());
         let peers = view.configuration.servers.iter().map(|server| {
             let contact = followers.iter().find(|it| it.id == server.id).and_then(|it| it.last_contact);
-            let (_, node) =
-                snapshot.node_by_id(proconsul_state::Peer::LOCAL, server.id.as_bytes(), &mut WatchSet::off());
+            let (_, node) = snapshot.node_by_id(
+                proconsul_state::Peer::LOCAL,
+                canonical_id(&server.id).as_bytes(),
+                &mut WatchSet::off(),
+            );
             Peer {
                 id: server.id.clone(),
                 address: server.address.clone(),
