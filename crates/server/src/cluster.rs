@@ -1,4 +1,5 @@
 //! A server that keeps its data and replicates it.
+mod acl_mismatch; // servers that disagree on `acl.enabled`
 mod chunks; // large entries in pieces
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
@@ -27,10 +28,7 @@ use proconsul_services::members::Here;
 use proconsul_state::Store;
 use proconsul_structs::catalog::RegisterRequest;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    sync::{mpsc, watch},
-    time::sleep,
-};
+use tokio::{sync::mpsc, time::sleep};
 
 pub use self::{
     config::{Bootstrap, ClusterConfig, MixedRole},
@@ -65,8 +63,6 @@ pub(crate) struct Cluster {
     acls: bool,
     /// Way of the pool's events to the leader's duties.
     to_duties: Mutex<Option<mpsc::Sender<Event>>>,
-    /// Reason why this server must not be part of its cluster.
-    refusal: watch::Sender<Option<String>>,
 }
 
 impl Cluster {
@@ -90,8 +86,8 @@ impl Cluster {
             node: here.node.clone(),
             datacenter: here.datacenter.clone(),
         });
-        let (to_duties, refusal) = Default::default();
-        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_duties, refusal })
+        let to_duties = Mutex::default();
+        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_duties })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -117,20 +113,21 @@ impl Cluster {
             Box::pin(self.lead(&duties)),
             Box::pin(self.keep_own_node(&own, &duties.services)),
             self.replicated.machine.checkpoints.expire(),
+            self.report_acl_mismatch(),
             data_dir::keep_marked(self.data_dir()),
         );
     }
 
     async fn follow_pool(&self, mut events: mpsc::Receiver<Event>) {
         let mut views = self.raft().watch();
-        self.servers_changed().await;
+        self.servers_changed();
         loop {
             tokio::select! {
-                Ok(()) = views.changed() => self.servers_changed().await,
+                Ok(()) = views.changed() => self.servers_changed(),
                 Some(event) = events.recv() => {
                     let Event::Member(_, member) = &event else { continue };
                     if ServerMeta::of(member).is_some() {
-                        self.servers_changed().await;
+                        self.servers_changed();
                         self.membership.members_changed();
                     }
                     if let Some(duties) = &*self.to_duties.lock() {
@@ -148,35 +145,22 @@ impl Cluster {
         self.pools.lan.members_with_tag("role", "consul")
     }
 
-    async fn servers_changed(&self) {
-        let (servers, view) = (self.servers(), self.raft().view());
-        self.replicated.addresses.set(servers.iter().filter_map(ServerMeta::of));
-        // Only the cluster that this server gets its data from counts, so that no stray member stops a running one.
-        let is_source = |server: &Member| match &view.leader {
-            Some(leader) => leader.id == server.tag("id"),
-            None => view.configuration.servers.is_empty(),
-        };
-        if let Some(server) = servers.iter().find(|server| !self.acls && server.tag("acls") == "1" && is_source(server))
-        {
-            self.refusal.send_replace(Some(format!(
-                "server {} of this datacenter has ACLs enabled, and this one has not: it would give the \
-                 cluster's data to everybody. Give it the acl block of the others",
-                server.name
-            )));
-            self.raft().shutdown().await;
-        }
+    fn servers_changed(&self) {
+        self.replicated.addresses.set(self.servers().iter().filter_map(ServerMeta::of));
     }
 
     /// Waits until this server cannot go on, and returns the reason.
     pub(crate) async fn failed(&self) -> String {
-        let (mut views, mut refusals) = (self.raft().watch(), self.refusal.subscribe());
-        let failure =
-            async { Some(views.wait_for(|view| view.failure.is_some()).await.ok()?.failure.as_ref()?.to_string()) };
-        let refusal = async { refusals.wait_for(Option::is_some).await.ok()?.clone() };
-        tokio::select! {
-            Some(reason) = failure => reason,
-            Some(reason) = refusal => reason,
-            else => std::future::pending().await,
+        let failure = self
+            .raft()
+            .watch()
+            .wait_for(|view| view.failure.is_some())
+            .await
+            .ok()
+            .and_then(|view| view.failure.clone());
+        match failure {
+            Some(reason) => reason.to_string(),
+            None => std::future::pending().await,
         }
     }
 

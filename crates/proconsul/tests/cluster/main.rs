@@ -1,5 +1,6 @@
 //! Clusters of real processes on the loopback, with their data on disk.
 mod acl_commands; // proconsul acl
+mod acl_rollout; // ACLs turned on and off one server at a time
 mod admin_token; // tokens of the commands that use the admin listener
 mod calls; // reads and writes of keys, and a load of them
 mod connect; // proconsul connect ca
