@@ -52,3 +52,9 @@ pub use stream_resets::RESETS_KEPT;
 
 /// Version of Consul that this server is compatible with and reports as its own. Clients choose their requests by it.
 pub const CONSUL_VERSION: &str = "1.21.4";
+
+/// Returns whether a Consul version, or a gossip tag `build`, is of a later release series than [`CONSUL_VERSION`].
+pub fn is_newer_consul(build: &str) -> bool {
+    let series = |text| proconsul_gossip::consul::build_version(text).map(|version| (version.0, version.1));
+    series(build) > series(CONSUL_VERSION)
+}

@@ -1,8 +1,8 @@
 //! Duties of a Consul leader that this server lacks, and the signs by which a store shows that its cluster uses them.
 //!
-//! Source: Consul 1.21.4, `agent/consul/leader*.go`.
+//! Source: Consul 1.21.4, `agent/consul/leader*.go`; for later versions, their release notes.
 use proconsul_state::{Tables, WatchSet};
-use proconsul_structs::connect_ca::CaConfiguration;
+use proconsul_structs::{acl::AclAuthMethod, connect_ca::CaConfiguration};
 
 use crate::connect;
 
@@ -28,6 +28,27 @@ pub static LACKING: &[Duty] = &[
         consequence: "no certificate is signed",
         is_used: |tables| has_authority(tables, |config| config.provider == "consul" && !connect::is_supported(config)),
     },
+    Duty {
+        name: "cluster-wide rate limits",
+        consequence: "the config entry rate-limit of Consul 2.0 is kept, and not enforced",
+        is_used: |tables| has_entries(tables, "rate-limit"),
+    },
+    Duty {
+        name: "inference gateways",
+        consequence: "the config entries inference-gateway of Consul 2.1 are kept, and have no effect",
+        is_used: |tables| has_entries(tables, "inference-gateway"),
+    },
+    Duty {
+        name: "OIDC auth methods",
+        consequence: "no login by them succeeds",
+        is_used: |tables| {
+            tables
+                .records::<AclAuthMethod>(&mut WatchSet::off())
+                .1
+                .iter()
+                .any(|method| method.method_type.to_string() == "oidc")
+        },
+    },
 ];
 
 /// Lists the duties that this server lacks and the cluster uses. They are the same in a secondary datacenter.
@@ -37,6 +58,10 @@ pub fn missing(tables: &Tables, _secondary: bool) -> Vec<&'static Duty> {
 
 fn has_authority(tables: &Tables, matches: impl Fn(&CaConfiguration) -> bool) -> bool {
     tables.records::<CaConfiguration>(&mut WatchSet::off()).1.iter().any(|config| matches(config))
+}
+
+fn has_entries(tables: &Tables, kind: &str) -> bool {
+    !tables.config_entries_of_kind(kind.as_bytes(), &mut WatchSet::off()).1.is_empty()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `proconsul doctor cluster`: asks a cluster, ours or Consul's, about its servers and its data. It changes nothing.
 mod diagnose; // from facts to findings
+mod versions; // versions of Consul, and features of newer ones
 
 use std::{
     io::{self, Read},
@@ -11,17 +12,21 @@ use clap::Args;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::client::CallError;
 use proconsul_services::duties::{self, Duty};
+use proconsul_state::Snapshot;
 use proconsul_structs::{
+    acl::AclPolicyBatchGetRequest,
     catalog::ServiceSpecificRequest,
-    methods::{catalog, operator, status},
+    methods::{acl, catalog, operator, status},
     operator::{AutopilotServerHealth, RaftServer},
     query::DcSpecificRequest,
     snapshot::SnapshotOp,
     status::EmptyReadRequest,
 };
+use proconsul_types::WireText;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
 
+use self::versions::{Agent, NewerAddresses};
 use super::{Unhealthy, finding::Severity, report};
 use crate::{operator::Remote, print, snapshot::stream::Stream};
 
@@ -38,7 +43,7 @@ pub(crate) struct Arguments {
     /// The servers' primary_datacenter, which changes no finding.
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
-    /// Do not look for a leader's duties, for which all data is downloaded into memory.
+    /// Do not look for a leader's duties and features of newer versions, for which all data is downloaded into memory.
     #[arg(long, conflicts_with = "primary_datacenter")]
     no_duties: bool,
 }
@@ -49,6 +54,11 @@ struct Facts {
     peers: Vec<Peer>,
     /// Duties that the cluster uses and proconsul lacks; `None`: not known.
     duties: Option<Vec<&'static Duty>>,
+    /// Servers and client agents whose version is known.
+    agents: Vec<Agent>,
+    newer_addresses: NewerAddresses,
+    /// Failure of the question to the server of the command line, which is asked only if it knows no leader.
+    own_failure: Option<Failure>,
     /// Errors of questions that were not answered.
     unanswered: Vec<String>,
 }
@@ -61,6 +71,8 @@ struct Peer {
     health: Option<AutopilotServerHealth>,
     /// Failure of the question to the server itself.
     failure: Option<Failure>,
+    /// It has ACLs enabled; `None`: it did not answer.
+    acls: Option<bool>,
 }
 
 enum Failure {
@@ -77,6 +89,17 @@ impl Peer {
 
     fn is_healthy(&self) -> bool {
         self.health.as_ref().is_some_and(|health| health.healthy)
+    }
+
+    /// Time since it heard the leader, in words.
+    fn last_contact(&self) -> Option<String> {
+        self.stats()
+            .map(|stats| if self.never_heard_leader() { "never".to_owned() } else { stats.last_contact.to_string() })
+    }
+
+    /// Autopilot reports a negative time for a server that has heard no leader since its start.
+    fn never_heard_leader(&self) -> bool {
+        self.stats().is_some_and(|stats| stats.last_contact.0 < 0)
     }
 
     /// The leader's figures, if the server ever told it any.
@@ -113,8 +136,11 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let mut facts = runtime.block_on(examine(&arguments.remote))?;
     if !arguments.no_duties && facts.leader().is_some() {
-        match missing_duties(&runtime, arguments) {
-            Ok(duties) => facts.duties = Some(duties),
+        match download(&runtime, arguments) {
+            Ok((snapshot, is_secondary)) => {
+                facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));
+                facts.newer_addresses = NewerAddresses::of(&snapshot.tables);
+            }
             Err(error) => facts.unanswered.push(format!("the leader's duties are not known: {error:#}")),
         }
     }
@@ -127,6 +153,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
             "servers": facts.peers.iter().map(|peer| peer_json(&facts, peer)).collect::<Value>(),
             "failure_tolerance": facts.tolerance(),
             "missing_duties": facts.duties.as_ref().map(|duties| duties.iter().map(|duty| duty.name).collect::<Value>()),
+            "versions": {"servers": versions::counts(&facts.agents, true), "agents": versions::counts(&facts.agents, false)},
             "findings": report::findings_json(&findings),
         });
         print::value(&report, true);
@@ -146,11 +173,22 @@ async fn examine(remote: &Remote) -> Result<Facts> {
             Ok(reply) => health = reply.servers.unwrap_or_default(),
             Err(error) => facts.unanswered.push(format!("the servers' health is not known: {error:#}")),
         }
+        let nodes = remote.call::<catalog::ListNodes>(&remote.query()).await.unwrap_or_else(|error| {
+            facts.unanswered.push(format!("the agents' versions are not known: {error:#}"));
+            Default::default()
+        });
+        facts.agents = versions::agents(&health, nodes.nodes.iter().flatten().map(|node| &**node));
+    } else {
+        facts.own_failure = probe(remote, &remote.at.server).await;
     }
+    let has_leader = facts.leader().is_some();
     for peer in &mut facts.peers {
         peer.health = health.iter().find(|health| health.id == peer.server.id).cloned();
         if !peer.is_healthy() {
             peer.failure = probe(remote, &peer.server.address.to_str_lossy()).await;
+        }
+        if has_leader && !matches!(peer.failure, Some(Failure::Unreachable)) {
+            peer.acls = has_acls(remote, &peer.server.address.to_str_lossy()).await;
         }
     }
     Ok(facts)
@@ -179,8 +217,24 @@ async fn probe(remote: &Remote, address: &str) -> Option<Failure> {
     })
 }
 
-/// Reads a snapshot as it arrives. It holds the cluster's secrets, so none of it goes to a disk.
-fn missing_duties(runtime: &Runtime, arguments: &Arguments) -> Result<Vec<&'static Duty>> {
+/// Asks a server whether it has ACLs enabled; `None`: it does not answer. A server without them rejects every ACL method before it
+/// forwards anything, and one with them answers this stale read itself.
+async fn has_acls(remote: &Remote, address: &str) -> Option<bool> {
+    let mut request =
+        AclPolicyBatchGetRequest { datacenter: remote.datacenter(), ..AclPolicyBatchGetRequest::default() };
+    request.query_options.allow_stale = true;
+    let Err(error) = remote.call_at::<acl::PolicyBatchRead>(address, PROBE_TIME_MAX, &request).await else {
+        return Some(true);
+    };
+    match error.downcast_ref()? {
+        CallError::Answered(text) => Some(text.to_string() != WireText::ACL_DISABLED.as_str()),
+        _ => None,
+    }
+}
+
+/// Reads a snapshot as it arrives, and returns it with whether the datacenter is a secondary one. It holds the cluster's secrets, so
+/// none of it goes to a disk.
+fn download(runtime: &Runtime, arguments: &Arguments) -> Result<(Snapshot, bool)> {
     let remote = &arguments.remote;
     let datacenter = runtime.block_on(datacenter(remote))?;
     let is_secondary = arguments.primary_datacenter.as_ref().is_some_and(|name| datacenter != *name.to_lowercase());
@@ -190,7 +244,7 @@ fn missing_duties(runtime: &Runtime, arguments: &Arguments) -> Result<Vec<&'stat
     let (_, first) = runtime.block_on(stream.answer())?;
     let archive = first.as_slice().chain(Download { runtime, stream });
     let (_, snapshot) = proconsul_server::read_snapshot(archive).map_err(anyhow::Error::msg)?;
-    Ok(duties::missing(&snapshot.tables, is_secondary))
+    Ok((snapshot, is_secondary))
 }
 
 /// Name of the datacenter, which a request for a snapshot must have: that of the flag, or of the servers in the catalog.
@@ -228,7 +282,7 @@ fn text(facts: &Facts) -> String {
             if peer.server.leader { "leader" } else { "follower" }.to_owned(),
             known(peer.votes()),
             known(peer.health.as_ref().map(|health| health.healthy)),
-            known(peer.stats().map(|stats| stats.last_contact)),
+            known(peer.last_contact()),
             known(peer.stats().map(|stats| stats.last_index)),
             known(facts.behind(peer)),
         ]
@@ -242,11 +296,20 @@ fn text(facts: &Facts) -> String {
         Some([]) => "none".to_owned(),
         Some(duties) => duties.iter().map(|duty| duty.name).collect::<Vec<_>>().join(", "),
     };
+    let versions = |of_servers| {
+        let counts = versions::counts(&facts.agents, of_servers);
+        let counts: Vec<_> =
+            counts.iter().map(|(version, count)| format!("{} ({count})", print::printable(version))).collect();
+        if counts.is_empty() { "none".to_owned() } else { counts.join(", ") }
+    };
     format!(
-        "{table}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nLeader's duties in use that proconsul lacks: {duties}",
+        "{table}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nVersions of servers: {}; of agents: {}\n\
+         Leader's duties in use that proconsul lacks: {duties}",
         facts.voters().count(),
         facts.quorum(),
         facts.tolerance(),
+        versions(true),
+        versions(false),
     )
 }
 
@@ -258,7 +321,8 @@ fn peer_json(facts: &Facts, peer: &Peer) -> Value {
         "leader": peer.server.leader,
         "voter": peer.votes(),
         "healthy": peer.health.as_ref().map(|health| health.healthy),
-        "last_contact": peer.stats().map(|stats| stats.last_contact.to_string()),
+        "last_contact": peer.last_contact(),
+        "acls": peer.acls,
         "last_index": peer.stats().map(|stats| stats.last_index),
         "behind": facts.behind(peer),
     })

@@ -170,6 +170,14 @@ causes! {
     EvenVoters = "even-voters",
     /// A proconsul server among Consul's asks for no vote.
     VoteDeclined = "vote-declined",
+    /// A server's id is not the one that the Raft configuration has for it.
+    NodeIdChanged = "node-id-changed",
+    /// Some servers have ACLs enabled, and this one has not.
+    AclsNotEnforced = "acls-not-enforced",
+    /// Servers or agents run a newer Consul than proconsul is compatible with.
+    NewerVersion = "newer-version",
+    /// The cluster uses a feature of a newer Consul that proconsul does not understand.
+    NewerFeature = "newer-feature",
 }
 
 impl Cause {

@@ -6,6 +6,7 @@ mod calls; // reads and writes of keys, and a load of them
 mod connect; // proconsul connect ca
 mod descriptors; // clients that take all connections
 mod disk; // a full disk and damaged files
+mod doctor; // servers that differ, and newer agents
 mod entries; // config and intention commands
 mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum

@@ -67,12 +67,19 @@ impl Connect for Bare {
 
 /// Adds the voter `consul` to a cluster of one. It runs until the test ends.
 async fn add_consul(cluster: &Cluster) -> Raft {
+    let raft = add_consul_of(cluster, "1.21.9:0123abcd").await;
+    until_peers(cluster.server(0), "s0 consul").await;
+    raft
+}
+
+/// As [`add_consul`], with this gossip tag `build`. The voter may lead when this returns.
+async fn add_consul_of(cluster: &Cluster, build: &str) -> Raft {
     let (listener, directory) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), TempDir::new().unwrap());
     let (id, address) = (uuid::Uuid::new_v4().to_string(), listener.local_addr().unwrap());
     let mut options = Options::new(&id, address.to_string(), directory.path());
     options.heartbeat_timeout *= 5;
     let raft = Raft::start(options, Arc::new(FileSystem), Arc::new(Bare), Arc::new(Bare)).await.unwrap();
-    let (datacenter, build) = ("dc1".into(), "1.21.4".into());
+    let (datacenter, build) = ("dc1".into(), build.into());
     let tags = ServerTags { datacenter, build, node_id: id.clone(), port: address.port(), ..ServerTags::default() };
     let (pool, events) = pool("consul", tags.tags()).await;
     pool.join(&[cluster.server(0).serf_lan_address().unwrap().to_string()], false).await.unwrap();
@@ -87,7 +94,6 @@ async fn add_consul(cluster: &Cluster) -> Raft {
         }
     });
     cluster.raft(0).change(Change::Add(Server { id, address: address.to_string(), voter: true })).await.unwrap();
-    until_peers(cluster.server(0), "s0 consul").await;
     raft
 }
 
@@ -138,4 +144,14 @@ async fn a_server_that_lost_its_vote_under_consul_asks_for_it_again_also_after_a
     cluster.resume(0).await;
     assert!(!cluster.raft(0).view().configuration.is_voter(&id));
     call(cluster.server(0), "Status.RaftStats", json!({})).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_leader_hands_over_to_a_voter_of_a_newer_consul() {
+    for (build, is_newer) in [("1.9.0", false), ("1.21.9:0123abcd", false), ("", false), ("2.0.0+ent", true)] {
+        assert_eq!(proconsul_server::is_newer_consul(build), is_newer, "{build}");
+    }
+    let cluster = Cluster::start(1, |_| {}).await;
+    let consul = add_consul_of(&cluster, "1.22.0:0123abcd").await;
+    until("Consul to lead", async || consul.leads()).await;
 }

@@ -1,4 +1,5 @@
-//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the duties that the cluster uses.
+//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the duties that the cluster uses,
+//! or over servers of a newer Consul.
 //!
 //! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
 //! `Status.RaftStats` is never healthy.
@@ -11,12 +12,12 @@ use proconsul_raft::{
 use proconsul_services::{
     Consensus,
     autopilot::{Member, Presence},
-    duties::{self, Duty},
+    duties,
 };
 use tokio::task::spawn_blocking;
 
 use super::Membership;
-use crate::cluster::MixedRole;
+use crate::{cluster::MixedRole, is_newer_consul};
 
 /// Empty file in the data directory of a server that has had a vote.
 pub(super) const VOTER_FILE: &str = "voter";
@@ -38,7 +39,7 @@ impl Membership {
     pub(crate) fn successors(&self) -> Vec<String> {
         let (view, mut consuls) = (self.parts.raft.view(), self.members());
         consuls.retain(|it| it.is_consul && it.presence == Presence::Alive && view.configuration.is_voter(&it.id));
-        if consuls.is_empty() || self.parts.config.mixed_role == MixedRole::Leader || self.missing_duties().is_empty() {
+        if consuls.is_empty() || self.parts.config.mixed_role == MixedRole::Leader || self.shortcomings().is_empty() {
             return Vec::new();
         }
         let state = self.state();
@@ -61,7 +62,7 @@ impl Membership {
             .then(|| format!("proconsul server {node} withholds its Raft stats to stay a non-voter among Consul servers: {remedy}"))
     }
 
-    /// Describes the role that this server declines, or the duties that it leads without.
+    /// Describes the role that this server declines, or the shortcomings that it leads with.
     pub(super) fn restraint(&self) -> Option<String> {
         let raft = &self.parts.raft;
         let view = raft.view();
@@ -73,15 +74,32 @@ impl Membership {
             (true, true) => "leads although",
             (true, false) => return None,
         };
-        let missing: Vec<_> =
-            self.missing_duties().iter().map(|it| format!("{} ({})", it.name, it.consequence)).collect();
-        (!missing.is_empty())
-            .then(|| format!("this server {stance} it lacks duties that the cluster uses: {}", missing.join("; ")))
+        let shortcomings = self.shortcomings();
+        (!shortcomings.is_empty()).then(|| format!("this server {stance} {}", shortcomings.join(", and ")))
     }
 
-    fn missing_duties(&self) -> Vec<&'static Duty> {
+    /// Describes the reasons why a Consul server is the better leader of this cluster.
+    ///
+    /// A newer Consul server is one, whichever features are in use. It decodes fields that this server keeps without validating them,
+    /// and it stops at an entry that it cannot decode. Its leader also has duties that this server does not know of.
+    fn shortcomings(&self) -> Vec<String> {
         let primary = &self.parts.config.primary_datacenter;
-        duties::missing(&self.parts.store.snapshot(), !primary.is_empty() && *primary != self.parts.datacenter)
+        let is_secondary = !primary.is_empty() && *primary != self.parts.datacenter;
+        let missing = duties::missing(&self.parts.store.snapshot(), is_secondary);
+        let missing = missing.iter().map(|it| format!("{} ({})", it.name, it.consequence)).collect();
+        let is_newer = |it: &Member| it.is_consul && it.presence != Presence::Left && is_newer_consul(&it.version);
+        let newer =
+            self.members().into_iter().filter(is_newer).map(|it| format!("{} ({})", it.name, it.version)).collect();
+        let describe = |(reason, items): (&str, Vec<String>)| {
+            (!items.is_empty()).then(|| format!("{reason}: {}", items.join("; ")))
+        };
+        [
+            ("it lacks duties that the cluster uses", missing),
+            ("it is compatible with an older Consul than these servers run", newer),
+        ]
+        .into_iter()
+        .filter_map(describe)
+        .collect()
     }
 }
 
