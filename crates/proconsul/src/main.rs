@@ -1,4 +1,10 @@
 //! The `proconsul` command: Consul's server RPC system, and tools to examine one.
+
+/// Replaces the standard macro in this crate, which panics if the standard error is closed.
+macro_rules! eprintln {
+    ($($format:tt)*) => { $crate::logging::to_stderr(&(format!($($format)*) + "\n")) };
+}
+
 mod acl; // proconsul acl
 mod address; // addresses of servers, as people write them
 mod admin; // proconsul conns, streams, slow and top
@@ -16,6 +22,7 @@ mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, eve
 mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
+mod logging; // the server's log, which never blocks
 mod number; // numbers on the command line
 mod operator; // proconsul operator
 mod peering; // proconsul peering
@@ -70,11 +77,13 @@ fn main() -> ExitCode {
             Ok(())
         }
     };
-    match result {
+    let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Error: {error:#}");
             exit::code(&error)
         }
-    }
+    };
+    logging::flush();
+    code
 }

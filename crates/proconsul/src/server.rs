@@ -4,7 +4,7 @@ mod reload; // SIGHUP
 
 use std::{
     fs::{DirBuilder, File},
-    io::{self, IsTerminal, Write},
+    io,
     os::unix::fs::DirBuilderExt,
     path::Path,
     sync::Arc,
@@ -20,6 +20,7 @@ use tracing_subscriber::EnvFilter;
 use crate::{
     cli::{Configuration, ServerArguments},
     config::{self, Clustered, LeaveOn, Loaded, Mode},
+    logging,
     telemetry::{self, MemoryRecorder},
 };
 
@@ -38,8 +39,7 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     let quiet = if level == "trace" || level.contains("openraft") { "" } else { "openraft=off," };
     let filter = EnvFilter::try_new(format!("{quiet}{level}"))
         .with_context(|| format!("log level {level:?} is not known: use trace, debug, info, warn or error"))?;
-    let colours = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(colours).init();
+    logging::install(filter).context("failed to start the log")?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -52,6 +52,7 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     }
     // Installed before the server starts: a metric's handle belongs to the recorder that is installed when it is created.
     let metrics = telemetry::install()?;
+    logging::count_dropped(0);
     let restore = arguments.restore.as_deref().map(crate::snapshot::load).transpose()?;
     let config = Config { admin: loaded.admin.listeners(), restore, ..loaded.server };
     let mut setup = Setup::default();
@@ -122,7 +123,7 @@ async fn serve(
                 break leave.terminate;
             }
             Some(()) = hangup.recv() => reload::reload(&server, &arguments).await,
-            Some(()) = dump.recv() => print(&metrics),
+            Some(()) = dump.recv() => logging::to_stderr(&metrics.dump()),
             failure = server.failed() => {
                 server.stop(GRACE).await;
                 bail!("the server cannot go on: {failure}");
@@ -146,11 +147,4 @@ async fn serve(
     }
     server.stop(GRACE).await;
     Ok(())
-}
-
-/// Prints all metrics on the standard error in one write, so that no log line comes between them.
-fn print(metrics: &MemoryRecorder) {
-    if let Err(error) = io::stderr().lock().write_all(metrics.dump().as_bytes()) {
-        tracing::debug!(%error, "metrics could not be printed");
-    }
 }

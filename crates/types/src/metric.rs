@@ -190,6 +190,8 @@ metrics! {
         "index of the primary datacenter up to which federation states are replicated";
     LEADER_REPLICATION_FEDERATION_STATE_STATUS = "leader.replication.federation-state.status", Gauge, Count, [],
         "1 if the last round of the replication of federation states succeeded, else 0";
+    LOG_DROPPED = "log.dropped", Counter, Count, [],
+        "lines of the log that were dropped, because its reader had stalled or was gone";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
         "health score of this member: 0 is good; above it, its probes take longer";
     MEMBERLIST_MSG_ALIVE = "memberlist.msg.alive", Counter, Count, ["network"],

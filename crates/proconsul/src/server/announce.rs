@@ -13,13 +13,19 @@ use crate::config::Clustered;
 /// The admin token is printed with `--dev` only. The output of any other server goes to a journal that others read, so it gets the path
 /// of the token's file instead.
 pub(super) fn announce(server: &Server, cluster: Option<&Clustered>, json: bool) -> Result<()> {
-    let mut out = std::io::stdout().lock();
+    let mut out = Vec::new();
     if json {
         line(server, cluster, &mut out)?
     } else {
         text(server, cluster, &mut out)?
     }
-    out.flush()?;
+    // An output that is closed, or whose reader has stalled, must not stop the server.
+    std::thread::Builder::new().name("announce".into()).spawn(move || {
+        let mut stdout = std::io::stdout().lock();
+        if let Err(error) = stdout.write_all(&out).and_then(|()| stdout.flush()) {
+            tracing::warn!(%error, "the server's addresses were not printed");
+        }
+    })?;
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 mod acl_commands; // proconsul acl
 mod acl_rollout; // ACLs turned on and off one server at a time
 mod admin_token; // tokens of the commands that use the admin listener
+mod bad_days; // surroundings that fail or surprise
 mod calls; // reads and writes of keys, and a load of them
 mod connect; // proconsul connect ca
 mod descriptors; // clients that take all connections

@@ -1,0 +1,58 @@
+//! Servers in surroundings that fail or surprise.
+use std::{
+    io,
+    process::{Child, Command},
+};
+
+use crate::{
+    servers::{Node, until},
+    support::{Refusing, code, proconsul},
+};
+
+/// Gives a command a standard output and a standard error whose reader is gone.
+fn without_reader(command: &mut Command) -> &mut Command {
+    let (_, writer) = io::pipe().expect("a pipe");
+    command.stdout(writer.try_clone().expect("a descriptor")).stderr(writer)
+}
+
+/// A process that is killed when the test ends.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ended_already = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_server_without_a_reader_of_its_log_is_elected_reloads_and_counts_the_lines() {
+    let node = Node::new(1);
+    let mut server = Process(without_reader(&mut node.command()).spawn().expect("it starts"));
+    until("it leads", || node.raft(), |raft| raft.role == "Leader");
+    let dropped = || {
+        let metrics = node.metrics();
+        let line = metrics.lines().find(|line| line.contains("log_dropped") && !line.starts_with('#'));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).unwrap_or(0)
+    };
+    for signal in ["HUP", "USR1", "TERM"] {
+        let before = dropped();
+        assert!(
+            Command::new("kill").args(["-s", signal, &server.0.id().to_string()]).status().expect("kill(1)").success()
+        );
+        if signal != "TERM" {
+            until("a line is dropped", dropped, |now| *now > before);
+        }
+    }
+    assert_eq!(server.0.wait().expect("it is ours").code(), Some(0));
+}
+
+#[test]
+fn no_command_panics_on_a_closed_output() {
+    let nobody = Refusing::new();
+    for (line, expected) in
+        [("rpc list", 0), ("rpc list nothing-has-this-name", 0), (&format!("members --admin {}", nobody.address), 4)]
+    {
+        let output = without_reader(proconsul().args(line.split(' '))).output().expect("the binary runs");
+        assert_eq!(code(&output), Some(expected), "{line}");
+    }
+}
