@@ -13,7 +13,7 @@ use std::{
 
 use tokio::net::{TcpListener, UnixListener, UnixSocket};
 
-use crate::{Token, guard::Guard};
+use crate::{Token, guard::Guard, socket_path::SocketPath};
 
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 64;
@@ -159,7 +159,7 @@ pub fn bind_unix(path: &Path, mode: Option<u32>) -> Result<(UnixListener, OwnSoc
     let lock = lock(path)?;
     clear(path)?;
     let socket = UnixSocket::new_stream().map_err(failed)?;
-    socket.bind(path).map_err(failed)?;
+    SocketPath::of(path).and_then(|short| socket.bind(&short.path)).map_err(failed)?;
     let own = OwnSocket { path: path.to_owned(), _lock: lock };
     if let Some(mode) = mode {
         fs::set_permissions(path, Permissions::from_mode(mode)).map_err(failed)?;
@@ -193,7 +193,7 @@ fn clear(path: &Path) -> Result<(), BindError> {
     if !kind.is_socket() {
         return Err(BindError::InTheWay(path.to_owned()));
     }
-    match UnixStream::connect(path) {
+    match SocketPath::of(path).and_then(|short| UnixStream::connect(&short.path)) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path).map_err(failed),
         Err(cause) => Err(failed(cause)),
         Ok(_answered) => Err(BindError::InUse(path.to_owned())),

@@ -18,6 +18,7 @@ use tokio::{
 use crate::{
     Address, GOSSIP_TIME_MAX, TOKEN_HEADER, Token,
     request::{AGENT_TOKEN, GOSSIP},
+    socket_path::SocketPath,
     view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, Killed, MemberView, RoutedServerView},
 };
 
@@ -207,7 +208,10 @@ impl Client {
 
         let absent = |cause| ClientError::Connect { address: self.address.clone(), cause };
         let (status, body) = match &self.address {
-            Address::Unix(path) => exchange(UnixStream::connect(path).await.map_err(absent)?, request).await,
+            Address::Unix(path) => {
+                let short = SocketPath::of(path).map_err(absent)?;
+                exchange(UnixStream::connect(&short.path).await.map_err(absent)?, request).await
+            }
             Address::Tcp(address) => exchange(TcpStream::connect(address).await.map_err(absent)?, request).await,
         }
         .map_err(|error| self.broken(path, error))?;

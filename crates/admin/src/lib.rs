@@ -12,6 +12,7 @@ mod members; // members of the gossip pools in a snapshot
 mod page; // the live page, in one self-contained file
 mod request; // endpoints by path, and bounds of a request's body
 mod serve; // connections, from accept to stop
+mod socket_path; // paths that are too long for a socket address
 mod source; // traits that supply the answers
 #[cfg(test)]
 mod test_source; // source for the tests of snapshots

@@ -6,7 +6,7 @@ mod views; // admin views of connections, streams, calls and routes
 pub(crate) use views::millis;
 
 use std::{
-    fmt,
+    fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -234,6 +234,9 @@ impl Bound {
                 Ok(admin) => admins.push(admin),
                 Err(error) if !required && error.is_in_use() => {
                     tracing::warn!(%error, "the server runs without this admin listener");
+                }
+                Err(BindError::Unix { path, cause }) if cause.kind() == io::ErrorKind::InvalidInput => {
+                    tracing::warn!(path = %path.display(), %cause, "the server runs without its admin socket: shorten data_dir");
                 }
                 Err(error) => return Err(error),
             }

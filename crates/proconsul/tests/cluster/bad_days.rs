@@ -4,6 +4,8 @@ use std::{
     process::{Child, Command},
 };
 
+use serde_json::json;
+
 use crate::{
     servers::{Node, until},
     support::{Refusing, code, proconsul},
@@ -54,5 +56,17 @@ fn no_command_panics_on_a_closed_output() {
     {
         let output = without_reader(proconsul().args(line.split(' '))).output().expect("the binary runs");
         assert_eq!(code(&output), Some(expected), "{line}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_long_data_directory_has_its_admin_socket_also_after_a_crash() {
+    let mut node = Node::new(1);
+    node.config["data_dir"] = json!(node.data().join("pipelines/nightly-integration/".repeat(5)));
+    for _ in 0..2 {
+        node.start();
+        assert_eq!(node.raft().id, node.id);
+        node.kill();
     }
 }
