@@ -109,6 +109,8 @@ async fn serve(
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
     let mut dump = signal(SignalKind::user_defined1())?;
+    // Its default action would terminate the process. Consul ignores it, so log rotation scripts may send it.
+    let mut unused = signal(SignalKind::user_defined2())?;
     let server = Server::start_with_setup(config, setup).await?;
     announce::announce(&server, cluster.as_ref(), json)?;
     let arguments = Arc::new(arguments);
@@ -124,6 +126,7 @@ async fn serve(
             }
             Some(()) = hangup.recv() => reload::reload(&server, &arguments).await,
             Some(()) = dump.recv() => logging::to_stderr(&metrics.dump()),
+            Some(()) = unused.recv() => tracing::info!("SIGUSR2: ignored"),
             failure = server.failed() => {
                 server.stop(GRACE).await;
                 bail!("the server cannot go on: {failure}");

@@ -36,7 +36,7 @@ fn a_server_without_a_reader_of_its_log_is_elected_reloads_and_counts_the_lines(
         let line = metrics.lines().find(|line| line.contains("log_dropped") && !line.starts_with('#'));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).unwrap_or(0)
     };
-    for signal in ["HUP", "USR1", "TERM"] {
+    for signal in ["HUP", "USR1", "USR2", "TERM"] {
         let before = dropped();
         assert!(
             Command::new("kill").args(["-s", signal, &server.0.id().to_string()]).status().expect("kill(1)").success()
