@@ -4,6 +4,7 @@ use std::{
     fs::File,
     io::{self, Read},
     path::Path,
+    sync::OnceLock,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -33,6 +34,12 @@ pub(crate) fn inline_or_file(value: &str) -> Result<String> {
 /// # Errors
 /// The file cannot be read, or the token is not UTF-8.
 pub(crate) fn token_from_environment() -> Result<Option<String>> {
+    // The file is read once, since it may be a pipe.
+    static TOKEN: OnceLock<Result<Option<String>, String>> = OnceLock::new();
+    TOKEN.get_or_init(|| read_token().map_err(|error| format!("{error:#}"))).clone().map_err(anyhow::Error::msg)
+}
+
+fn read_token() -> Result<Option<String>> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     if let Some(path) = variable("CONSUL_HTTP_TOKEN_FILE") {
         let text = file_or_stdin(Path::new(&path)).context("CONSUL_HTTP_TOKEN_FILE")?;

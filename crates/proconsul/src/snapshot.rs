@@ -88,7 +88,11 @@ impl TokenArguments {
     /// Token of the flags, or else of the environment.
     pub(crate) fn token(&self) -> Token {
         let given = self.token.as_ref().or(self.token_file.as_ref());
-        given.cloned().unwrap_or_else(|| std::env::var("CONSUL_HTTP_TOKEN").map(Token::new).unwrap_or_default())
+        given.cloned().unwrap_or_else(|| match crate::input::token_from_environment() {
+            Ok(token) => token.map(Token::new).unwrap_or_default(),
+            // The same exit as for a --token-file that cannot be read.
+            Err(error) => clap::Error::raw(clap::error::ErrorKind::Io, format!("{error:#}\n")).exit(),
+        })
     }
 }
 

@@ -24,7 +24,6 @@ use self::codec::Dynamic;
 use super::{
     arguments::CallArguments,
     exchange::{NoAnswer, connect_limit},
-    options::TOKEN_VARIABLE,
 };
 use crate::{
     address,
@@ -217,7 +216,7 @@ fn headers(arguments: &CallArguments) -> Result<HeaderMap> {
     }
     let token = match &arguments.token {
         Some(token) => Some(token.reveal().as_bytes().to_vec()),
-        None => std::env::var_os(TOKEN_VARIABLE).map(|secret| secret.into_encoded_bytes()),
+        None => crate::input::token_from_environment()?.map(String::into_bytes),
     };
     if let Some(token) =
         token.filter(|token| !token.is_empty() && (arguments.token.is_some() || !headers.contains_key(TOKEN_KEY)))

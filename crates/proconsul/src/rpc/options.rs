@@ -1,15 +1,11 @@
 //! Flags that set common fields of requests, one field each.
-use std::env;
-
 use anyhow::{Context, Result, bail};
 use proconsul_structs::Token;
 use proconsul_types::MethodRow;
 use serde_json::{Map, Value};
 
 use super::{arguments::CallArguments, body::fields, method::honoured};
-
-/// Environment variable with the token if no flag gives one, as for Consul's own commands.
-pub(super) const TOKEN_VARIABLE: &str = "CONSUL_HTTP_TOKEN";
+use crate::input::token_from_environment;
 
 /// Flag, and the field of requests that it sets.
 pub(super) struct RequestFlag {
@@ -94,12 +90,12 @@ fn has(row: &MethodRow) -> String {
 /// Sets the token from the environment, if the request has the field and it is empty.
 fn from_environment(request: &mut Map<String, Value>, row: &MethodRow) -> Result<()> {
     let given = request.get(TOKEN.field).is_some_and(|token| token.as_str() != Some(""));
-    let Some(secret) = env::var_os(TOKEN_VARIABLE).filter(|secret| !secret.is_empty()) else { return Ok(()) };
-    if given || !TOKEN.is_for(row) {
-        return Ok(());
+    if !given
+        && TOKEN.is_for(row)
+        && let Some(secret) = token_from_environment()?
+    {
+        request.insert(TOKEN.field.to_owned(), Value::String(secret));
     }
-    let secret = secret.into_string().ok().with_context(|| format!("{TOKEN_VARIABLE} is not UTF-8"))?;
-    request.insert(TOKEN.field.to_owned(), Value::String(secret));
     Ok(())
 }
 

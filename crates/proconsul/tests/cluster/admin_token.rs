@@ -1,4 +1,4 @@
-//! Tokens of the commands that use the admin listener.
+//! Tokens of the commands: for the admin listener, and from the environment.
 use std::fs;
 
 use serde_json::json;
@@ -38,4 +38,28 @@ fn commands_send_an_acl_token_and_the_admin_token_is_only_in_its_file() {
         }
     }
     assert!(secret.len() == 32 && !format!("{} {:?}", server.announced, server.log_lines()).contains(&secret));
+}
+
+#[test]
+fn the_token_file_of_the_environment_comes_before_its_token() {
+    let acl = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}}});
+    let (server, folder) = (Running::dev_with(&["--hcl", &acl.to_string()]), tempfile::tempdir().expect("a folder"));
+    fs::write(folder.path().join("token"), format!("{MANAGEMENT}\n")).expect("written");
+    let at = format!("--server {}", server.address);
+    for line in [
+        format!("acl policy list {at}"),
+        format!("rpc call ACL.PolicyList {at}"),
+        format!("conns --admin {}", server.admin()),
+    ] {
+        let run = |file: &str| {
+            let mut command = proconsul();
+            command
+                .args(line.split(' '))
+                .env("CONSUL_HTTP_TOKEN", "wrong")
+                .env("CONSUL_HTTP_TOKEN_FILE", folder.path().join(file));
+            command.output().expect("the binary runs")
+        };
+        assert!(run("token").status.success(), "{line}");
+        assert!(err(&run("missing")).contains("CONSUL_HTTP_TOKEN_FILE: failed to read"), "{line}");
+    }
 }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use self::{picture::Picture, state::State};
-use super::{CallArguments, NoAnswer, TOKEN_VARIABLE, channel, failed, method, parts, pool, requests, server};
+use super::{CallArguments, NoAnswer, channel, failed, method, parts, pool, requests, server};
 use crate::print;
 
 /// The method whose events make a state.
@@ -75,9 +75,7 @@ fn token(arguments: &CallArguments, request: &SubscribeRequest) -> Result<Token>
     if !request.token.is_empty() {
         return Ok(Token::new(request.token.as_str()));
     }
-    let Some(secret) = std::env::var_os(TOKEN_VARIABLE) else { return Ok(Token::default()) };
-    let secret = secret.into_string().ok().with_context(|| format!("{TOKEN_VARIABLE} is not UTF-8"))?;
-    Ok(Token::new(secret))
+    Ok(crate::input::token_from_environment()?.map(Token::new).unwrap_or_default())
 }
 
 async fn show<T: Topic>(
