@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     servers::{Node, until},
-    support::{Refusing, code, proconsul},
+    support::{Refusing, Running, code, proconsul},
 };
 
 /// Gives a command a standard output and a standard error whose reader is gone.
@@ -69,4 +69,19 @@ fn a_long_data_directory_has_its_admin_socket_also_after_a_crash() {
         assert_eq!(node.raft().id, node.id);
         node.kill();
     }
+}
+
+#[test]
+fn a_member_whose_name_is_reserved_in_the_catalog_is_reported() {
+    let first = Node::new(1);
+    let leader = Running::of(&mut first.command());
+    let mut newcomer = Node::new(0);
+    let name = newcomer.config["node_name"].as_str().expect("a name").to_owned();
+    let check = json!({"CheckID": "serfHealth", "Name": "Serf Health Status", "Status": "passing"});
+    let holder =
+        json!({"Node": name, "ID": "11111111-2222-3333-4444-555555555555", "Address": "192.0.2.1", "Check": check});
+    until("the holder", || leader.call("Catalog.Register", &holder.to_string()), |output| output.status.success());
+    newcomer.config["retry_join"] = json!([leader.announced["listening"]["serf_lan"]]);
+    newcomer.start();
+    assert!(leader.logged(&format!("Node name {name} is reserved by node")).contains("WARN"));
 }

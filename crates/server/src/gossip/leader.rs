@@ -6,7 +6,7 @@ use proconsul_services::{
     Log,
     members::{self, Here, reconcile, reconcile_reaped},
 };
-use proconsul_state::{Entry, Store};
+use proconsul_state::{Entry, Outcome, Store};
 use proconsul_structs::coordinate::Coordinate;
 use proconsul_types::metric;
 use tokio::{
@@ -108,9 +108,10 @@ impl Leader {
             status,
             protocol: [versions.min, versions.max, versions.current],
         };
-        if let Some(entry) = reconcile(&member, &self.store.snapshot(), &self.here) {
+        if let Some(entry) = reconcile(&member, &self.store.snapshot(), &self.here)
+            && self.append(entry).await
+        {
             tracing::info!(member = member.name, ?status, "a gossip member's state is in the catalog now");
-            self.append(entry).await;
         }
     }
 
@@ -123,10 +124,15 @@ impl Leader {
         self.append(Entry::Coordinates(Box::new(Some(vec![update])))).await;
     }
 
-    async fn append(&self, entry: Entry) {
-        if let Err(fault) = self.log.append(entry).outcome().await {
-            tracing::warn!(%fault, "a member's state was not written; it is compared again in a minute");
-        }
+    /// Appends an entry, and returns whether it took effect.
+    async fn append(&self, entry: Entry) -> bool {
+        let fault = match self.log.append(entry).outcome().await {
+            Ok(Outcome::Error(text)) => text.into(),
+            Ok(_) => return true,
+            Err(fault) => fault,
+        };
+        tracing::warn!(%fault, "a member's state was not written to the catalog; it is compared again in a minute");
+        false
     }
 }
 
