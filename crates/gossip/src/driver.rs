@@ -203,8 +203,10 @@ impl Pool {
             stop: watch::Sender::new(false),
         });
         let (events, receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-        tokio::spawn(Driver { shared: Arc::clone(&shared), udp, events, snapshot }.run());
-        tokio::spawn(streams::accept(Arc::clone(&shared), tcp));
+        let driving = Driver { shared: Arc::clone(&shared), udp, events, snapshot }.run();
+        let accepting = streams::accept(Arc::clone(&shared), tcp);
+        // One task for both, so that a panic of either closes the events, by which the pool's owner learns of it.
+        tokio::spawn(async move { tokio::join!(driving, accepting) });
         let pool = Self(Arc::new(Running { shared }));
         if !previous.alive.is_empty() {
             tokio::spawn(pool.clone().rejoin(previous));

@@ -38,7 +38,9 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use crate::{AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, rpc_port::RpcPort};
+use crate::{
+    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, rpc_port::RpcPort, supervisor::Supervisor,
+};
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
 pub const DESCRIBE_TIME_MAX: Duration = Duration::from_millis(250);
@@ -256,7 +258,7 @@ impl Bound {
     }
 
     /// Serves the listeners in tasks of their own. `data_dir` gets the token's file.
-    pub(crate) fn serve(self, data_dir: Option<&Path>, source: &AdminSource) -> Admins {
+    pub(crate) fn serve(self, data_dir: Option<&Path>, supervisor: &Supervisor, source: &AdminSource) -> Admins {
         let token_file = data_dir.and_then(|data_dir| self.write_token(data_dir));
         let stopping = watch::Sender::new(false);
         let addresses = self.admins.iter().map(|admin| admin.address().clone()).collect();
@@ -264,10 +266,13 @@ impl Bound {
         let page = (!self.admins.is_empty()).then(|| Page::new(&diagram::svg()));
         for (admin, page) in self.admins.into_iter().zip(std::iter::repeat(page).flatten()) {
             let (source, mut stopping) = (source.clone(), stopping.subscribe());
-            serving.spawn(admin.serve(source, page, async move {
-                // A sender that is gone has stopped, too.
-                let _gone = stopping.wait_for(|stopping| *stopping).await;
-            }));
+            serving.spawn(supervisor.guard(
+                "admin listener",
+                admin.serve(source, page, async move {
+                    // A sender that is gone has stopped, too.
+                    let _gone = stopping.wait_for(|stopping| *stopping).await;
+                }),
+            ));
         }
         Admins { addresses, token: self.token, token_file, stopping, serving }
     }

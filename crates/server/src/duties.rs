@@ -8,7 +8,7 @@ use proconsul_services::{Context, Services};
 use tokio::{sync::mpsc::Receiver, task::JoinSet};
 use tracing::Instrument;
 
-use crate::{cluster::Cluster, gossip::Leader, tombstones};
+use crate::{cluster::Cluster, gossip::Leader, supervisor::Supervisor, tombstones};
 
 /// Parts of a server that its duties work with.
 pub(crate) struct Duties {
@@ -17,6 +17,7 @@ pub(crate) struct Duties {
     pub(crate) reaper: Reaper,
     /// `None`: the server has no gossip.
     pub(crate) members: Option<Leader>,
+    pub(crate) supervisor: Supervisor,
 }
 
 impl Duties {
@@ -35,8 +36,8 @@ impl Duties {
             ("coordinates", Some(Arc::clone(coordinates).run(Arc::clone(log)).boxed())),
             ("deleted resources", Some(self.reaper.clone().run().boxed())),
         ];
-        let named = |(name, duty): (&str, Option<BoxFuture<'static, ()>>)| {
-            Some(duty?.instrument(tracing::debug_span!("duty", name)))
+        let named = |(name, duty): (&'static str, Option<BoxFuture<'static, ()>>)| {
+            Some(self.supervisor.guard(name, duty?).instrument(tracing::debug_span!("duty", name)))
         };
         let others = self.services.duties().into_iter().map(|(name, mut duty)| {
             // Without a cluster a write waits for nothing, so that one turn stores the first records before any client comes.

@@ -12,7 +12,9 @@ use proconsul_mux::{
 use proconsul_tls::Tls;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Config, ListenAt, PortAt, StartError, grpc_sockets::GrpcSocket, rpc_port::RpcPort};
+use crate::{
+    Config, ListenAt, PortAt, StartError, grpc_sockets::GrpcSocket, rpc_port::RpcPort, supervisor::Supervisor,
+};
 
 /// Time that a client of a gRPC port has to finish its TLS handshake: the default of Go's library.
 pub const GRPC_HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
@@ -58,6 +60,7 @@ impl GrpcPorts {
         registry: &Arc<Registry>,
         port: &Arc<RpcPort>,
         stopping: &watch::Sender<bool>,
+        supervisor: &Supervisor,
     ) -> JoinSet<()> {
         let plain = self.plain.into_iter().map(|listener| (listener, &GRPC_PORT));
         let mut serving = JoinSet::new();
@@ -71,13 +74,18 @@ impl GrpcPorts {
                 ..Settings::default()
             };
             let mut stopping = stopping.subscribe();
-            serving.spawn(serve(listener, settings, Arc::clone(registry), Arc::clone(port), async move {
-                // A sender that is gone is a server that is gone.
-                let _gone = stopping.wait_for(|stopping| *stopping).await;
-            }));
+            serving.spawn(supervisor.guard(
+                "gRPC port",
+                serve(listener, settings, Arc::clone(registry), Arc::clone(port), async move {
+                    // A sender that is gone is a server that is gone.
+                    let _gone = stopping.wait_for(|stopping| *stopping).await;
+                }),
+            ));
         }
         for socket in self.sockets {
-            serving.spawn(socket.serve(tls.clone(), Arc::clone(port), stopping.subscribe()));
+            serving.spawn(
+                supervisor.guard("gRPC socket", socket.serve(tls.clone(), Arc::clone(port), stopping.subscribe())),
+            );
         }
         serving
     }

@@ -26,6 +26,7 @@ mod snapshots; // type byte 5: save and restore of snapshots
 mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start
 mod stream_resets; // recently reset streams
+mod supervisor; // supervision of long-lived tasks
 mod tombstones; // reaping of tombstones
 
 pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};

@@ -35,6 +35,7 @@ use crate::{
     methods::Registries,
     rpc_port::RpcPort,
     sole_log::SoleLog,
+    supervisor::Supervisor,
 };
 
 /// Time between two looks whether the last call of a server that stops has ended.
@@ -86,6 +87,7 @@ pub struct Server {
     reporting: Option<JoinHandle<()>>,
     /// Tasks that do the leader's duties, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
+    supervisor: Supervisor,
 }
 
 impl Server {
@@ -226,11 +228,16 @@ impl Server {
         self.cluster.as_deref().map(Cluster::raft)
     }
 
-    /// Waits until the server cannot vouch for its data any more, and returns cause and remedy. It should be stopped then.
+    /// Waits until the server cannot vouch for its data any more, or one of its long-lived tasks has died, and returns
+    /// cause and remedy. It should be stopped then.
     pub async fn failed(&self) -> String {
         match &self.cluster {
-            Some(cluster) => cluster.failed().await,
-            None => std::future::pending().await,
+            Some(cluster) => tokio::select! {
+                biased;
+                cause = cluster.failed() => cause,
+                cause = self.supervisor.failed() => cause,
+            },
+            None => self.supervisor.failed().await,
         }
     }
 
@@ -390,5 +397,22 @@ impl Server {
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Server").field("rpc_address", &self.rpc_address).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PortAt;
+
+    #[tokio::test]
+    async fn a_server_whose_gossip_has_died_fails() {
+        let config = Config { server_port: 0, grpc: PortAt::Off, grpc_tls: PortAt::Off, ..Config::dev() };
+        let mut gossip = GossipConfig { wan: None, ..GossipConfig::dev() };
+        gossip.lan.port = PortAt::At(0);
+        let server = Server::start_gossiping(config, None, gossip).await.unwrap();
+        server.pools.as_ref().unwrap().lan.shut_down();
+        let cause = timeout(Duration::from_secs(30), server.failed()).await.unwrap();
+        assert!(cause.contains("LAN gossip"), "{cause}");
     }
 }

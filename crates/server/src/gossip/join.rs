@@ -5,11 +5,18 @@ use proconsul_gossip::Pool;
 use tokio::{sync::Notify, task::JoinHandle, time::sleep};
 
 use super::RetryJoin;
+use crate::supervisor::Supervisor;
 
 /// Joins in a task of its own. `gave_up` is notified when all attempts have failed.
-pub(super) fn spawn(pool: Pool, label: &'static str, retry: RetryJoin, gave_up: &Arc<Notify>) -> JoinHandle<()> {
+pub(super) fn spawn(
+    supervisor: &Supervisor,
+    pool: Pool,
+    label: &'static str,
+    retry: RetryJoin,
+    gave_up: &Arc<Notify>,
+) -> JoinHandle<()> {
     let gave_up = Arc::clone(gave_up);
-    tokio::spawn(async move {
+    supervisor.spawn("retry_join", async move {
         if !join(&pool, label, &retry).await {
             gave_up.notify_one();
         }

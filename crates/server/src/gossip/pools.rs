@@ -21,7 +21,9 @@ use super::{
     locator::Locator,
     metrics, routing,
 };
-use crate::{Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG};
+use crate::{
+    Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG, supervisor::Supervisor,
+};
 
 /// Events of the datacenter's pool that wait for the leader. Further ones wait in the pool.
 const LEADER_EVENTS_MAX: usize = 256;
@@ -66,6 +68,7 @@ impl Pools {
         store: &Arc<Store>,
         tls: &Tls,
         hold: Duration,
+        supervisor: &Supervisor,
     ) -> Result<Option<(Self, Receiver<Event>)>, StartError> {
         let locator = locator(config, store, tls);
         let gateways = locator.as_ref().map(|locator| {
@@ -82,16 +85,28 @@ impl Pools {
         let (next, for_leader) = channel(LEADER_EVENTS_MAX);
         let maintained = router.clone();
         let mut tasks = vec![
-            tokio::spawn(async move { maintained.run().await }),
-            tokio::spawn(routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next))),
-            join::spawn(lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
-            tokio::spawn(metrics::run(lan.clone(), LAN.label)),
+            supervisor.spawn("router", async move { maintained.run().await }),
+            // A pool closes its events when its own tasks die.
+            supervisor.spawn_endless(
+                "LAN gossip",
+                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next)),
+            ),
+            join::spawn(supervisor, lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
+            supervisor.spawn("LAN metrics", metrics::run(lan.clone(), LAN.label)),
         ];
         let wan = wan.map(|(pool, events)| {
-            tasks.push(tokio::spawn(routing::follow(pool.clone(), Area::Wan, router.clone(), events, None)));
-            tasks.push(tokio::spawn(metrics::run(pool.clone(), WAN.label)));
-            tasks.push(tokio::spawn(flood::run(lan.clone(), pool.clone(), own.datacenter.to_owned())));
-            tasks.push(join::spawn(pool.clone(), WAN.label, wan_join(config, own.datacenter), &gave_up));
+            tasks.push(
+                supervisor.spawn_endless(
+                    "WAN gossip",
+                    routing::follow(pool.clone(), Area::Wan, router.clone(), events, None),
+                ),
+            );
+            tasks.push(supervisor.spawn("WAN metrics", metrics::run(pool.clone(), WAN.label)));
+            tasks.push(
+                supervisor
+                    .spawn("WAN joins of servers", flood::run(lan.clone(), pool.clone(), own.datacenter.to_owned())),
+            );
+            tasks.push(join::spawn(supervisor, pool.clone(), WAN.label, wan_join(config, own.datacenter), &gave_up));
             pool
         });
         let through_gateways = locator.is_some();

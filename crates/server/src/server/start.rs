@@ -38,6 +38,7 @@ use crate::{
     server_log::ServerLog,
     snapshots::Snapshots,
     sole_log::SoleLog,
+    supervisor::Supervisor,
 };
 
 impl Server {
@@ -46,7 +47,7 @@ impl Server {
         features.acl.tokens = with_persisted(&features.acl, features.acl.tokens.clone())
             .map_err(|source| StartError::AclTokens { source })?;
         let acls = features.acl.enabled;
-        let since = Instant::now();
+        let (since, supervisor) = (Instant::now(), Supervisor::default());
         let tls = secure::load(&config)?;
         let bound = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
         let address = config.server_address();
@@ -122,7 +123,7 @@ impl Server {
             cluster: cluster.as_ref(),
         };
         let started = match &gossip {
-            Some(gossip) => Pools::start(gossip, &own, &store, &tls, config.rpc_hold_timeout).await?,
+            Some(gossip) => Pools::start(gossip, &own, &store, &tls, config.rpc_hold_timeout, &supervisor).await?,
             None => None,
         };
         let (pools, events) = started.map(|(pools, events)| (Arc::new(pools), events)).unzip();
@@ -214,11 +215,11 @@ impl Server {
             services: Arc::clone(&services),
             reaper: grpc.reaper.clone(),
             members,
+            supervisor: supervisor.clone(),
         };
         let leading = match (&cluster, events) {
-            (Some(cluster), Some(events)) => {
-                tokio::spawn(Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node)))
-            }
+            (Some(cluster), Some(events)) => supervisor
+                .spawn_endless("cluster", Arc::clone(cluster).run(events, duties, founding::by_agent(&own_node))),
             (_, events) => {
                 let mut running = duties.start(events, None);
                 tokio::spawn(async move { while running.join_next().await.is_some() {} })
@@ -246,17 +247,20 @@ impl Server {
             only: None,
         };
         let stop_accepting = watch::Sender::new(false);
-        let grpc_accepting = grpc_ports.serve(&tls, &registry, &port, &stop_accepting);
+        let grpc_accepting = grpc_ports.serve(&tls, &registry, &port, &stop_accepting, &supervisor);
         let mut stopped = stop_accepting.subscribe();
-        let accepting =
-            accepts.spawn(serve(listener, settings, Arc::clone(&registry), Arc::clone(&port), async move {
+        let accepting = accepts.spawn(supervisor.guard(
+            "server port",
+            serve(listener, settings, Arc::clone(&registry), Arc::clone(&port), async move {
                 // A sender that is gone is a server that is gone.
                 let _gone = stopped.wait_for(|stopping| *stopping).await;
-            }));
+            }),
+        ));
         let left = Arc::new(Notify::new());
         let agent_tokens = AgentTokens::new(&services);
         let admins = bound.serve(
             cluster.as_deref().map(Cluster::data_dir),
+            &supervisor,
             &AdminSource::new(Facts {
                 node: config.node_name.clone(),
                 datacenter: config.datacenter.clone(),
@@ -281,15 +285,16 @@ impl Server {
         );
         let background_tasks = vec![
             leading,
-            tokio::spawn(Arc::clone(&services.acl).run(Arc::clone(&context))),
-            tokio::spawn(async move { writes.run().await }),
-            tokio::spawn(Arc::clone(&lot).run()),
-            tokio::spawn(Arc::clone(&feed).run()),
-            tokio::spawn(methods::remove_expired(slow)),
-            tokio::spawn(mesh_tls),
-            tokio::spawn(files::watch(tls.clone(), files::EVERY)),
+            supervisor.spawn("ACL cache", Arc::clone(&services.acl).run(Arc::clone(&context))),
+            supervisor.spawn("connection pool", async move { writes.run().await }),
+            supervisor.spawn("blocking queries", Arc::clone(&lot).run()),
+            supervisor.spawn("event publisher", Arc::clone(&feed).run()),
+            supervisor.spawn("slow calls", methods::remove_expired(slow)),
+            supervisor.spawn("mesh certificates", mesh_tls),
+            supervisor.spawn("certificate files", files::watch(tls.clone(), files::EVERY)),
         ];
-        let reporting = cluster.clone().map(|cluster| tokio::spawn(cluster.report_health(health.clone())));
+        let reporting =
+            cluster.clone().map(|cluster| supervisor.spawn("gRPC health", cluster.report_health(health.clone())));
         tracing::info!(%rpc_address, node = config.node_name, datacenter = config.datacenter, ?admins, "server started");
         Ok(Self {
             rpc_address,
@@ -318,6 +323,7 @@ impl Server {
             health,
             reporting,
             background_tasks,
+            supervisor,
         })
     }
 }
