@@ -1,13 +1,20 @@
 //! Calls to outside services, bounded in time, size and number.
+mod proxy; // proxies of the environment
 mod trust; // accepted certificates
 
 use std::{borrow::Cow, error::Error, io, time::Duration};
 
 use proconsul_types::GoQuoted;
-use reqwest::{Client, Method, Request, StatusCode, header::CONTENT_TYPE, redirect::Policy};
+use reqwest::{
+    Client, Method, Proxy, Request, StatusCode,
+    header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER},
+    redirect::Policy,
+};
 use tokio::{sync::Semaphore, time::timeout};
 pub(crate) use trust::Trust;
-use url::{Host, Url};
+use url::Url;
+
+use self::proxy::Proxies;
 
 /// Longest time for one call, from the wait for its turn to the end of the answer.
 pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);
@@ -23,16 +30,17 @@ const EXCERPT_BYTES_MAX: usize = 2048;
 
 /// HTTP client of one auth method.
 pub(crate) struct Http {
-    /// Client that obeys `HTTPS_PROXY` and its like.
-    remote: Client,
-    /// Client without a proxy: Go never uses one for the own machine.
-    loopback: Client,
+    client: Client,
     calls: Semaphore,
 }
 
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) content_type: String,
+    /// `Retry-After`, if it is a number of seconds.
+    pub(crate) retry_after: Option<Duration>,
+    /// `max-age` of `Cache-Control`.
+    pub(crate) max_age: Option<Duration>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -46,13 +54,10 @@ impl Answer {
 impl Http {
     pub(crate) fn new(trust: Trust, redirects: fn() -> Policy) -> Result<Self, String> {
         let tls = trust.into_config().map_err(|error| error.to_string())?;
-        let builder =
-            || Client::builder().use_preconfigured_tls(tls.clone()).redirect(redirects()).user_agent("proconsul");
-        Ok(Self {
-            remote: builder().build().map_err(|error| error.to_string())?,
-            loopback: builder().no_proxy().build().map_err(|error| error.to_string())?,
-            calls: Semaphore::new(CALLS_MAX),
-        })
+        let proxies = Proxies::read(|name| std::env::var(name).ok());
+        let builder = Client::builder().use_preconfigured_tls(tls).redirect(redirects()).user_agent("proconsul");
+        let client = builder.no_proxy().proxy(Proxy::custom(move |url| proxies.for_url(url))).build();
+        Ok(Self { client: client.map_err(|error| error.to_string())?, calls: Semaphore::new(CALLS_MAX) })
     }
 
     pub(crate) async fn get(&self, url: &str) -> Result<Answer, String> {
@@ -67,13 +72,13 @@ impl Http {
 
     /// Sends a GET or a POST. An answer of any status is a success.
     pub(crate) async fn send(&self, mut request: Request) -> Result<Answer, String> {
-        let client = if is_loopback(request.url()) { &self.loopback } else { &self.remote };
         // The builder moves a user and password from the URL, which errors show, into a header.
-        let call = client.request(request.method().clone(), request.url().clone()).headers(request.headers().clone());
+        let call =
+            self.client.request(request.method().clone(), request.url().clone()).headers(request.headers().clone());
         let mut call = call.build().map_err(|error| error.without_url().to_string())?;
         *call.body_mut() = request.body_mut().take();
         let (verb, url) = (if call.method() == Method::GET { "Get" } else { "Post" }, call.url().clone());
-        let cause = match timeout(CALL_TIME_MAX, self.exchange(client, call)).await {
+        let cause = match timeout(CALL_TIME_MAX, self.exchange(call)).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => root_cause(&*error, &url),
             Err(_) => format!("no answer within {CALL_TIME_MAX:?}"),
@@ -83,9 +88,9 @@ impl Http {
         Err(format!("{verb} {}: {cause}", GoQuoted(shown.unwrap_or(url.as_str()))))
     }
 
-    async fn exchange(&self, client: &Client, request: Request) -> Result<Answer, Box<dyn Error + Send + Sync>> {
+    async fn exchange(&self, request: Request) -> Result<Answer, Box<dyn Error + Send + Sync>> {
         let _turn = self.calls.acquire().await?;
-        let mut response = client.execute(request).await?;
+        let mut response = self.client.execute(request).await?;
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
             if body.len() + chunk.len() > ANSWER_BYTES_MAX {
@@ -93,17 +98,25 @@ impl Http {
             }
             body.extend_from_slice(&chunk);
         }
-        let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        Ok(Answer { status: response.status(), content_type: content_type.unwrap_or_default().into(), body })
+        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let cache_control = response.headers().get_all(CACHE_CONTROL);
+        Ok(Answer {
+            status: response.status(),
+            content_type: header(CONTENT_TYPE).into(),
+            retry_after: header(RETRY_AFTER).parse().ok().map(Duration::from_secs),
+            max_age: cache_control.iter().find_map(|value| max_age(value.to_str().ok()?)),
+            body,
+        })
     }
 }
 
-fn is_loopback(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        name => name == Some(Host::Domain("localhost")),
-    }
+/// Reads the directive `max-age` of a `Cache-Control` header.
+fn max_age(directives: &str) -> Option<Duration> {
+    let (_, seconds) = directives
+        .split(',')
+        .filter_map(|it| it.trim().split_once('='))
+        .find(|it| it.0.eq_ignore_ascii_case("max-age"))?;
+    seconds.trim_matches('"').parse().ok().map(Duration::from_secs)
 }
 
 fn root_cause(mut error: &(dyn Error + 'static), url: &Url) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use proconsul_msgpack::GoStr;
 use proconsul_types::GoQuoted;
 use reqwest::{
-    Method, Request,
+    Method, Request, StatusCode,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
     redirect::Policy,
 };
@@ -13,13 +13,16 @@ use url::Url;
 
 use crate::{
     Identity, config, gotext,
-    http::{Http, Trust},
+    http::{Answer, CALL_TIME_MAX, Http, Trust},
     identity::ServiceAccount,
     jwt::Jws,
 };
 
 /// Annotation of a service account that replaces its name.
 const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
+
+/// Most repetitions of a call that the API server has asked to retry: as in Kubernetes' own client.
+const RETRIES_MAX: usize = 10;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -71,7 +74,7 @@ impl Kubernetes {
             (CONTENT_TYPE, JSON),
         ]);
         *request.body_mut() = object.map(|object| object.to_string().into());
-        let answer = self.http.send(request).await?;
+        let answer = self.send_with_retries(request).await?;
         let object = gotext::json(&answer.body).map(Value::Object);
         if answer.status.is_success() {
             return object.map_err(|error| format!("answer of the Kubernetes API is malformed: {error}"));
@@ -80,6 +83,20 @@ impl Kubernetes {
             Some(message) => message.into(),
             None => format!("the Kubernetes API answered {}", answer.status),
         })
+    }
+
+    /// Sends a request, and repeats it while an overloaded API server answers with `Retry-After`.
+    async fn send_with_retries(&self, request: Request) -> Result<Answer, String> {
+        for _ in 0..RETRIES_MAX {
+            let Some(copy) = request.try_clone() else { break };
+            let answer = self.http.send(copy).await?;
+            let is_overloaded = answer.status == StatusCode::TOO_MANY_REQUESTS || answer.status.is_server_error();
+            match answer.retry_after.filter(|wait| is_overloaded && *wait <= CALL_TIME_MAX) {
+                Some(wait) => tokio::time::sleep(wait).await,
+                None => return Ok(answer),
+            }
+        }
+        self.http.send(request).await
     }
 }
 

@@ -19,8 +19,21 @@ pub(super) struct Payload {
 
 impl Payload {
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
+        Self::parse_as(json, false)
+    }
+
+    /// Parses the claims of an ID token. Consul reads those by another library, which accepts a time in quotes and ignores `jti`.
+    pub(super) fn parse_id_token(json: &[u8]) -> Result<Self, String> {
+        Self::parse_as(json, true)
+    }
+
+    fn parse_as(json: &[u8], is_id_token: bool) -> Result<Self, String> {
         let all = Value::Object(gotext::json(json)?);
-        let time = |name: &str| match Option::<f64>::deserialize(&all[name]) {
+        let number = |name: &str| match &all[name] {
+            Value::String(quoted) if is_id_token => serde_json::from_str::<f64>(quoted).map(Some),
+            value => Option::<f64>::deserialize(value),
+        };
+        let time = |name: &str| match number(name) {
             Ok(secs) => Ok(secs.map(f64::trunc).filter(|secs| *secs != 0.0)),
             Err(_) => Err("go-jose/go-jose/jwt: expected number value to unmarshal NumericDate"),
         };
@@ -32,7 +45,8 @@ impl Payload {
             Some(list) => Vec::deserialize(list)
                 .map_err(|_| "go-jose/go-jose/jwt: expected string or array value to unmarshal to Audience")?,
         };
-        let issuer = text("sub").and(text("jti")).and(text("iss"))?.unwrap_or_default();
+        let id = if is_id_token { Ok(None) } else { text("jti") };
+        let issuer = text("sub").and(id).and(text("iss"))?.unwrap_or_default();
         Ok(Self { issuer, not_before: time("nbf")?, expires: time("exp")?, issued: time("iat")?, audiences, all })
     }
 

@@ -49,8 +49,8 @@ impl Discovery {
             return Err("oidc: malformed jwt: oidc: malformed jwt, expected 3 parts got 1".into());
         }
         let jws = Jws::parse(token).map_err(|error| format!("oidc: malformed jwt: {error}"))?;
-        let payload =
-            Payload::parse(&jws.payload).map_err(|error| format!("oidc: failed to unmarshal claims: {error}"))?;
+        let payload = Payload::parse_id_token(&jws.payload)
+            .map_err(|error| format!("oidc: failed to unmarshal claims: {error}"))?;
         self.check_claims(&payload, now)?;
         let provider = self.provider().await?;
         let allowed = if algorithms.is_empty() { &provider.algorithms } else { algorithms };

@@ -1,4 +1,5 @@
-//! Keys that an issuer publishes at a URL. A token that no known key verifies makes them be fetched again.
+//! Keys that an issuer publishes at a URL. A token that no known key verifies makes them be fetched again, and so does any
+//! token once the issuer's `max-age` has passed.
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -19,6 +20,9 @@ use crate::{
 /// Shortest time between two fetches, so that forged tokens cannot flood the issuer.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
+/// Time for which expired keys stay in use after a failed fetch, so that not every login waits for an issuer that is down.
+const EXPIRED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Most keys that are tried on one token.
 const CANDIDATES_MAX: usize = 32;
 
@@ -26,6 +30,8 @@ pub(super) struct KeySet {
     url: String,
     /// Keys with their ids.
     keys: RwLock<Vec<(String, PublicKey)>>,
+    /// Time from which on the keys are fetched before they are used; `None`: the issuer has set none.
+    expires: RwLock<Option<Instant>>,
     last_fetch: Mutex<Option<Fetch>>,
 }
 
@@ -37,15 +43,19 @@ struct Fetch {
 
 impl KeySet {
     pub(super) fn at(url: &str) -> Self {
-        Self { url: url.into(), keys: RwLock::default(), last_fetch: Mutex::default() }
+        Self { url: url.into(), keys: RwLock::default(), expires: RwLock::default(), last_fetch: Mutex::default() }
     }
 
     pub(super) async fn verify(&self, http: &Http, jws: &Jws) -> Result<(), String> {
-        if self.has_signer_of(jws) {
+        let is_expired = self.expires.read().is_some_and(|expires| expires <= Instant::now());
+        if !is_expired && self.has_signer_of(jws) {
             return Ok(());
         }
-        self.refresh(http).await?;
-        if self.has_signer_of(jws) { Ok(()) } else { Err("failed to verify id token signature".into()) }
+        let fetched = self.refresh(http).await;
+        if is_expired && fetched.is_err() {
+            *self.expires.write() = Some(Instant::now() + EXPIRED_RETRY_INTERVAL);
+        }
+        if self.has_signer_of(jws) { Ok(()) } else { fetched.and(Err("failed to verify id token signature".into())) }
     }
 
     /// Waits for a fetch that begins after this call. Concurrent callers share one. After a failure the old keys stay.
@@ -71,6 +81,7 @@ impl KeySet {
         let named = |jwk: &Value| Some((jwk["kid"].as_str().unwrap_or_default().into(), PublicKey::from_jwk(jwk)?));
         let keys = set["keys"].as_array().into_iter().flatten().filter_map(named).collect();
         *self.keys.write() = keys;
+        *self.expires.write() = answer.max_age.and_then(|age| Instant::now().checked_add(age));
         Ok(())
     }
 

@@ -126,9 +126,11 @@ async fn an_id_token_needs_the_providers_name_algorithm_and_key() {
     }
     let good = json!({ "iss": url, "exp": NOW, "nbf": NOW + 300, "aud": "any" });
     login(&validator, &issuer.sign(&good)).await.unwrap();
+    login(&validator, &issuer.sign(&json!({ "iss": url, "exp": NOW.to_string(), "jti": 7 }))).await.unwrap();
     assert_refused(&validator, &Issuer::new().sign(&good), "failed to verify signature").await;
     for (claims, part) in [
         (json!({ "iss": "other", "exp": NOW }), "issued by a different provider"),
+        (json!({ "iss": url, "exp": (NOW - 1).to_string() }), "Token Expiry"),
         (json!({ "iss": url }), "Token Expiry: 0001-01-01 00:00:00 +0000 UTC"),
         (json!({ "iss": url, "exp": NOW - 1 }), "Token Expiry: 2027-01-15 07:59:59 +0000 UTC"),
         (json!({ "iss": url, "exp": NOW, "nbf": 1e300 }), "before the nbf"),
@@ -137,4 +139,17 @@ async fn an_id_token_needs_the_providers_name_algorithm_and_key() {
     }
     let strict = configured("jwt", &json!({ "OIDCDiscoveryURL": url, "JWTSupportedAlgs": ["RS256"] })).unwrap();
     assert_refused(&strict, &issuer.sign(&good), r#"expected ["RS256"] got "EdDSA""#).await;
+}
+
+#[tokio::test]
+async fn a_withdrawn_key_stops_verifying_after_the_key_sets_max_age() {
+    let (old, new, service) = (Issuer::new(), Issuer::new(), StandIn::start(None).await);
+    let [by_old, by_new] = [&old, &new].map(|issuer| issuer.sign(&json!({ "iat": NOW })));
+    let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    service.answer_with(200, "cache-control: public, max-age=0\r\n", old.key_set());
+    login(&validator, &by_old).await.unwrap();
+    service.answer_with(200, "cache-control: max-age=3600\r\n", new.key_set());
+    assert_refused(&validator, &by_old, "failed to verify id token signature").await;
+    login(&validator, &by_new).await.unwrap();
+    assert_eq!(service.requests.lock().len(), 2);
 }

@@ -95,3 +95,21 @@ async fn a_silent_api_holds_a_bounded_number_of_logins_for_a_bounded_time() {
     let count = |end| refusals.iter().filter(|refusal| refusal.ends_with(end)).count();
     assert_eq!((count("no answer within 10s"), count("try again later")), (LOGINS_MAX, 1));
 }
+
+#[tokio::test]
+async fn a_call_is_repeated_while_the_api_answers_with_retry_after() {
+    let (api, validator) = cluster().await;
+    let busy =
+        |status, seconds| api.answer_with(status, &format!("retry-after: {seconds}\r\n"), json!({ "message": "busy" }));
+    busy(429, 0);
+    api.answer(201, review("system:serviceaccount:prod:web"));
+    busy(503, 0);
+    api.answer(200, json!({}));
+    login(&validator, TOKEN).await.unwrap();
+    assert!(api.requests.lock().drain(..).take(2).all(|request| request.contains(TOKEN)));
+    for (status, seconds, calls) in [(429, 0, 11), (429, 3600, 1), (403, 0, 1)] {
+        (0..calls).for_each(|_| busy(status, seconds));
+        assert_refused(&validator, TOKEN, "busy").await;
+        assert_eq!(api.requests.lock().drain(..).count(), calls);
+    }
+}

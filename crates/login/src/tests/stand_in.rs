@@ -42,11 +42,16 @@ impl StandIn {
     }
 
     pub(super) fn answer(&self, status: u16, body: impl ToString) {
+        self.answer_with(status, "", body);
+    }
+
+    /// Queues an answer with further headers, each with its line end.
+    pub(super) fn answer_with(&self, status: u16, headers: &str, body: impl ToString) {
         let body = body.to_string();
         let kind = if body.starts_with('<') { "text/xml" } else { "application/json" };
         let head =
             format!("connection: close\r\nlocation: /moved\r\ncontent-type: {kind}\r\ncontent-length: {}", body.len());
-        self.answers.lock().push_back(format!("HTTP/1.1 {status} X\r\n{head}\r\n\r\n{body}"));
+        self.answers.lock().push_back(format!("HTTP/1.1 {status} X\r\n{headers}{head}\r\n\r\n{body}"));
     }
 
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
