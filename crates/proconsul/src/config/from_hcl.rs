@@ -15,9 +15,16 @@ use super::{
 /// # Errors
 /// The text is valid in neither version. The error is that of version 1, so that a corrected file works with Consul, too.
 pub(super) fn parse(text: &str) -> Result<Node, Syntax> {
-    if let Some(node) = from_hcl2::parse(text) {
-        return Ok(node);
-    }
+    from_hcl2::parse(text).map_or_else(|| parse_version_1(text), Ok)
+}
+
+/// As [`parse`], but a text that is valid in both versions is read as version 1. This is for values that Consul's servers and agents
+/// read too, such as config entries.
+pub(super) fn parse_as_consul(text: &str) -> Result<Node, Syntax> {
+    parse_version_1(text).or_else(|error| from_hcl2::parse(text).ok_or(error))
+}
+
+fn parse_version_1(text: &str) -> Result<Node, Syntax> {
     let object = proconsul_hcl::parse(text).map_err(|error| Syntax {
         line: error.at.line,
         column: error.at.column,

@@ -20,3 +20,10 @@ fn a_bad_entry_or_policy_stops_the_start() {
     assert!(problems(nameless)[0].contains("number 2: Name is required"));
     assert!(problems(hcl(r#"default_intention_policy = "Deny""#))[0].contains("use allow or deny"));
 }
+
+#[test]
+fn the_file_of_an_entry_is_read_as_hcl_1() {
+    let text = "Kind = \"proxy-defaults\"\nName = \"global\"\nConfig {\n  url = \"udp://$${HOST_IP}\"\n  note = <<EOF\n$${a}\nEOF\n}\n";
+    let entry = format!("{:?}", crate::config::parse_entry(text).unwrap());
+    assert!(entry.contains("udp://$${HOST_IP}") && entry.contains("$${a}"), "{entry}");
+}
