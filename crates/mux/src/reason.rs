@@ -91,7 +91,7 @@ reasons! {
         "see what the client is; a slow network may want a larger limits.rpc_handshake_timeout";
     TooManyConnections = "max_conns_per_client", Refused, true,
         "the client has as many connections as rpc_max_conns_per_client allows",
-        "see what keeps them open (`proconsul conns`), or raise limits.rpc_max_conns_per_client";
+        "see what keeps them open (`proconsul conns`), or raise limits.rpc_max_conns_per_client (on a gRPC port: limits.grpc_max_conns_per_client)";
     OutOfDescriptors = "out_of_descriptors", Refused, true,
         "no connection can be accepted: the process or the system is out of descriptors or memory",
         "raise the limit of open files (LimitNOFILE, ulimit -n); connections wait in the kernel until then";

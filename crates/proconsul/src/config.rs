@@ -58,6 +58,8 @@ pub(crate) struct Loaded {
     pub(crate) server: Config,
     /// Settings of ACLs and of the service mesh.
     pub(crate) features: Features,
+    /// `limits.grpc_max_conns_per_client`; `None`: the default.
+    pub(crate) grpc_max_conns_per_client: Option<usize>,
     /// Settings of the gossip pools.
     pub(crate) gossip: GossipConfig,
     /// Settings of the cluster, in [`Mode::Clustered`].
@@ -131,11 +133,25 @@ pub(crate) fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });
     }
-    let Settings { server, features, mut gossip, log_level, admin, tls, is_server, .. } = settings;
+    let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
+        settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
     let gossip = gossip.build(cluster.as_ref().map(|cluster| cluster.config.data_dir.clone()), &mut warnings);
     (
-        Loaded { server, features, gossip, cluster, leave, log_level, admin, warnings, is_server, tls, cloud_joins },
+        Loaded {
+            server,
+            features,
+            grpc_max_conns_per_client,
+            gossip,
+            cluster,
+            leave,
+            log_level,
+            admin,
+            warnings,
+            is_server,
+            tls,
+            cloud_joins,
+        },
         errors,
     )
 }

@@ -60,6 +60,7 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     setup.gossip = Some(loaded.gossip);
     setup.cluster = loaded.cluster.as_ref().map(|cluster| cluster.config.clone());
     setup.features = loaded.features;
+    setup.grpc_max_conns_per_client = loaded.grpc_max_conns_per_client;
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -16,8 +16,8 @@ use crate::{
     Config, ListenAt, PortAt, StartError, grpc_sockets::GrpcSocket, rpc_port::RpcPort, supervisor::Supervisor,
 };
 
-/// Time that a client of a gRPC port has to finish its TLS handshake: the default of Go's library.
-pub const GRPC_HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
+/// Time that a client of a gRPC port has to finish its TLS handshake: Consul's since 2.0.3.
+pub const GRPC_HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 /// Bound gRPC ports, each on every address and unix socket of the configuration.
 pub(crate) struct GrpcPorts {
@@ -59,6 +59,7 @@ impl GrpcPorts {
         tls: &Tls,
         registry: &Arc<Registry>,
         port: &Arc<RpcPort>,
+        max_conns_per_client: Option<usize>,
         stopping: &watch::Sender<bool>,
         supervisor: &Supervisor,
     ) -> JoinSet<()> {
@@ -67,8 +68,7 @@ impl GrpcPorts {
         for (listener, row) in plain.chain(self.tls.into_iter().map(|listener| (listener, &GRPC_TLS_PORT))) {
             let settings = Settings {
                 handshake_timeout: GRPC_HANDSHAKE_TIMEOUT,
-                // As in Consul: the limit applies to the server port only.
-                max_conns_per_client: 0,
+                max_conns_per_client: max_conns_per_client.unwrap_or(proconsul_mux::CONNECTIONS_PER_CLIENT_MAX),
                 tls: Some(tls.clone()),
                 only: Some(row),
                 ..Settings::default()

@@ -18,4 +18,6 @@ pub struct Setup {
     pub cluster: Option<ClusterConfig>,
     /// ACLs and the service mesh.
     pub features: Features,
+    /// `limits.grpc_max_conns_per_client`: connections to each gRPC port that one client address may hold; 0: no limit. `None`: 100.
+    pub grpc_max_conns_per_client: Option<usize>,
 }

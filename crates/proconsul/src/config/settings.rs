@@ -25,6 +25,7 @@ pub(crate) const NO_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(365 * 24 *
 pub(super) struct Settings {
     pub(super) server: Config,
     pub(super) features: Features,
+    pub(super) grpc_max_conns_per_client: Option<usize>,
     pub(super) gossip: Gossip,
     pub(super) cluster: Cluster,
     pub(super) log_level: String,
@@ -64,6 +65,7 @@ impl Settings {
         Self {
             server: base,
             features: Features::default(),
+            grpc_max_conns_per_client: None,
             gossip: Gossip::dev(),
             cluster: Cluster::default(),
             log_level: LOG_LEVEL_DEFAULT.to_owned(),
@@ -273,10 +275,18 @@ pub(super) fn rpc_hold_timeout(to: &mut Settings, value: &Value) -> Result<(), S
 }
 
 pub(super) fn rpc_max_conns_per_client(to: &mut Settings, value: &Value) -> Result<(), String> {
-    let connections = int(value)?.max(0); // a negative number means no limit, as in Consul
-    to.server.rpc_max_conns_per_client =
-        usize::try_from(connections).map_err(|_| format!("is {connections}, which is too many to count here"))?;
+    to.server.rpc_max_conns_per_client = connection_limit(value)?;
     Ok(())
+}
+
+pub(super) fn grpc_max_conns_per_client(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.grpc_max_conns_per_client = Some(connection_limit(value)?);
+    Ok(())
+}
+
+fn connection_limit(value: &Value) -> Result<usize, String> {
+    let connections = int(value)?.max(0); // a negative number means no limit, as in Consul
+    usize::try_from(connections).map_err(|_| format!("is {connections}, which is too many to count here"))
 }
 
 pub(super) fn request_limits_mode(to: &mut Settings, value: &Value) -> Result<(), String> {

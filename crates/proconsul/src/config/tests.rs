@@ -413,6 +413,7 @@ fn values_are_taken_as_consul_takes_them() {
     assert_eq!(server("node_name = \"$${a}\"").node_name, "${a}");
     assert_eq!(server("ports = [{ server = 8301.0 }]").server_port, 8301);
     assert_eq!(server("ports {\n  server = 0\n}").server_port, 0);
+    assert_eq!(hcl("limits = { grpc_max_conns_per_client = 7 }").unwrap().grpc_max_conns_per_client, Some(7));
     assert_eq!(server("limits = { rpc_max_conns_per_client = -1 }").rpc_max_conns_per_client, 0, "no limit");
     for none in ["0", "0s", "-5s"] {
         let text = format!("limits = {{ rpc_handshake_timeout = \"{none}\" }}");

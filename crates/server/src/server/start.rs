@@ -43,7 +43,7 @@ use crate::{
 
 impl Server {
     pub(super) async fn start_all(mut config: Config, setup: Setup) -> Result<Self, StartError> {
-        let Setup { recorded, gossip, cluster, mut features } = setup;
+        let Setup { recorded, gossip, cluster, mut features, grpc_max_conns_per_client } = setup;
         features.acl.tokens = with_persisted(&features.acl, features.acl.tokens.clone())
             .map_err(|source| StartError::AclTokens { source })?;
         let acls = features.acl.enabled;
@@ -247,7 +247,8 @@ impl Server {
             only: None,
         };
         let stop_accepting = watch::Sender::new(false);
-        let grpc_accepting = grpc_ports.serve(&tls, &registry, &port, &stop_accepting, &supervisor);
+        let grpc_accepting =
+            grpc_ports.serve(&tls, &registry, &port, grpc_max_conns_per_client, &stop_accepting, &supervisor);
         let mut stopped = stop_accepting.subscribe();
         let accepting = accepts.spawn(supervisor.guard(
             "server port",

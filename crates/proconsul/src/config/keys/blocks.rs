@@ -126,6 +126,10 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
 ]);
 
 pub(super) static LIMITS: Keys = Keys(&[
+    key("grpc_max_conns_per_client", Int).default("100").sets(
+        set::grpc_max_conns_per_client,
+        "connections to each gRPC port that one client address may hold; 0: no limit. Consul has the key since 2.0.3",
+    ),
     key("http_max_conns_per_client", Int).default("200"),
     key("https_handshake_timeout", Duration).default("5s"),
     key("request_limits", Table(&REQUEST_LIMITS)),
