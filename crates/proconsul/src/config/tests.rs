@@ -126,6 +126,7 @@ limits = {
   rpc_handshake_timeout    = "500ms"
   rpc_client_timeout       = "11s"
   rpc_max_conns_per_client = 7
+  grpc_max_conns_per_client = 8
   request_limits = {
     mode       = "permissive"
     read_rate  = 99
@@ -162,14 +163,15 @@ const ALL_JSON: &str = r#"{
   },
   "limits": {
     "rpc_handshake_timeout": "500ms", "rpc_client_timeout": "11s", "rpc_max_conns_per_client": 7,
-    "request_limits": {"mode": "permissive", "read_rate": 99, "write_rate": 0.5}
+    "grpc_max_conns_per_client": 8, "request_limits": {"mode": "permissive", "read_rate": 99, "write_rate": 0.5}
   }
 }"#;
 
 #[test]
 fn every_key_in_effect_is_set_from_either_language() {
     for (name, text) in [("a.hcl", ALL_HCL), ("a.json", ALL_JSON)] {
-        let Loaded { server, features, log_level, admin, warnings, .. } = load_texts(&[(name, text)]).unwrap();
+        let Loaded { server, features, log_level, admin, warnings, grpc_max_conns_per_client, .. } =
+            load_texts(&[(name, text)]).unwrap();
         assert!(!features.intentions_allow_by_default());
         assert!(features.locality.is_some_and(|locality| locality.region == "r" && locality.zone == "z"));
         let warned: Vec<&str> = warnings.iter().map(|warning| warning.key.as_str()).collect();
@@ -190,7 +192,7 @@ fn every_key_in_effect_is_set_from_either_language() {
         let grpc_addresses = ["127.0.0.4", "127.0.0.5"].map(|address| address.parse::<IpAddr>().unwrap());
         assert_eq!([server.grpc_addr, server.grpc_tls_addr], grpc_addresses);
         assert_eq!(server.rpc_handshake_timeout, Duration::from_millis(500));
-        assert_eq!(server.rpc_max_conns_per_client, 7);
+        assert_eq!((server.rpc_max_conns_per_client, grpc_max_conns_per_client), (7, Some(8)));
         let rates = RequestRates { mode: LimitMode::Permissive, read_rate: 99.0, write_rate: 0.5 };
         assert_eq!(server.request_limits, rates);
         assert_eq!(server.domain, "example.org");
@@ -413,7 +415,6 @@ fn values_are_taken_as_consul_takes_them() {
     assert_eq!(server("node_name = \"$${a}\"").node_name, "${a}");
     assert_eq!(server("ports = [{ server = 8301.0 }]").server_port, 8301);
     assert_eq!(server("ports {\n  server = 0\n}").server_port, 0);
-    assert_eq!(hcl("limits = { grpc_max_conns_per_client = 7 }").unwrap().grpc_max_conns_per_client, Some(7));
     assert_eq!(server("limits = { rpc_max_conns_per_client = -1 }").rpc_max_conns_per_client, 0, "no limit");
     for none in ["0", "0s", "-5s"] {
         let text = format!("limits = {{ rpc_handshake_timeout = \"{none}\" }}");

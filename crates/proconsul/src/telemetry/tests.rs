@@ -167,7 +167,7 @@ fn what_a_server_emits_stands_in_the_table() {
     }
     // Tests of the router check its metrics: a server alone calls no others.
     let routers = [metric::ROUTER_CALL, metric::ROUTER_FAILED, metric::RPC_CROSS_DC].map(|row| row.name);
-    // Those of clusters, of other datacenters, of peers and of the dry run are checked in `tests/cluster`.
+    // Those of clusters, of other datacenters, of peers, of the dry run and of the log are checked in `tests/cluster`.
     let clusters = [
         "autopilot.",
         "leader.barrier",
@@ -178,6 +178,7 @@ fn what_a_server_emits_stands_in_the_table() {
         "leader.replication.",
         "peering.",
         "acl.dry_run.",
+        "log.",
     ];
     let is_missing = |name: &&str| {
         !seen.contains(name) && !routers.contains(name) && !clusters.iter().any(|prefix| name.starts_with(prefix))

@@ -15,6 +15,7 @@ raft_snapshot_threshold = 500
 raft_snapshot_interval = "5s"
 raft_trailing_logs = 100
 raft_store_check_interval = "0s"
+server_rejoin_age_max = "6h"
 performance { raft_multiplier = 2, leave_drain_time = "1s" }
 autopilot {
   cleanup_dead_servers = false
@@ -51,8 +52,8 @@ fn every_key_of_a_cluster_is_set() {
         ("east", true, true)
     );
     assert_eq!((config.snapshot_threshold, config.trailing_logs, config.raft_multiplier), (500, 100, 2));
-    let times = [config.snapshot_interval, config.store_check_interval, config.leave_drain_time];
-    assert_eq!(times, [5, 0, 1].map(Duration::from_secs));
+    let times = [config.snapshot_interval, config.store_check_interval, config.leave_drain_time, config.rejoin_age_max];
+    assert_eq!(times, [5, 0, 1, 6 * 3600].map(Duration::from_secs));
     let autopilot = config.autopilot;
     assert_eq!((autopilot.cleanup_dead_servers, autopilot.max_trailing_logs, autopilot.min_quorum), (false, 7, 3));
     assert_eq!(format!("{} {}", autopilot.last_contact_threshold, autopilot.server_stabilization_time), "2s 3s");

@@ -24,6 +24,6 @@ fn a_bad_entry_or_policy_stops_the_start() {
 #[test]
 fn the_file_of_an_entry_is_read_as_hcl_1() {
     let text = "Kind = \"proxy-defaults\"\nName = \"global\"\nConfig {\n  url = \"udp://$${HOST_IP}\"\n  note = <<EOF\n$${a}\nEOF\n}\n";
-    let entry = format!("{:?}", crate::config::parse_entry(text).unwrap());
+    let entry = format!("{:?}", parse_entry(text).unwrap());
     assert!(entry.contains("udp://$${HOST_IP}") && entry.contains("$${a}"), "{entry}");
 }
