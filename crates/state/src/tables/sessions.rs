@@ -192,7 +192,7 @@ impl Transaction<'_> {
     }
 
     /// Ends a session, and releases or deletes its keys. Does nothing if there is none.
-    pub(super) fn delete_session(&mut self, id: &GoStr) {
+    fn delete_session(&mut self, id: &GoStr) {
         self.end_sessions(vec![id.clone()]);
     }
 
@@ -229,11 +229,17 @@ impl Transaction<'_> {
         }
     }
 
-    /// Removes one session, with its locks and the queries that are tied to it.
-    fn end_session(&mut self, id: &[u8]) -> Option<Arc<Session>> {
+    /// Removes the record of one session, and nothing that depends on it.
+    pub(super) fn remove_session(&mut self, id: &[u8]) -> Option<Arc<Session>> {
         self.tables.sessions.get(id)?;
         let session = self.tables.sessions.remove(id)?;
         self.session_changed(&session);
+        Some(session)
+    }
+
+    /// Removes one session, with its locks and the queries that are tied to it.
+    fn end_session(&mut self, id: &[u8]) -> Option<Arc<Session>> {
+        let session = self.remove_session(id)?;
         self.delete_queries_of_session(&session.id);
         let delay = session.lock_delay.positive().map(|delay| delay.min(LOCK_DELAY_MAX));
         for key in self.tables.kv.held_by(&session.id) {

@@ -39,8 +39,17 @@ impl Transaction<'_> {
         }
         let intention = || request.intention.as_ref().ok_or_else(|| refused("missing intention"));
         match op {
-            IntentionOp::Create | IntentionOp::Update => self.set_legacy_intention(intention()?.clone())?,
-            IntentionOp::Delete => self.delete_legacy_intention(&intention()?.id)?,
+            IntentionOp::Create | IntentionOp::Update => {
+                let intention = intention()?.clone();
+                self.legacy_is_enabled()?;
+                self.store_legacy_intention(intention)?;
+            }
+            IntentionOp::Delete => {
+                let id = &intention()?.id;
+                self.legacy_is_enabled()?;
+                self.remove_legacy_intention(id)
+                    .map_err(|cause| refused(format!("failed intention delete: {cause}")))?;
+            }
             IntentionOp::DeleteAll => self.delete_legacy_intentions()?,
             other => return Err(refused(format!("Invalid Intention operation '{other}'"))),
         }
@@ -54,32 +63,27 @@ impl Transaction<'_> {
         }
     }
 
-    fn set_legacy_intention(&mut self, mut intention: Intention) -> Result<(), WireText> {
-        self.legacy_is_enabled()?;
+    /// Stores an intention of the older form, unless another one has the same source and destination.
+    pub(in crate::tables) fn store_legacy_intention(&mut self, mut intention: Intention) -> Result<(), WireText> {
         if intention.id.is_empty() {
             return Err(refused("Missing Intention ID"));
         }
-        intention.precedence = precedence(&intention.destination_name, &intention.source_name);
+        intention.precedence = legacy_precedence(&intention);
         let found = self.stored::<Intention>(&[&intention.id]);
         if let Some(old) = found.map_err(|cause| refused(format!("failed intention lookup: {cause}")))? {
             intention.created_at = old.created_at;
         }
-        let ends = |of: &Intention| {
-            [&of.source_ns, &of.source_name, &of.destination_ns, &of.destination_name]
-                .map(|name| name.to_ascii_lowercase())
-        };
         let mut others = self.tables.records.intentions.values();
-        if let Some(other) = others.find(|other| other.id != intention.id && ends(other) == ends(&intention)) {
+        if let Some(other) = others.find(|other| other.id != intention.id && have_same_ends(other, &intention)) {
             return Err(refused(format!("duplicate intention found: {}", describe(other))));
         }
         intention.meta.get_or_insert_default();
         self.store_record(intention).map_err(|cause| refused(cause.to_string()))
     }
 
-    fn delete_legacy_intention(&mut self, id: &GoStr) -> Result<(), WireText> {
-        self.legacy_is_enabled()?;
-        let text = |cause| refused(format!("failed intention delete: failed intention lookup: {cause}"));
-        let key = Intention::key_of(&[id]).map_err(text)?;
+    /// Removes an intention of the older form, if there is one with this id.
+    pub(in crate::tables) fn remove_legacy_intention(&mut self, id: &GoStr) -> Result<(), WireText> {
+        let key = Intention::key_of(&[id]).map_err(|cause| refused(format!("failed intention lookup: {cause}")))?;
         self.remove_record::<Intention>(key);
         Ok(())
     }
@@ -211,6 +215,22 @@ fn may_be_changed_by_id(entry: &ServiceIntentions) -> Result<(), WireText> {
 fn precedence(destination: &GoStr, source: &GoStr) -> i64 {
     let most = if destination == WILDCARD { 6 } else { 9 };
     if source == WILDCARD { most - 1 } else { most }
+}
+
+/// Like [`precedence`], for an intention of the older form, whose namespaces may be wildcards too.
+fn legacy_precedence(intention: &Intention) -> i64 {
+    let wildcards =
+        |namespace: &GoStr, name: &GoStr| if namespace == WILDCARD { 2 } else { i64::from(name == WILDCARD) };
+    let Intention { source_ns, source_name, destination_ns, destination_name, .. } = intention;
+    9 - 3 * wildcards(destination_ns, destination_name) - wildcards(source_ns, source_name)
+}
+
+/// True if two intentions have the same source and destination. Consul's index leaves out an intention that lacks a part of either.
+fn have_same_ends(left: &Intention, right: &Intention) -> bool {
+    fn ends(of: &Intention) -> [&GoStr; 4] {
+        [&of.source_ns, &of.source_name, &of.destination_ns, &of.destination_name]
+    }
+    ends(left).into_iter().zip(ends(right)).all(|(left, right)| !left.is_empty() && crate::fold::same(left, right))
 }
 
 fn describe(intention: &Intention) -> String {

@@ -258,7 +258,9 @@ fn intentions_are_of_one_form_at_a_time() {
     let legacy = |op, id: u8, source: &str| {
         let intention = Some(Intention {
             id: uuid(id),
+            source_ns: text("default"),
             source_name: text(source),
+            destination_ns: text("default"),
             destination_name: text("db"),
             ..Intention::default()
         });

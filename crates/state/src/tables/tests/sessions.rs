@@ -297,7 +297,7 @@ fn of_sessions_that_end_together_the_check_names_the_first() {
 }
 
 #[test]
-fn a_transaction_locks_checks_unlocks_and_ends_sessions_or_does_nothing() {
+fn a_transaction_removes_a_session_and_leaves_its_locks_as_consul_does() {
     use proconsul_structs::txn::{RecordOp, TxnKvOp, TxnOp, TxnRequest, TxnSessionOp};
     let on_key = |verb, session: &str| {
         let kv = TxnKvOp { verb, dir_ent: held(session, entry("k", "v")) };
@@ -323,8 +323,12 @@ fn a_transaction_locks_checks_unlocks_and_ends_sessions_or_does_nothing() {
     let applied = world.apply(&txn(vec![end("s"), on_key(KvOp::Lock, "t"), end("s")]));
     assert!(failed(&applied) && applied.lock_delays.is_empty() && applied.changes.is_empty(), "{applied:?}");
     assert_eq!(world.tables, before);
-    let applied = world.apply(&txn(vec![end("s"), on_key(KvOp::Lock, "t")]));
-    assert!(!failed(&applied) && applied.lock_delays.len() == 1, "{applied:?}");
+    let locked = holder(&world, "k");
+    let applied = world.apply(&txn(vec![end("s")]));
+    assert!(!failed(&applied) && applied.lock_delays.is_empty(), "{applied:?}");
+    assert_eq!((world.tables.session(b"s", &mut WatchSet::off()).1, holder(&world, "k")), (None, locked));
+    assert!(failed(&world.apply(&txn(vec![on_key(KvOp::Lock, "t")]))));
+    assert!(!failed(&world.apply(&txn(vec![on_key(KvOp::Unlock, "s"), on_key(KvOp::Lock, "t")]))));
     assert_eq!(holder(&world, "k"), Some(("t".into(), 2, world.index)));
 }
 

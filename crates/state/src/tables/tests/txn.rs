@@ -2,7 +2,7 @@
 
 use super::*;
 use proconsul_structs::coordinate::{Coordinate, Point};
-use proconsul_structs::intention::IntentionOp;
+use proconsul_structs::intention::{Intention, IntentionOp, IntentionRequest};
 use proconsul_structs::node::Node;
 use proconsul_structs::session::Session;
 use proconsul_structs::txn::{
@@ -50,6 +50,22 @@ fn on_session(verb: RecordOp, id: &str) -> TxnOp {
 
 fn intention(op: IntentionOp) -> TxnOp {
     TxnOp { intention: Some(Box::new(TxnIntentionOp { op, ..TxnIntentionOp::default() })), ..TxnOp::default() }
+}
+
+/// Step on an intention of the older form, from `web` to `db` in one namespace.
+fn on_intention(op: IntentionOp, id: &str, namespace: &str) -> TxnOp {
+    let intention = Some(Intention {
+        id: text(id),
+        source_ns: text(namespace),
+        source_name: text("web"),
+        destination_ns: text(namespace),
+        destination_name: text("db"),
+        ..Intention::default()
+    });
+    TxnOp {
+        intention: Some(Box::new(TxnIntentionOp { op, intention, ..TxnIntentionOp::default() })),
+        ..TxnOp::default()
+    }
 }
 
 /// Sets the expected modify index in any kind of record.
@@ -227,10 +243,8 @@ fn a_step_that_fails_says_why_in_consuls_words() {
         ),
         (on_session(RecordOp::Get, "s"), r#"unknown session verb "get""#),
         (intention(IntentionOp::Upsert), r#"Intention op not supported "upsert""#),
-        (
-            intention(IntentionOp::Create),
-            "Legacy intention modifications are disabled after the config entry migration.",
-        ),
+        (intention(IntentionOp::Create), "missing intention"),
+        (on_intention(IntentionOp::Update, "", "default"), "Missing Intention ID"),
         (TxnOp::default(), "unknown operation type"),
     ] {
         let (before, said) = (world.tables.clone(), format!("{op:?}"));
@@ -307,12 +321,51 @@ fn writes_in_a_reading_transaction_are_refused_one_by_one() {
 }
 
 #[test]
-fn too_many_steps_or_results_are_refused_and_said() {
+fn no_limit_fails_a_committed_transaction() {
     let mut world = World::default();
-    let steps = vec![key(KvOp::Set, "x"); OPS_MAX + 1];
-    let failed = errors(&response(world.outcome(&txn(steps))));
+    let mut steps = vec![key(KvOp::Delete, "none"); OPS_MAX + 1];
+    steps.push(key(KvOp::Set, "last"));
+    assert_eq!(shown(&response(world.outcome(&txn(steps)))), ["last None 1"]);
+
+    let large = kv(KvOp::Set, DirEntry { value: Some(vec![b'x'; 1 << 20].into()), ..entry("large", "") });
+    let mut steps = [vec![large], vec![key(KvOp::GetTree, "large"); 300], vec![key(KvOp::Set, "after")]].concat();
+    let predicted = world.tables.txn_limit_error(&steps).expect("the steps read what the first one stores");
+    assert_eq!(predicted.op_index, 256);
+    assert_eq!(world.tables.txn_limit_error(&steps[..256]), None);
+    assert_eq!(response(world.outcome(&txn(steps.clone()))), TxnResponse { results: None, errors: None });
+    assert_eq!(world.tables.kv_len(), 3);
+
+    // Steps behind the limit still decide the outcome.
+    steps.extend([key(KvOp::Delete, "last"), key(KvOp::Get, "none")]);
+    assert_eq!(errors(&response(world.outcome(&txn(steps)))), [(303, r#"key "none" doesn't exist"#.to_owned())]);
+    assert_eq!(world.tables.kv_len(), 3);
+}
+
+#[test]
+fn intention_steps_change_the_legacy_table_also_after_the_migration() {
+    let mut world = World::default();
+    let migrate = IntentionRequest { op: IntentionOp::DeleteAll, ..IntentionRequest::default() };
+    world.done(&Entry::Intention(Box::new(migrate)));
+    let [a, b, c] = ["a", "b", "c"].map(|digit| format!("{}-0000-0000-0000-000000000000", digit.repeat(8)));
+    let mut apply = |op, id: &str, namespace| {
+        let failed = errors(&response(world.outcome(&txn(vec![on_intention(op, id, namespace)]))));
+        let stored = world.tables.record::<Intention>(&[id.as_bytes()], &mut off()).1;
+        (failed.is_empty(), stored.map(|intention| intention.precedence))
+    };
+    assert_eq!(apply(IntentionOp::Delete, &a, ""), (true, None));
+    assert_eq!(apply(IntentionOp::Create, &a, "default"), (true, Some(9)));
+    assert_eq!(apply(IntentionOp::Create, &b, "DEFAULT"), (false, None), "a duplicate");
+    assert_eq!(apply(IntentionOp::Update, &a, "*"), (true, Some(1)));
+    assert_eq!(apply(IntentionOp::Create, &b, ""), (true, Some(9)));
+    assert_eq!(apply(IntentionOp::Create, &c, ""), (true, Some(9)), "no duplicate without a namespace");
+    assert_eq!(apply(IntentionOp::Delete, &a, ""), (true, None));
+}
+
+#[test]
+fn a_read_with_too_many_steps_or_results_is_refused() {
+    let mut world = World::default();
+    let failed = errors(&world.tables.txn_read(&vec![key(KvOp::GetTree, "x"); OPS_MAX + 1]));
     assert_eq!(failed, [(OPS_MAX as i64, format!("transaction has more than {OPS_MAX} operations"))]);
-    assert_eq!(world.tables.kv_len(), 0);
     for place in 0..100 {
         world.done(&set(&format!("k{place}"), "v"));
     }

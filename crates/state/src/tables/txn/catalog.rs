@@ -1,6 +1,5 @@
 //! Steps on nodes, services and checks.
 
-use super::{Failure, Results};
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::transaction::Transaction;
@@ -10,8 +9,11 @@ use proconsul_structs::Shared;
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::NodeService;
-use proconsul_structs::txn::{RecordOp, TxnResult, TxnServiceOp};
+use proconsul_structs::txn::{RecordOp, TxnServiceOp};
 use proconsul_types::{GoQuoted, WireText};
+
+/// Record that a step has read or stored, if any.
+type StepResult<T> = Result<Option<Shared<T>>, WireText>;
 
 /// Text for a check without a node or an id.
 const NO_VALUE: &str = "index error: object is missing a value for this index";
@@ -27,7 +29,7 @@ fn reported(verb: &RecordOp, stored: Result<(), String>) -> Result<(), WireText>
 }
 
 impl Transaction<'_> {
-    pub(super) fn node_step(&mut self, verb: &RecordOp, node: &Node, results: &mut Results) -> Result<(), Failure> {
+    pub(super) fn node_step(&mut self, verb: &RecordOp, node: &Node) -> StepResult<Node> {
         let text = node.node.to_str_lossy();
         let name = GoQuoted(&text);
         let given = node.raft_index.modify_index;
@@ -37,28 +39,22 @@ impl Transaction<'_> {
             stored.map(|stored| stored.raft_index.modify_index)
         };
         match verb {
-            RecordOp::Get => {
-                let found = self.tables.named_node(node)?.ok_or_else(|| WireText::txn_node_missing(name))?;
-                results.push(TxnResult { node: Some(found), ..TxnResult::default() })
-            }
-            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_node("set", name).into()),
+            RecordOp::Get => self.tables.named_node(node)?.ok_or_else(|| WireText::txn_node_missing(name)).map(Some),
+            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_node("set", name)),
             RecordOp::Set | RecordOp::Cas => {
                 reported(verb, self.ensure_node(node.clone()))?;
-                match self.tables.named_node(node)? {
-                    Some(stored) => results.push(TxnResult { node: Some(stored), ..TxnResult::default() }),
-                    None => Ok(()),
-                }
+                self.tables.named_node(node)
             }
-            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_node("delete", name).into()),
+            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_node("delete", name)),
             RecordOp::Delete | RecordOp::DeleteCas => {
                 self.delete_node(peer, &node.node);
-                Ok(())
+                Ok(None)
             }
-            unknown => Err(WireText::txn_unknown_verb("Node", GoQuoted(&unknown.to_string())).into()),
+            unknown => Err(WireText::txn_unknown_verb("Node", GoQuoted(&unknown.to_string()))),
         }
     }
 
-    pub(super) fn service_step(&mut self, step: &TxnServiceOp, results: &mut Results) -> Result<(), Failure> {
+    pub(super) fn service_step(&mut self, step: &TxnServiceOp) -> StepResult<NodeService> {
         let TxnServiceOp { verb, node, service } = step;
         let (id_text, node_text) = (service.id.to_str_lossy(), node.to_str_lossy());
         let (id, on) = (GoQuoted(&id_text), GoQuoted(&node_text));
@@ -67,51 +63,43 @@ impl Transaction<'_> {
         match verb {
             RecordOp::Get => {
                 let found = self.tables.instance(node, service);
-                shown_service(found.ok_or_else(|| WireText::txn_service_missing(id, on))?, results)
+                found.ok_or_else(|| WireText::txn_service_missing(id, on)).map(Some)
             }
-            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_service("set", id, on).into()),
+            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_service("set", id, on)),
             RecordOp::Set | RecordOp::Cas => {
                 self.ensure_service(node, service).map_err(WireText::other)?;
-                self.tables.instance(node, service).map_or(Ok(()), |stored| shown_service(stored, results))
+                Ok(self.tables.instance(node, service))
             }
-            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_service("delete", id, on).into()),
+            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_service("delete", id, on)),
             RecordOp::Delete | RecordOp::DeleteCas => {
                 self.delete_service(Peer::named(&service.peer_name), node, &service.id);
-                Ok(())
+                Ok(None)
             }
-            unknown => Err(WireText::txn_unknown_verb("Service", GoQuoted(&unknown.to_string())).into()),
+            unknown => Err(WireText::txn_unknown_verb("Service", GoQuoted(&unknown.to_string()))),
         }
     }
 
-    pub(super) fn check_step(
-        &mut self,
-        verb: &RecordOp,
-        check: &HealthCheck,
-        results: &mut Results,
-    ) -> Result<(), Failure> {
+    pub(super) fn check_step(&mut self, verb: &RecordOp, check: &HealthCheck) -> StepResult<HealthCheck> {
         let (id_text, node_text) = (check.check_id.to_str_lossy(), check.node.to_str_lossy());
         let (id, on) = (GoQuoted(&id_text), GoQuoted(&node_text));
         if check.node.is_empty() || check.check_id.is_empty() {
-            return Err(missing_id_error(verb).into());
+            return Err(missing_id_error(verb));
         }
         let given = check.raft_index.modify_index;
         let stored = || self.tables.check_on(check).map(|stored| stored.raft_index.modify_index);
         match verb {
-            RecordOp::Get => {
-                let found = self.tables.check_on(check).ok_or_else(|| WireText::txn_check_missing(id, on))?;
-                shown_check(found, results)
-            }
-            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_check("set", id, on).into()),
+            RecordOp::Get => self.tables.check_on(check).ok_or_else(|| WireText::txn_check_missing(id, on)).map(Some),
+            RecordOp::Cas if !is_current(given, stored()) => Err(WireText::txn_stale_check("set", id, on)),
             RecordOp::Set | RecordOp::Cas => {
                 reported(verb, self.ensure_check(check.clone()))?;
-                self.tables.check_on(check).map_or(Ok(()), |stored| shown_check(stored, results))
+                Ok(self.tables.check_on(check))
             }
-            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_check("delete", id, on).into()),
+            RecordOp::DeleteCas if stored() != Some(given) => Err(WireText::txn_stale_check("delete", id, on)),
             RecordOp::Delete | RecordOp::DeleteCas => {
                 self.delete_check(Peer::named(&check.peer_name), &check.node, &check.check_id);
-                Ok(())
+                Ok(None)
             }
-            unknown => Err(WireText::txn_unknown_verb("check", GoQuoted(&unknown.to_string())).into()),
+            unknown => Err(WireText::txn_unknown_verb("check", GoQuoted(&unknown.to_string()))),
         }
     }
 }
@@ -134,14 +122,6 @@ impl Tables {
     fn check_on(&self, check: &HealthCheck) -> Option<Shared<HealthCheck>> {
         self.node_check(Peer::named(&check.peer_name), &check.node, &check.check_id, &mut WatchSet::off()).1
     }
-}
-
-fn shown_service(service: Shared<NodeService>, results: &mut Results) -> Result<(), Failure> {
-    results.push(TxnResult { service: Some(service), ..TxnResult::default() })
-}
-
-fn shown_check(check: Shared<HealthCheck>, results: &mut Results) -> Result<(), Failure> {
-    results.push(TxnResult { check: Some(check), ..TxnResult::default() })
 }
 
 /// Error of each verb for a check without a node or an id.

@@ -1,12 +1,13 @@
-//! Read-only transactions.
+//! Read-only transactions, and the size of a transaction's results.
 
-use super::{Failure, Results, run};
+use super::{Results, error};
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::transaction::Transaction;
+use proconsul_structs::intention::IntentionOp;
 use proconsul_structs::kvs::KvOp;
 use proconsul_structs::node::Node;
-use proconsul_structs::txn::{RecordOp, TxnOp, TxnResponse};
+use proconsul_structs::txn::{OPS_MAX, RecordOp, TxnError, TxnOp, TxnResponse, TxnResult};
 use proconsul_types::WireText;
 
 impl Tables {
@@ -15,23 +16,52 @@ impl Tables {
     ///
     /// Takes no watches, since a transaction is answered at once.
     pub fn txn_read(&self, ops: &[TxnOp]) -> TxnResponse {
-        run(ops, |op, results| self.read_step(op, results))
+        let (mut results, mut errors) = (Results::collected(), Vec::new());
+        if ops.len() > OPS_MAX {
+            errors.push(error(OPS_MAX, &WireText::txn_too_many_operations(OPS_MAX)));
+        }
+        for (place, op) in ops.iter().enumerate().take(OPS_MAX) {
+            errors.extend(self.read_step(op, &mut results).err().map(|text| error(place, &text)));
+            if let Some(text) = results.limit_error() {
+                errors.push(error(place, &text));
+                break;
+            }
+        }
+        results.into_response(errors)
+    }
+
+    /// Returns the error of the step at which the results of a transaction on these tables would exceed
+    /// [`TXN_RESULTS_MAX`](super::TXN_RESULTS_MAX) or [`TXN_RESULT_BYTES_MAX`](super::TXN_RESULT_BYTES_MAX). A leader asks before it
+    /// appends the transaction. Only steps on keys are run, on a copy; any other step counts as one result.
+    pub fn txn_limit_error(&self, ops: &[TxnOp]) -> Option<TxnError> {
+        let mut verbs = ops.iter().filter_map(|op| Some(&op.kv.as_ref()?.verb));
+        if !verbs.any(|verb| matches!(verb, KvOp::Get | KvOp::GetOrEmpty | KvOp::GetTree)) {
+            return None;
+        }
+        let (mut copy, mut results) = (self.clone(), Results::counted());
+        let mut transaction = Transaction::new(0, &mut copy);
+        ops.iter().enumerate().find_map(|(place, op)| {
+            match &op.kv {
+                // A failed step has no result. Its error is reported when the transaction is applied.
+                Some(kv) => drop(transaction.key_step(&kv.verb, &kv.dir_ent, &mut results)),
+                None => results.push(TxnResult::default()),
+            }
+            results.limit_error().map(|text| error(place, &text))
+        })
     }
 
     /// Runs a step on a temporary copy. Fails if the step changed the copy.
-    fn read_step(&self, op: &TxnOp, results: &mut Results) -> Result<(), Failure> {
+    fn read_step(&self, op: &TxnOp, results: &mut Results) -> Result<(), WireText> {
         if op.kv.as_ref().is_some_and(|kv| kv.verb == KvOp::DeleteTree) {
-            return Err(self.read_only(op).into());
+            return Err(self.read_only(op));
         }
         let mut copy = self.clone();
         let mut transaction = Transaction::new(0, &mut copy);
-        let before = results.list.len();
         let done = transaction.step(op, results);
         if transaction.changes.is_empty() {
             return done;
         }
-        results.list.truncate(before);
-        Err(self.read_only(op).into())
+        Err(self.read_only(op))
     }
 
     /// Consul's error for a step that would change something. It names the first write that is refused.
@@ -65,10 +95,14 @@ impl Tables {
                 (true, false) => WireText::txn_failed_deleting(SERVICE, DELETE),
             };
         }
-        match &op.check {
-            Some(check) if deletes(&check.verb) => WireText::txn_failed_deleting(CHECK, DELETE),
-            Some(_) => WireText::txn_failed_inserting_check(INSERT),
-            None => WireText::txn_failed_deleting_session(DELETE),
+        match (&op.check, &op.session, &op.intention) {
+            (Some(check), ..) if deletes(&check.verb) => WireText::txn_failed_deleting(CHECK, DELETE),
+            (Some(_), ..) => WireText::txn_failed_inserting_check(INSERT),
+            (_, Some(_), _) => WireText::txn_failed_deleting_session(DELETE),
+            (.., Some(step)) if step.op == IntentionOp::Delete => {
+                WireText::txn_failed_deleting("intention delete", DELETE)
+            }
+            _ => WireText::other(INSERT),
         }
     }
 
