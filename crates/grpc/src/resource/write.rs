@@ -2,6 +2,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use proconsul_proto_public::pbresource::{Resource, Status as ResourceStatus};
+use proconsul_services::Rights;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{
@@ -9,7 +10,9 @@ use super::{
     backend::{Consistency, StorageError},
     deletion,
     errors::{internal, invalid, status},
+    registry::resolve,
     retry::{Failed, retry_cas},
+    rights::{rights_of, token_of},
     ulid,
 };
 
@@ -21,7 +24,8 @@ impl Resources {
         resource: Option<Resource>,
     ) -> Result<Resource, Status> {
         let resource = self.mutated_and_valid(metadata, resource).await?;
-        let written = retry_cas(&resource.version, || self.try_write(resource.clone())).await;
+        let rights = rights_of(&self.backend.context, &token_of(metadata)).await?;
+        let written = retry_cas(&resource.version, || self.try_write(&rights, resource.clone())).await;
         written.map(Arc::unwrap_or_clone).map_err(|failed| match failed {
             Failed::Status(status) => status,
             Failed::Storage(StorageError::CasFailure) => status(Code::Aborted, StorageError::CasFailure),
@@ -30,11 +34,12 @@ impl Resources {
         })
     }
 
-    async fn try_write(&self, mut input: Resource) -> Result<Arc<Resource>, Failed> {
+    async fn try_write(&self, rights: &Rights, mut input: Resource) -> Result<Arc<Resource>, Failed> {
         let id = input.id.clone().unwrap_or_default();
         match self.backend.read(Consistency::Eventual, &id).await {
             Err(StorageError::NotFound) => self.prepare_new(&mut input).await?,
             Ok(existing) | Err(StorageError::OtherVersion { stored: existing, .. }) => {
+                may_replace(rights, &existing)?;
                 prepare_update(&mut input, &existing)?
             }
             Err(error) => return Err(error.into()),
@@ -61,6 +66,14 @@ impl Resources {
         input.owner = found.id.clone();
         Ok(())
     }
+}
+
+/// Requires write access to the resource that an update replaces: its data may name other services than the update's. The log
+/// compares versions, so the update replaces no other resource than this one.
+fn may_replace(rights: &Rights, existing: &Resource) -> Result<(), Status> {
+    let kind = existing.id.as_ref().and_then(|id| id.r#type.as_ref()).and_then(|kind| resolve(kind).ok());
+    let allowed = kind.filter(|_| !rights.allows_all()).map_or(Ok(()), |kind| kind.may_write(rights, existing));
+    allowed.map_err(|denial| denial.into_status("failed write acl"))
 }
 
 /// Prepares an update: id, owner and status stay as they are.

@@ -32,6 +32,7 @@ impl Authorizers for Known {
     fn of(&self, token: Option<&Token>) -> Result<Rights, Fault> {
         match token.map(|token| token.reveal().to_str_lossy().into_owned()).as_deref() {
             Some("reader") => Ok(Rights::new(Arc::new(Reader))),
+            Some(name @ ("web" | "db")) => Ok(Rights::new(Arc::new(Owner(name.into())))),
             Some("all") => Ok(Rights::default()),
             _ => Err(Fault::answer("ACL not found")),
         }
@@ -80,4 +81,33 @@ async fn a_list_leaves_out_what_may_not_be_read() {
     assert_eq!(read.0, Code::PermissionDenied, "whether there is such a place is not told");
     let tombstones = code(service.list(by("reader", list(kind("internal", "v1", "Tombstone"))))).await;
     assert_eq!(tombstones, denied("'operator:read'"));
+}
+
+/// Rights to write one service.
+struct Owner(GoStr);
+
+impl Authorizer for Owner {
+    fn allows(&self, access: Access<'_>) -> bool {
+        access == Access::ServiceWrite(&self.0)
+    }
+
+    fn accessor(&self) -> Option<GoStr> {
+        Some(self.0.clone())
+    }
+}
+
+#[tokio::test]
+async fn an_update_needs_the_services_of_the_resource_that_it_replaces() {
+    use proconsul_proto_public::pbmulticluster::v2::ExportedServices;
+    let World { service, .. } = &World::with(Arc::new(Known));
+    let export = |name: &'static str| {
+        let exported = ExportedServices { services: vec![name.into()], consumers: Vec::new() };
+        let data = Some(pack(&exported, crate::resource::multicluster::EXPORTED_SERVICES));
+        let id = Some(id(kind("multicluster", "v2", "ExportedServices"), "exports"));
+        service.write(by(name, WriteRequest { resource: Some(Resource { id, data, ..Default::default() }) }))
+    };
+    export("db").await.unwrap();
+    export("db").await.unwrap();
+    let (code, text) = code(export("web")).await;
+    assert!(code == Code::PermissionDenied && text.ends_with("'service:write' on \"db\""), "{text}");
 }
