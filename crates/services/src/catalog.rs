@@ -5,7 +5,6 @@ pub(crate) mod node; // lists the services of one node
 pub(crate) mod nodes; // lists nodes
 pub(crate) mod register; // adds or changes a node and its services and checks
 pub(crate) mod services; // lists services and their instances
-pub(crate) mod vet; // access checks for registering and deregistering
 mod virtual_ip; // looks up a service's virtual address
 
 use std::{marker::PhantomData, sync::Arc};

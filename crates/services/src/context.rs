@@ -8,8 +8,8 @@ use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap, query::QueryO
 use proconsul_types::WireText;
 
 use crate::{
-    AllowAll, Authorizers, CoordinateUpdates, Rights, SESSION_TTL_MIN, SessionClock, blocking::Lot, events::Feed,
-    is_unresolved,
+    AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock, blocking::Lot,
+    events::Feed, is_unresolved,
 };
 
 /// State of an entry that was submitted to the log.
@@ -37,6 +37,11 @@ impl Appended {
 pub trait Log: Send + Sync {
     /// Appends an entry. The outcome is available once the entry is committed and applied, not before.
     fn append(&self, entry: Entry) -> Appended;
+
+    /// This log as a [`GuardedLog`], if it is one. A context wraps its log in one when it gets ACLs; other logs keep the default.
+    fn guarded(&self) -> Option<&GuardedLog> {
+        None
+    }
 }
 
 /// Leadership and log position at one moment.
@@ -174,10 +179,10 @@ impl Context {
         Self { datacenters: Some(datacenters), ..self }
     }
 
-    /// Sets the resolver of tokens.
+    /// Sets the resolver of tokens, and wraps the log in a [`GuardedLog`]. From then on, append through the context's log only.
     #[must_use]
     pub fn with_authorizers(self, authorizers: Arc<dyn Authorizers>) -> Self {
-        Self { authorizers, ..self }
+        Self { authorizers, log: GuardedLog::around(self.log, &self.store), ..self }
     }
 
     /// Resolves a token, and waits for the leader or the primary datacenter if only they can know it.

@@ -6,7 +6,7 @@ mod updates; // buffers updates until they are written
 use std::sync::Arc;
 
 use proconsul_netrpc::{Answer, Fault, Registry, Reply, answering};
-use proconsul_state::WatchSet;
+use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::{
     List, Method,
     catalog::NodeSpecificRequest,
@@ -39,10 +39,18 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
     );
 }
 
-/// Records a node's coordinate for the next write. Registration of the node is checked only then.
+/// Records a node's coordinate for the next write, which skips nodes that are not registered by then.
 fn update(Caller { context, rights }: Caller<'_>, request: CoordinateUpdateRequest) -> Result<Empty, Fault> {
     let point = point_of(&request)?;
     rights.demand(Access::NodeWrite(&request.node))?;
+    if !rights.allows_all() {
+        match context.store.snapshot().node(Peer::LOCAL, &request.node, &mut WatchSet::off()).1 {
+            Some(stored) if stored.node != request.node => rights.demand(Access::NodeWrite(&stored.node))?,
+            Some(_) => {}
+            // Another caller may register the name in other letter case before the write. The node reports again later.
+            None => return Ok(Empty {}),
+        }
+    }
     context.coordinates.note(&request.node, &request.segment, point);
     Ok(Empty {})
 }

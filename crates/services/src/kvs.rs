@@ -59,7 +59,7 @@ pub(crate) fn vet(Caller { context, rights }: Caller<'_>, verb: &KvOp, key: &GoS
         return Err(WireText::MUST_PROVIDE_KEY.into());
     }
     match verb {
-        KvOp::DeleteTree => rights.demand(Access::KeyWritePrefix(key)),
+        KvOp::DeleteTree => demand_tree(rights, key),
         KvOp::Get | KvOp::GetTree | KvOp::GetOrEmpty => Ok(()),
         KvOp::CheckSession | KvOp::CheckIndex => rights.demand(Access::KeyRead(key)),
         KvOp::CheckNotExists | KvOp::Unlock | KvOp::Lock | KvOp::Cas | KvOp::DeleteCas | KvOp::Delete | KvOp::Set => {
@@ -72,6 +72,14 @@ pub(crate) fn vet(Caller { context, rights }: Caller<'_>, verb: &KvOp, key: &GoS
         tracing::debug!("a key is not locked, since its last holder's lock delay is not over");
     }
     Ok(!is_delayed)
+}
+
+/// Requires write access to all keys that a prefix covers. A prefix that ends with a zero byte also covers the key before that byte,
+/// because Consul's index ends each key with one.
+fn demand_tree(rights: &Rights, prefix: &GoStr) -> Result<(), Fault> {
+    rights.demand(Access::KeyWritePrefix(prefix))?;
+    let shorter = prefix.as_bytes().strip_suffix(&[0]).filter(|key| !key.is_empty());
+    shorter.map_or(Ok(()), |key| rights.demand(Access::KeyWrite(&key.into())))
 }
 
 /// Answers with the result of a conditional change, and with false for any other.

@@ -7,6 +7,7 @@ pub mod acl; // ACL: tokens, policies and roles, and the rights that they give
 mod api_gateways; // leader's duty that binds routes to API gateways
 mod arguments_first; // methods that name a bad argument before an unknown token
 mod at_once; // methods that neither wait nor write
+mod authorize; // authorizes a write by every record that it would change
 pub mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
 pub mod autopilot; // health of servers, and the changes of membership that follow
@@ -57,6 +58,7 @@ mod write; // methods that append to the log
 
 use std::sync::Arc;
 
+pub use authorize::GuardedLog;
 pub use context::{
     Appended, Caller, Confirmation, Context, Datacenters, Elsewhere, Leadership, LeadershipFacts, Log, View,
 };

@@ -49,7 +49,7 @@ impl Services {
         features.acl.default_allow |= features.acl.dry_run;
         let acl = acl::Resolver::new(&context, &features.acl, primary.clone(), calls.clone());
         if features.acl.enabled {
-            context.authorizers = Arc::clone(&acl) as _;
+            context = context.with_authorizers(Arc::clone(&acl) as _);
         }
         let waiters = Arc::new(ReadWaiters::default());
         context.store.follow(&waiters);

@@ -15,7 +15,7 @@ use proconsul_structs::{
 };
 use proconsul_types::metric;
 
-use crate::{Access, Caller, Context, Rights, at_once::at_once, blocking::complete, timed::Timed};
+use crate::{Access, Caller, Context, Rights, at_once::at_once, authorize, blocking::complete, timed::Timed, visible};
 
 pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
     registry.insert(Apply::INDEX, Timed::new(&metric::TXN_APPLY, apply::ApplyHandler(Arc::clone(context))));
@@ -25,15 +25,15 @@ pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
 /// Reads without the log.
 fn read(caller: Caller<'_>, mut request: TxnReadRequest) -> Result<TxnReadResponse, Fault> {
     let ops = request.ops.as_deref_mut().unwrap_or_default();
-    if let Some(errors) = vet::vet(caller, ops) {
+    let errors = vet::vet(caller, ops).unwrap_or_else(|| vet::errors(authorize::denied_steps(caller, ops)));
+    if !errors.is_empty() {
         // Nothing was read, so the query metadata is empty.
         return Ok(TxnReadResponse { response: refused(errors), query_meta: QueryMeta::default() });
     }
     let mut response = caller.context.store.snapshot().txn_read(ops);
     let filtered = filter(caller.rights, &mut response.results);
-    let anonymous = request.query_options.token.is_anonymous();
     let mut query_meta = QueryMeta { results_filtered_by_acls: filtered, ..QueryMeta::default() };
-    complete(&mut query_meta, &*caller.context.leadership, anonymous);
+    complete(&mut query_meta, &*caller.context.leadership, Some(&request.query_options.token));
     Ok(TxnReadResponse { response, query_meta })
 }
 
@@ -50,14 +50,14 @@ fn may_see(rights: &Rights, result: &TxnResult) -> bool {
     if let Some(kv) = &result.kv {
         rights.allows(Access::KeyRead(&kv.key))
     } else if let Some(node) = &result.node {
-        rights.allows(Access::NodeRead(&node.node))
+        visible::node(rights, &node.peer_name, &node.node)
     } else if let Some(service) = &result.service {
-        rights.allows(Access::ServiceRead(&service.service))
+        visible::service(rights, &service.peer_name, &service.service)
     } else if let Some(check) = &result.check {
         if check.service_name.is_empty() {
-            rights.allows(Access::NodeRead(&check.node))
+            visible::node(rights, &check.peer_name, &check.node)
         } else {
-            rights.allows(Access::ServiceRead(&check.service_name))
+            visible::service(rights, &check.peer_name, &check.service_name)
         }
     } else {
         true

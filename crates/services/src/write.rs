@@ -7,9 +7,9 @@ use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{Method, RpcInfo};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Appended, Caller, Context};
+use crate::{Appended, Caller, Context, authorize};
 
-/// Handler of a method that appends to the log.
+/// Handler of a method that appends to the log, after [`authorize`] has checked the entry.
 pub(crate) struct Write<M, Prepare, Finish> {
     pub(crate) context: Arc<Context>,
     /// Checks and completes the request, and makes the log entry; `Err(Ok(reply))` answers without writing.
@@ -35,10 +35,13 @@ where
             .and_then(|request| self.context.check_destination(&request).map(|()| request))
             .and_then(|request| self.context.authorizers.of(request.token()).map(|rights| (request, rights)))
             .map_err(Err)
-            .and_then(|(request, rights)| (self.prepare)(Caller { context: &self.context, rights: &rights }, request));
+            .and_then(|(request, rights)| {
+                let caller = Caller { context: &self.context, rights: &rights };
+                (self.prepare)(caller, request).map(|entry| authorize::append(caller, entry))
+            });
         match prepared {
             Err(refused) => HandlerFuture::ready(refused.map(answer)),
-            Ok(entry) => match self.context.log.append(entry) {
+            Ok(appended) => match appended {
                 Appended::Done(outcome) => HandlerFuture::ready(outcome.and_then(&self.finish).map(answer)),
                 Appended::Pending(future) => {
                     let finish = self.finish.clone();

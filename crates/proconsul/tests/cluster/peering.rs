@@ -23,7 +23,7 @@ fn says(server: &Running, line: &str) -> String {
 }
 
 #[test]
-fn a_peering_is_made_shown_repaired_and_deleted() {
+fn a_peering_is_made_shown_resynced_and_deleted() {
     let (east, west) = (dev(r#"locality { region = "r" }"#), dev("peering { enabled = true }"));
     let token = says(&east, "peering generate-token -name west -meta a=b");
     assert_eq!(code(&command(&east, "peering resync -name west")), Some(1));
@@ -43,11 +43,16 @@ fn a_peering_is_made_shown_repaired_and_deleted() {
     let read: Value = serde_json::from_str(&says(&west, "peering read -name east -format json")).expect("JSON");
     assert_eq!(read["Remote"], json!({"Partition": "", "Datacenter": "dc1", "Locality": {"Region": "r", "Zone": ""}}));
 
+    // Only resources are acknowledged, so a later acknowledgement means that they were sent again.
+    let last_ack = || {
+        let read: Value = serde_json::from_str(&says(&east, "peering read -name west -format json")).expect("JSON");
+        Some(read["Progress"]["LastAck"].clone()).filter(|at| at.is_string() && read["Progress"]["Unacknowledged"] == 0)
+    };
     for (server, peer) in [(&west, "east"), (&east, "west")] {
-        west.reply("Catalog.Deregister", r#"{"Node": "n", "PeerName": "east"}"#);
-        assert_eq!(nodes(), Value::Null);
+        let before = until("an idle stream", last_ack, Option::is_some);
         says(server, &format!("peering resync -name {peer}"));
-        until("the repair", nodes, |node| node == "n");
+        until("the resync", last_ack, |at| at.is_some() && *at != before);
+        assert_eq!(nodes(), "n");
     }
     says(&east, "peering delete -name west");
     until("the removal", || says(&east, "peering list"), |it| it == "There are no peering connections.\n");

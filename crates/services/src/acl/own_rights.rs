@@ -78,7 +78,7 @@ fn pick<R: Stored>(ids: &List<GoStr>, links: &List<AclLink>, held: &[Arc<R>]) ->
 
 fn meta(services: &Services) -> QueryMeta {
     let mut meta = QueryMeta::default();
-    complete(&mut meta, &*services.context.leadership, false);
+    complete(&mut meta, &*services.context.leadership, None);
     meta
 }
 

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use proconsul_msgpack::DecodeError;
 use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, decode, probe};
-use proconsul_state::{Snapshot, WatchSet};
-use proconsul_structs::{HasQueryMeta, Method, RpcInfo, query::QueryMeta};
+use proconsul_state::{Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
+use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
 use proconsul_types::CallInfo;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
@@ -246,22 +246,22 @@ impl<Q: Query> BoundQuery<Q> {
     ) -> Result<Found<<Q::Method as Method>::Reply>, Fault> {
         let view = View { context: &self.context, at, rights };
         let mut found = self.query.evaluate(view, request, watches)?;
-        let anonymous = request.token().is_none_or(|token| token.is_anonymous());
-        complete(found.reply.meta_mut(), &*self.context.leadership, anonymous);
+        complete(found.reply.meta_mut(), &*self.context.leadership, request.token());
         Ok(found)
     }
 }
 
 /// Completes the metadata with what every answer has.
-pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, anonymous: bool) {
+pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, token: Option<&Token>) {
     if leadership.leads() {
         meta.known_leader = true;
     } else {
         meta.known_leader = !leadership.facts().leader.is_empty();
         meta.last_contact = leadership.last_contact().unwrap_or_default().into();
     }
-    // Anonymous callers do not learn that something was hidden.
-    meta.results_filtered_by_acls &= !anonymous;
+    // Anonymous callers do not learn that something was hidden, also if they send the anonymous token's well-known secret.
+    meta.results_filtered_by_acls &=
+        token.is_some_and(|token| !token.is_anonymous() && token.reveal() != ANONYMOUS_SECRET);
     // A client would repeat a query with an index of zero at once, forever.
     meta.index = meta.index.max(1);
 }

@@ -2,12 +2,12 @@
 //!
 //! Source: `catalog_endpoint.go`; golden case `catalog/register-errors`.
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Entry, ids::go_character};
+use proconsul_netrpc::Fault;
+use proconsul_state::{Entry, Peer, Tables, WatchSet, ids::go_character};
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, service::NodeService, status::Empty};
 use proconsul_types::WireText;
 
-use super::vet;
-use crate::{Caller, write::Refused};
+use crate::{Caller, echo::repeating, write::Refused};
 
 /// Length of a node id in bytes, hyphens included.
 const UUID_BYTES: usize = 36;
@@ -16,13 +16,14 @@ const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
 /// Wildcard addresses, which do not locate a service.
 const ANY_ADDRESS: [&str; 3] = ["0.0.0.0", "::", "[::]"];
 
+/// Checks and completes a registration. Permissions are checked when it is appended, by [`authorize`](crate::authorize).
 pub(super) fn prepare(
-    Caller { context, rights }: Caller<'_>,
+    Caller { context, .. }: Caller<'_>,
     mut request: RegisterRequest,
 ) -> Result<Entry, Refused<Empty>> {
     complete(&mut request).map_err(|text| Err(text.into()))?;
-    request.service.iter().try_for_each(|service| vet::service(rights, service)).map_err(Err)?;
-    vet::registration(rights, &request, &context.store.snapshot()).map_err(Err)?;
+    let tables = context.store.snapshot();
+    request.checks.iter().flatten().try_for_each(|check| check_placement(&tables, &request, check)).map_err(Err)?;
     Ok(Entry::Register(Box::new(request)))
 }
 
@@ -39,6 +40,26 @@ fn complete(request: &mut RegisterRequest) -> Result<(), WireText> {
         complete_check(&request.node, check);
     }
     Ok(())
+}
+
+/// Checks that a check is on the registration's node, and that its service is in the registration or in the catalog. Letter case
+/// counts in the service's id, and the node may be named by its id, as in Consul.
+fn check_placement(tables: &Tables, request: &RegisterRequest, check: &HealthCheck) -> Result<(), Fault> {
+    let id = &check.service_id;
+    let is_stored = || {
+        let node = tables.node_by_name_or_id(Peer::LOCAL, &request.node);
+        let stored = node.and_then(|node| tables.node_service(Peer::LOCAL, &node.node, id, &mut WatchSet::off()).1);
+        stored.is_some_and(|stored| stored.id == *id)
+    };
+    let check_id = check.check_id.to_str_lossy();
+    let text = if !same_name(&check.node, &request.node) {
+        WireText::check_of_other_node(&check.node.to_str_lossy(), &check_id, &request.node.to_str_lossy())
+    } else if id.is_empty() || request.service.as_ref().is_some_and(|service| service.id == *id) || is_stored() {
+        return Ok(());
+    } else {
+        WireText::unknown_service_of_check(&id.to_str_lossy(), &check_id)
+    };
+    Err(repeating(&text, &request.service.as_ref().map(|service| service.service.clone()).unwrap_or_default()))
 }
 
 /// True if any part claims to come from a peered cluster. Only peering itself may register that.
@@ -121,7 +142,7 @@ fn complete_check(node: &GoStr, check: &mut HealthCheck) {
 }
 
 /// True if two names are equal without regard to letter case.
-pub(super) fn same_name(left: &GoStr, right: &GoStr) -> bool {
+fn same_name(left: &GoStr, right: &GoStr) -> bool {
     left == right
         || left.eq_ignore_ascii_case(right)
         || left.to_str().zip(right.to_str()).is_some_and(|(left, right)| left.to_lowercase() == right.to_lowercase())

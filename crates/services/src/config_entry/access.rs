@@ -5,7 +5,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind as Kind};
 
-use crate::{Access, Rights};
+use crate::{Access, Rights, authorize::config_entry_owner};
 
 /// True if the caller may see the entry.
 pub(crate) fn may_read(rights: &Rights, entry: &ConfigEntry) -> bool {
@@ -36,17 +36,13 @@ pub(super) fn to_read<'a>(rights: &Rights, kind: &Kind, name: &'a GoStr) -> Opti
     })
 }
 
-/// Requires the rights to write or delete an entry.
+/// Requires the rights to write or delete an entry, by its name in the request.
 pub(super) fn demand_write(rights: &Rights, entry: &ConfigEntry) -> Result<(), Fault> {
     let name = entry.name();
-    rights.demand(match entry.kind() {
-        Kind::BoundApiGateway => return Err(Fault::answer("Permission denied: only writeable by controller")),
-        Kind::ServiceDefaults | Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter => {
-            Access::ServiceWrite(name)
-        }
-        Kind::ServiceIntentions => Access::IntentionWrite(name),
-        _ => Access::MeshWrite,
-    })?;
+    if entry.kind() == Kind::BoundApiGateway {
+        return Err(Fault::answer("Permission denied: only writeable by controller"));
+    }
+    rights.demand(config_entry_owner(&entry.kind(), name))?;
     let mut others = destinations(entry).into_iter().filter(|other| !other.is_empty() && *other != name);
     others.try_for_each(|other| rights.demand(Access::ServiceRead(other)))
 }

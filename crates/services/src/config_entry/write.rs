@@ -14,7 +14,7 @@ use proconsul_types::{Rejected, WireText};
 
 use super::{access, check_kind};
 use crate::{
-    Services,
+    Access, Caller, Rights, Services, authorize,
     gate::{Route, require, to_primary},
     intention,
 };
@@ -38,7 +38,10 @@ pub(super) fn route_apply(services: &Services, request: &mut ConfigEntryRequest)
 }
 
 pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryRequest) -> Result<bool, Fault> {
-    admit(&services, &mut request, validate).await?;
+    let rights = admit(&services, &mut request, validate).await?;
+    if authorize::envoy::has_code(&request.entry) {
+        rights.demand(Access::MeshWrite)?;
+    }
     warn_of_missing_sni(&request.entry);
     if let Some(stored) = stored(&services, &request.entry) {
         let new = request.entry.clone();
@@ -49,27 +52,27 @@ pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryReque
     if request.op != ConfigEntryOp::UpsertCas {
         request.op = ConfigEntryOp::Upsert;
     }
-    commit(&services, request).await
+    commit(&services, &rights, request).await
 }
 
 pub(super) async fn delete(
     services: Arc<Services>,
     mut request: ConfigEntryRequest,
 ) -> Result<ConfigEntryDeleteResponse, Fault> {
-    admit(&services, &mut request, |_| Ok(())).await?;
+    let rights = admit(&services, &mut request, |_| Ok(())).await?;
     if request.op != ConfigEntryOp::DeleteCas {
         request.op = ConfigEntryOp::Delete;
     }
-    let deleted = stored(&services, &request.entry).is_none() || commit(&services, request).await?;
+    let deleted = stored(&services, &request.entry).is_none() || commit(&services, &rights, request).await?;
     Ok(ConfigEntryDeleteResponse { deleted })
 }
 
-/// Normalizes the request's entry, checks it, and requires the rights for it.
+/// Normalizes the request's entry, checks it, and requires the rights for it. Returns the caller's rights.
 async fn admit(
     services: &Services,
     request: &mut ConfigEntryRequest,
     check: fn(&ConfigEntry) -> Result<(), WireText>,
-) -> Result<(), Fault> {
+) -> Result<Rights, Fault> {
     let rights = services.context.rights(request.token()).await?;
     if request.entry.kind() == ConfigEntryKind::ServiceIntentions {
         intention::demand_writable(services).await?;
@@ -77,7 +80,7 @@ async fn admit(
     let mut entry = std::mem::take(&mut request.entry);
     request.entry =
         off_the_runtime(move || normalize(&mut entry).and_then(|()| check(&entry)).map(|()| entry)).await??;
-    access::demand_write(&rights, &request.entry)
+    access::demand_write(&rights, &request.entry).map(|()| rights)
 }
 
 /// Runs work that takes long for a large entry or an RSA key.
@@ -91,8 +94,9 @@ pub(super) fn stored(services: &Services, like: &ConfigEntry) -> Option<Arc<Conf
 }
 
 /// Appends the change. False if check-and-set has failed.
-async fn commit(services: &Services, request: ConfigEntryRequest) -> Result<bool, Fault> {
-    Ok(services.apply(Entry::ConfigEntry(Box::new(request))).await? != Outcome::Bool(false))
+async fn commit(services: &Services, rights: &Rights, request: ConfigEntryRequest) -> Result<bool, Fault> {
+    let caller = Caller { context: &services.context, rights };
+    Ok(authorize::apply(caller, Entry::ConfigEntry(Box::new(request))).await? != Outcome::Bool(false))
 }
 
 fn warn_of_missing_sni(entry: &ConfigEntry) {

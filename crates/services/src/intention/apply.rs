@@ -19,8 +19,9 @@ use proconsul_types::WireText;
 
 use super::{check_id, check_namespace, demand_mesh, demand_writable, read::check_names};
 use crate::{
-    Access, Services, View,
+    Access, Caller, Services, View,
     acl::names::new_id,
+    authorize,
     gate::{Route, because, require, to_primary},
 };
 
@@ -45,7 +46,8 @@ pub(super) async fn apply(services: Arc<Services>, mut request: IntentionRequest
     let mutation = mutation(View { context, at: &context.store.snapshot(), rights }, &request.op, intention)?;
     let Some(mutation) = mutation else { return Ok(GoStr::EMPTY) };
     let id = mutation.value.as_ref().map_or(&mutation.id, |source| &source.legacy_id).clone();
-    services.apply(Entry::Intention(Box::new(IntentionRequest { mutation: Some(mutation), ..request }))).await?;
+    let entry = Entry::Intention(Box::new(IntentionRequest { mutation: Some(mutation), ..request }));
+    authorize::apply(Caller { context, rights }, entry).await?;
     Ok(id)
 }
 

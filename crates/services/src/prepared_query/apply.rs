@@ -12,7 +12,7 @@ use proconsul_types::WireText;
 use uuid::Uuid;
 
 use super::REDACTED;
-use crate::{Access, Context, Rights, Services};
+use crate::{Access, Caller, Context, Rights, Services, authorize};
 
 /// Checks a change in Consul's order, appends it, and answers with the query's id.
 pub(super) async fn apply(services: Arc<Services>, mut request: PreparedQueryRequest) -> Result<GoStr, Fault> {
@@ -36,7 +36,10 @@ pub(super) async fn apply(services: Arc<Services>, mut request: PreparedQueryReq
         unknown => return Err(Fault::answer(format!("Unknown prepared query operation: {unknown}"))),
     }
     let id = query.id.clone();
-    match context.log.append(Entry::PreparedQuery(Box::new(request))).outcome().await? {
+    match authorize::append(Caller { context, rights: &rights }, Entry::PreparedQuery(Box::new(request)))
+        .outcome()
+        .await?
+    {
         Outcome::Error(cause) => Err(WireText::raft_apply_failed(&cause).into()),
         _ => Ok(id),
     }

@@ -60,7 +60,7 @@ async fn search(context: &Context, query: &PreparedQuery, connect: bool, caller:
     let rights = context.rights(Some(token)).await?;
     let mut nodes = select::instances(&context.store.snapshot(), &query.service, connect);
     let mut query_meta = filtered(0, visible::check_service_nodes(&rights, &mut nodes));
-    complete(&mut query_meta, &*context.leadership, token.is_anonymous());
+    complete(&mut query_meta, &*context.leadership, Some(token));
     fastrand::shuffle(nodes.as_deref_mut().unwrap_or_default());
     let (service, peer_name) = (query.service.service.clone(), query.service.peer.clone());
     let datacenter = if peer_name.is_empty() { context.datacenter.clone() } else { GoStr::EMPTY };

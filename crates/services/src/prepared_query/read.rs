@@ -82,7 +82,7 @@ pub(super) async fn explain(
         return Err(WireText::PERMISSION_DENIED.into());
     }
     let mut query_meta = filtered(0, false);
-    complete(&mut query_meta, &*context.leadership, token.is_anonymous());
+    complete(&mut query_meta, &*context.leadership, Some(token));
     Ok(PreparedQueryExplainResponse { query: Arc::unwrap_or_clone(redacted(&rights, query).0), query_meta })
 }
 

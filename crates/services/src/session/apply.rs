@@ -53,7 +53,8 @@ fn check_operation(
         SessionOp::Create => rights.demand(Access::SessionWrite(&session.node)).map_err(Err),
         SessionOp::Destroy => match context.store.snapshot().session(&session.id, &mut WatchSet::off()).1 {
             None => Err(Ok(GoStr::EMPTY)),
-            Some(found) => rights.demand(Access::SessionWrite(&found.node)).map_err(Err),
+            // Access to the session's node is checked when the entry is appended.
+            Some(_) => Ok(()),
         },
         SessionOp::Unknown(operation) => {
             Err(Err(WireText::invalid_session_operation(GoQuoted(&operation.to_str_lossy())).into()))

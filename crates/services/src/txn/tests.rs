@@ -81,6 +81,15 @@ fn an_invalid_step_is_refused_before_anything_is_done() {
         (service(unknown(), named("web")), "unknown service operation: Set"),
         (check(unknown(), "", ""), "unknown check operation: Set"),
         (session(RecordOp::Set), "unknown session operation: set"),
+        (
+            TxnOp { intention: intention(IntentionOp::Create).intention, ..session(unknown()) },
+            "unknown session operation: Set",
+        ),
+        (
+            intention(IntentionOp::Delete),
+            "Legacy intention modifications are disabled after the config entry migration.",
+        ),
+        (intention(IntentionOp::Upsert), r#"Intention op not supported "upsert""#),
         (intention(IntentionOp::Unknown("x".into())), "unknown intention operation: x"),
     ] {
         let said = format!("{op:?}");

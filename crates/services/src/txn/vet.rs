@@ -1,54 +1,82 @@
-//! Checks every step of a transaction before the first is done: its verb, its required fields, and the caller's access.
+//! Checks every step of a transaction before it is appended or read: its verb, its required fields, and the caller's access to keys.
+//! Access to other records is checked by [`authorize`].
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    check::HealthCheck,
     intention::IntentionOp,
     kvs::{DirEntry, KvOp},
-    node::Node,
-    service::NodeService,
     txn::{OPS_MAX, RecordOp, TxnError, TxnOp},
 };
 use proconsul_types::{GoQuoted, WireText};
 
-use crate::{Access, Caller, catalog, catalog::register, echo::repeating, kvs};
+use crate::{
+    Caller,
+    authorize::{self, Denial},
+    catalog::register,
+    echo::repeating,
+    kvs,
+};
 
-/// Returns the errors of all steps; `None` if there are none. Fills in the fields that the server completes.
+/// Returns the errors of all steps, those of [`authorize`] included; `None` if no step has an error of this module. Fills in the
+/// fields that the server completes.
 pub(super) fn vet(caller: Caller<'_>, ops: &mut [TxnOp]) -> Option<Vec<TxnError>> {
     if ops.len() > OPS_MAX {
-        return Some(vec![error(OPS_MAX, WireText::txn_too_many_operations(OPS_MAX).into())]);
+        return Some(errors(vec![Denial { step: OPS_MAX, fault: WireText::txn_too_many_operations(OPS_MAX).into() }]));
     }
-    let vetted = ops.iter_mut().enumerate().map(|(place, op)| (place, vet_op(caller, op)));
-    let errors: Vec<_> = vetted.filter_map(|(place, vetted)| Some(error(place, vetted.err()?))).collect();
-    (!errors.is_empty()).then_some(errors)
+    let vetted = ops.iter_mut().enumerate();
+    let mut denials: Vec<_> =
+        vetted.filter_map(|(step, op)| Some(Denial { step, fault: vet_op(caller, op).err()? })).collect();
+    if denials.is_empty() {
+        return None;
+    }
+    denials.extend(authorize::denied_steps(caller, ops));
+    denials.sort_by_key(|denial| denial.step);
+    denials.dedup_by_key(|denial| denial.step);
+    Some(errors(denials))
 }
 
-fn error(place: usize, what: Fault) -> TxnError {
-    TxnError { op_index: i64::try_from(place).unwrap_or(i64::MAX), what: what.text }
+/// Converts refusals to the errors of a response.
+pub(super) fn errors(denials: Vec<Denial>) -> Vec<TxnError> {
+    let error =
+        |Denial { step, fault }| TxnError { op_index: i64::try_from(step).unwrap_or(i64::MAX), what: fault.text };
+    denials.into_iter().map(error).collect()
 }
 
+/// Checks the member that the state store would apply. Consul checks an intention before a session, and applies the session.
 fn vet_op(caller: Caller<'_>, op: &mut TxnOp) -> Result<(), Fault> {
     if let Some(kv) = &op.kv {
-        vet_key(caller, &kv.verb, &kv.dir_ent)
-    } else if let Some(node) = &op.node {
-        if writes("node", &node.verb)? { vet_node(caller, &node.node) } else { Ok(()) }
-    } else if let Some(service) = &mut op.service {
-        if writes("service", &service.verb)? { vet_service(caller, &mut service.service) } else { Ok(()) }
-    } else if let Some(check) = &mut op.check {
-        if writes("check", &check.verb)? { vet_check(caller, &mut check.check) } else { Ok(()) }
-    } else if let Some(intention) = &op.intention {
-        match &intention.op {
-            IntentionOp::Unknown(verb) => Err(unknown("intention", verb)),
-            _ => Ok(()),
+        vet_key(caller, &kv.verb, &kv.dir_ent)?;
+    } else if let Some(step) = &op.node {
+        if writes("node", &step.verb)? {
+            register::check_name_and_id(&step.node.node, &step.node.id)?;
         }
-    } else if let Some(session) = &op.session {
-        // Needs no permission, as in Consul: whoever knows a session's id may end it.
-        match &session.verb {
-            RecordOp::Delete => Ok(()),
-            other => Err(unknown("session", &other.to_string().into())),
+    } else if let Some(step) = &mut op.service {
+        if writes("service", &step.verb)? {
+            register::complete_service(&mut step.service)?;
+        }
+    } else if let Some(step) = &mut op.check {
+        if writes("check", &step.verb)? && step.check.check_id.is_empty() {
+            step.check.check_id = step.check.name.clone();
+        }
+    } else if let Some(step) = &op.session {
+        if step.verb != RecordOp::Delete {
+            return Err(unknown("session", &step.verb.to_string().into()));
         }
     } else {
-        Err(WireText::UNKNOWN_OPERATION_TYPE.into())
+        return Err(op.intention.as_ref().map_or(WireText::UNKNOWN_OPERATION_TYPE.into(), |step| refusal(&step.op)));
+    }
+    Ok(())
+}
+
+/// Refuses a step on a legacy intention. Only the replication of Consul before 1.9 has a use for them. Consul takes them from any
+/// caller, and every one of its servers panics on a step without an intention.
+fn refusal(op: &IntentionOp) -> Fault {
+    match op {
+        IntentionOp::Unknown(verb) => unknown("intention", verb),
+        IntentionOp::Create | IntentionOp::Update | IntentionOp::Delete => {
+            WireText::LEGACY_INTENTIONS_ARE_DISABLED.into()
+        }
+        other => WireText::txn_intention_not_supported(GoQuoted(&other.to_string())).into(),
     }
 }
 
@@ -70,26 +98,5 @@ fn vet_key(caller: Caller<'_>, verb: &KvOp, DirEntry { key, .. }: &DirEntry) -> 
         Ok(())
     } else {
         Err(WireText::txn_lock_delay(GoQuoted(&key.to_str_lossy())).into())
-    }
-}
-
-fn vet_node(Caller { rights, .. }: Caller<'_>, node: &Node) -> Result<(), Fault> {
-    register::check_name_and_id(&node.node, &node.id)?;
-    rights.demand(Access::NodeWrite(&node.node))
-}
-
-fn vet_service(Caller { rights, .. }: Caller<'_>, service: &mut NodeService) -> Result<(), Fault> {
-    register::complete_service(service)?;
-    catalog::vet::service(rights, service)
-}
-
-fn vet_check(Caller { rights, .. }: Caller<'_>, check: &mut HealthCheck) -> Result<(), Fault> {
-    if check.check_id.is_empty() {
-        check.check_id = check.name.clone();
-    }
-    if check.service_id.is_empty() {
-        rights.demand(Access::NodeWrite(&check.node))
-    } else {
-        rights.demand(Access::ServiceWrite(&check.service_name))
     }
 }

@@ -1,4 +1,8 @@
 //! Access checks of each method: the same as Consul's, in the same order.
+mod harness; // server with real policies, whose log holds entries until a test applies them
+mod in_flight; // writes that race with entries in the log
+mod ownership; // writes that name one record and would change another
+mod property; // random writes change only what their tokens may write
 mod rows; // expected access checks, method by method
 mod served; // tokens that the methods of ACLs and of the mesh serve
 
@@ -205,8 +209,10 @@ async fn hidden_items_are_left_out_and_flagged() {
         assert_eq!(answer.get(field), Some(&left), "{method}");
         assert_eq!(answer.get("ResultsFilteredByACLs"), Some(&true.into()), "{method}");
         // A caller without a token does not learn that items are hidden.
-        let (answer, _) = ask(deny, method, &map(&argument)).await;
-        assert_eq!(answer.unwrap().get("ResultsFilteredByACLs"), Some(&false.into()), "{method}");
+        for secret in ["", "anonymous"] {
+            let (answer, _) = ask(deny, method, &map(&[&argument[..], &[text("Token", secret)]].concat())).await;
+            assert_eq!(answer.unwrap().get("ResultsFilteredByACLs"), Some(&false.into()), "{method}");
+        }
     }
     // Where ACLs apply last, items that the filter removes do not count as hidden.
     let ask_for = [web.clone(), text("Filter", "Status == critical"), text("Token", "secret")];

@@ -160,8 +160,11 @@ async fn imported_items_are_read_by_their_peers_name() {
         let local = format!("{:?}", ask(&server, method, &[text("Node", "far-1")]).await);
         assert!(!local.contains("web"), "{method}: {local}");
     }
-    // A client removes the named peer's node, and nothing of this cluster's.
-    server.send("Catalog.Deregister", &map(&[text("Node", "far-1"), of_peer.clone()])).await.replied();
+    // Only the peering removes its node, also without ACLs, and with it nothing of this cluster's.
+    let removal = map(&[text("Node", "far-1"), of_peer.clone()]);
+    assert!(server.send("Catalog.Deregister", &removal).await.refused().contains("only its peering"));
+    server
+        .log(Entry::Deregister(proconsul_msgpack::from_slice(&proconsul_msgpack::to_vec(&removal).unwrap()).unwrap()));
     let nodes = format!("{:?}", ask(&server, "Catalog.ListNodes", &[of_peer]).await);
     assert!(!nodes.contains("far-1"), "{nodes}");
     let nodes = format!("{:?}", ask(&server, "Catalog.ListNodes", &[]).await);
