@@ -203,6 +203,29 @@ async fn other_protocols_on_a_grpc_port_are_closed() {
     assert_no_panic();
 }
 
+#[tokio::test]
+async fn one_address_holds_a_limited_number_of_silent_connections_for_a_limited_time() {
+    let server = server().await;
+    let address = server.grpc_address().expect("a port");
+    let mut speaks = open_http2(&server).await;
+    let mut silent = Vec::new();
+    for _ in 1..proconsul_mux::CONNECTIONS_PER_CLIENT_MAX {
+        silent.push(dial(PEER_IP, address, b"PRI * HT").await);
+    }
+    until("all to be there", PROMPTLY, || conns(&server).len() == silent.len() + 1).await;
+    read_until_closed("a connection over the limit", &mut dial(PEER_IP, address, &[]).await).await;
+
+    tokio::time::pause();
+    tokio::time::advance(proconsul_server::GRPC_HANDSHAKE_TIMEOUT).await;
+    tokio::time::resume();
+    for tcp in &mut silent {
+        read_until_closed("a connection without a preface", tcp).await;
+    }
+    write_until_closed(&mut speaks, &[begin(1, FEATURES, &[]), message(1, &[])].concat()).await;
+    let mut received = Received::default();
+    assert!(received.read_until(&mut speaks, PROMPTLY, |received| received.has_ended(1)).await, "{received:?}");
+}
+
 /// Sends no preface or only its first bytes. Such a client does not delay a stop.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_without_a_preface_does_not_hold_a_stop() {
@@ -360,6 +383,16 @@ async fn a_client_may_ping_as_often_as_it_is_answered() {
         "{received:?}"
     );
     assert_eq!(received.go_away, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_path_without_its_leading_slash_reaches_no_method() {
+    let server = server().await;
+    let mut tcp = open_http2(&server).await;
+    write_until_closed(&mut tcp, &[begin(1, &FEATURES[1..], &[]), message(1, &[])].concat()).await;
+    let mut received = Received::default();
+    assert!(received.read_until(&mut tcp, PROMPTLY, |received| received.has_ended(1) || received.closed).await);
+    assert!(!received.frames.contains_key(&DATA), "{received:?}");
 }
 
 /// Connects with the server name of a peered cluster. Such a client reaches only the service that checks a peering secret.

@@ -22,6 +22,8 @@ use proconsul_netrpc::server::{
 use proconsul_types::RequestSeq;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::GRPC_HANDSHAKE_TIMEOUT;
+
 /// Serves gRPC connections and keeps a list of them.
 pub(crate) struct GrpcRoutes {
     surfaces: Surfaces,
@@ -120,7 +122,22 @@ impl GrpcRoutes {
         let guard = self.register(entry.id(), Connection::new(peer, self.reach(route, &entry)));
         let seen = Arc::clone(&entry);
         let begun = move || seen.bytes_in() >= HTTP2_PREFACE.len() as u64;
-        match Arc::clone(&guard.connection).serve(Arc::clone(surface), io, begun).await {
+        // HTTP/2's keepalive begins only after the preface.
+        let no_preface = async {
+            tokio::time::sleep(GRPC_HANDSHAKE_TIMEOUT).await;
+            if begun() {
+                std::future::pending::<()>().await;
+            }
+        };
+        let served = tokio::select! {
+            biased;
+            served = Arc::clone(&guard.connection).serve(Arc::clone(surface), io, &begun) => served,
+            () = no_preface, if route == Route::ExternalGrpc => {
+                entry.note(format!("no HTTP/2 preface came on the gRPC port within {GRPC_HANDSHAKE_TIMEOUT:?}"));
+                return Reason::PrefaceTimeout;
+            }
+        };
+        match served {
             Ok(()) if self.stopping.load(SeqCst) => Reason::Stopped,
             Ok(()) => Reason::PeerClosed,
             Err(end) => {
