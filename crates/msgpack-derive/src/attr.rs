@@ -16,6 +16,8 @@ pub(crate) struct FieldInfo<'a> {
     pub(crate) role: Role,
     pub(crate) omit_empty: bool,
     pub(crate) nil_when_empty: bool,
+    /// True for the string that the structure's unknown fields are attached to.
+    pub(crate) is_carrier: bool,
 }
 
 /// Form of a field on the wire.
@@ -68,6 +70,7 @@ impl<'a> FieldInfo<'a> {
             role: role_of(&field.ty),
             omit_empty: false,
             nil_when_empty: false,
+            is_carrier: false,
         };
         for attr in field.attrs.iter().filter(|attr| attr.path().is_ident("wire")) {
             for item in attr.parse_args_with(Punctuated::<Item, Token![,]>::parse_terminated)? {
@@ -85,10 +88,12 @@ impl<'a> FieldInfo<'a> {
             Item::Flag(name) if name == "embed" => self.role = Role::Embed,
             Item::Flag(name) if name == "skip" => self.role = Role::Skip,
             Item::Flag(name) if name == "rest" => self.role = Role::Rest,
+            Item::Flag(name) if name == "carrier" => self.is_carrier = true,
             Item::Flag(name) if name == "omit_empty" => self.omit_empty = true,
             Item::Flag(name) if name == "nil_when_empty" => self.nil_when_empty = true,
             Item::Flag(name) | Item::With(name, _) => {
-                let known = "a key in quotes, embed, skip, rest, omit_empty, nil_when_empty or with = \"path\"";
+                let known =
+                    "a key in quotes, embed, skip, rest, carrier, omit_empty, nil_when_empty or with = \"path\"";
                 return Err(Error::new(name.span(), format!("expected {known}")));
             }
         }

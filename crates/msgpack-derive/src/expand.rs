@@ -11,7 +11,7 @@ use syn::{
 };
 
 use crate::attr::{FieldInfo, Role, role_of};
-use crate::shape;
+use crate::{carrier, shape};
 
 pub(crate) fn wire(input: &DeriveInput) -> Result<TokenStream> {
     let Data::Struct(data) = &input.data else {
@@ -172,8 +172,15 @@ impl Structure<'_> {
         let write_all = self.write_all();
         let (keeps_rest, write_rest, read_struct) = self.rest();
         let read_struct_in_place = format_ident!("{read_struct}_in_place");
+        let carrier::Code { items: carrier, write: write_carrier, read, read_in_place } = carrier::code(
+            name,
+            &self.fields,
+            quote!(__p::#read_struct(#text, deserializer)),
+            quote!(__p::#read_struct_in_place(#text, deserializer, place)),
+        );
         quote! {
             #keeps_rest
+            #carrier
             #[automatically_derived]
             impl #ser __p::Fields for #name #types #wheres {
                 const KEYS: &'static __p::Keys = &__p::Keys::NONE #keys;
@@ -208,6 +215,7 @@ impl Structure<'_> {
                 fn serialize<__S: __serde::Serializer>(
                     &self, serializer: __S,
                 ) -> ::core::result::Result<__S::Ok, __S::Error> {
+                    #write_carrier
                     #write_rest
                     #[allow(unused_mut)]
                     let mut state = __serde::Serializer::serialize_struct(
@@ -224,12 +232,12 @@ impl Structure<'_> {
                 fn deserialize<__D: __serde::Deserializer<'de>>(
                     deserializer: __D,
                 ) -> ::core::result::Result<Self, __D::Error> {
-                    __p::#read_struct(#text, deserializer)
+                    #read
                 }
                 fn deserialize_in_place<__D: __serde::Deserializer<'de>>(
                     deserializer: __D, place: &mut Self,
                 ) -> ::core::result::Result<(), __D::Error> {
-                    __p::#read_struct_in_place(#text, deserializer, place)
+                    #read_in_place
                 }
             }
         }

@@ -3,6 +3,7 @@
 //! The attributes are described at [`macro@Wire`]. The generated code uses `proconsul_msgpack::__private`.
 
 mod attr; // facts about a field, from its attribute and its type
+mod carrier; // generates the code that attaches unknown fields to a string
 mod expand; // generates the serde implementations
 mod shape; // generates the implementation of `Shaped`
 
@@ -25,6 +26,7 @@ use proc_macro::TokenStream;
 /// | `nil_when_empty` | written as nil when `is_empty()` |
 /// | `skip` | not on the wire |
 /// | `rest` | a `Rest` that keeps unknown fields and writes them back; not in embedded structures |
+/// | `carrier` | a `GoStr` to which unknown fields are attached, also those of inner structures: see `Carrier`; not in embedded or generic structures |
 /// | `with = "path"` | written and read by `path::serialize` and `path::deserialize`; `path::shape` returns its shape |
 ///
 /// `Vec<u8>`, `bytes::Bytes`, `&[u8]`, `Cow<[u8]>` and options of them are byte strings. `&str`, `&[u8]` and `Cow` borrow.

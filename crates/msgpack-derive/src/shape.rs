@@ -56,6 +56,9 @@ fn step(field: &FieldInfo<'_>) -> TokenStream {
     if field.nil_when_empty {
         step.extend(quote!(.nil_when_empty()));
     }
+    if field.is_carrier {
+        step.extend(quote!(.keeps_rest()));
+    }
     step
 }
 

@@ -7,13 +7,15 @@ use serde::de::{self, Deserialize, DeserializeSeed, IntoDeserializer, Visitor};
 
 pub(crate) use self::ext_or_text::EXT_VARIANT;
 use self::ext_or_text::ExtOrText;
-use self::items::{Items, Parts};
+use self::items::{Items, Parts, WithBytes};
 
+use crate::carrier::CARRIER;
 use crate::error::{DecodeError, Kind};
 use crate::marker as m;
 use crate::reader::{Reader, kind};
 use crate::rest::VERBATIM;
 use crate::skip::Open;
+use crate::unknown::is_absent;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
@@ -63,7 +65,7 @@ pub struct Decoder<'de> {
 impl<'de> Decoder<'de> {
     /// Creates a decoder at the start of `bytes`.
     pub fn new(bytes: &'de [u8]) -> Self {
-        Self { de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0 } }
+        Self { de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0, unknown: 0 } }
     }
 
     /// Decodes the next value.
@@ -96,13 +98,19 @@ impl<'de> Decoder<'de> {
     }
 
     fn begin(&mut self) -> usize {
-        self.de.expansion = 0;
+        (self.de.expansion, self.de.unknown) = (0, 0);
         self.de.r.at()
     }
 
     fn reset(&mut self, at: usize) {
         self.de.r.rewind(at);
         self.de.depth = 0;
+    }
+
+    /// Returns true if the value that was decoded last had an unknown field that is neither nil nor the empty string. Fields in a
+    /// [`Rest`](crate::Rest) and in raw values do not count. [`find_unknown`](crate::find_unknown) lists the fields.
+    pub fn saw_unknown_fields(&self) -> bool {
+        self.de.unknown > 0
     }
 
     /// Returns the number of bytes consumed so far.
@@ -126,6 +134,8 @@ struct Deserializer<'de> {
     depth: u16,
     /// Memory of elements so far beyond [`EXPANSION_FREE`] times their encoded size.
     expansion: usize,
+    /// Number of unknown fields so far that are worth keeping.
+    unknown: usize,
 }
 
 impl<'de> Deserializer<'de> {
@@ -360,6 +370,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
             },
             ANY_VALUE => self.any(visitor, Text::Exact),
             VERBATIM => visitor.visit_borrowed_bytes(self.r.skipped()?),
+            CARRIER => visitor.visit_seq(WithBytes::new(self)),
             _ => visitor.visit_newtype_struct(self),
         }
     }
@@ -434,6 +445,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.unknown += usize::from(!is_absent(self.r.peek()?));
         self.r.skip_value()?;
         visitor.visit_unit()
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::ser::{Serialize, Serializer};
 
+use crate::UnknownFields;
 use crate::shared::counted;
 
 /// Longest string that is stored inline, without an allocation.
@@ -21,6 +22,9 @@ pub(crate) const INLINE_BYTES_MAX: usize = 22;
 ///
 /// It has the size of a `String`. Up to 22 bytes are stored inline; a longer string is reference-counted, so that a clone is
 /// cheap.
+///
+/// The string of a [`Carrier`](crate::Carrier) may have that structure's unknown fields attached. They are cloned with the string, and
+/// are no part of its text.
 #[derive(Clone)]
 pub struct GoStr(Repr);
 
@@ -31,6 +35,7 @@ enum Repr {
     Static(&'static [u8]),
     Owned(Arc<[u8]>),
     Part { of: Arc<Bytes>, at: u32, len: u32 },
+    Carrying(Arc<(GoStr, UnknownFields)>),
 }
 
 const _: () = assert!(size_of::<GoStr>() == 24 && size_of::<Option<GoStr>>() == 24);
@@ -70,6 +75,7 @@ impl Repr {
             Self::Inline { .. } => &[],
             Self::Static(bytes) => bytes,
             Self::Owned(bytes) => bytes,
+            Self::Carrying(both) => both.0.as_bytes(),
             Self::Part { of, at, len } => {
                 of.get(*at as usize..).and_then(|rest| rest.get(..*len as usize)).unwrap_or_default()
             }
@@ -108,7 +114,34 @@ impl GoStr {
             Repr::Static(bytes) => Bytes::from_static(bytes),
             Repr::Part { ref of, .. } => of.slice_ref(self.as_bytes()),
             Repr::Inline { .. } | Repr::Owned(_) => Bytes::copy_from_slice(self.as_bytes()),
+            Repr::Carrying(both) => both.0.clone().into_bytes(),
         }
+    }
+
+    /// Replaces the text, and keeps the unknown fields that are attached to the string.
+    #[inline]
+    pub fn set_text(&mut self, text: Self) {
+        let old = std::mem::replace(self, text.into_text());
+        if let Some(fields) = old.attached() {
+            self.attach(fields.clone());
+        }
+    }
+
+    /// Returns the unknown fields that are attached to the string.
+    #[inline]
+    pub(crate) fn attached(&self) -> Option<&UnknownFields> {
+        if let Repr::Carrying(both) = &self.0 { Some(&both.1) } else { None }
+    }
+
+    /// Attaches unknown fields, in place of those that were attached before.
+    pub(crate) fn attach(&mut self, fields: UnknownFields) {
+        let text = std::mem::take(self).into_text();
+        self.0 = Repr::Carrying(Arc::new((text, fields)));
+    }
+
+    #[inline]
+    fn into_text(self) -> Self {
+        if let Repr::Carrying(both) = &self.0 { both.0.clone() } else { self }
     }
 
     /// Sets the string to bytes from the input. A long string refers to the input's buffer if that is known; others are copied.

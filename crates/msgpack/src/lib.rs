@@ -6,6 +6,7 @@
 
 pub mod base64; // byte strings in human-readable formats
 mod byte_fields; // byte string and text fields, for the derive
+mod carrier; // structures that keep unknown fields in one of their strings
 mod de; // decodes bytes to values
 mod error; // errors of decoding and encoding
 mod fields; // support for the derive's code
@@ -22,12 +23,14 @@ mod skip; // skips values
 mod sparse; // removes default values from encoded structures
 pub mod text; // the error texts that peers see
 mod time; // Go's time
+mod unknown; // unknown fields at any depth
 mod value; // values of any type
 
 // The derive names the crate; its own tests use the derive.
 #[cfg(test)]
 extern crate self as proconsul_msgpack;
 
+pub use carrier::{Carrier, same_unknown_fields};
 pub use de::{DEPTH_MAX, Decoder, EXPANSION_BYTES_MAX, EXPANSION_FREE, RAW_VALUE, from_slice};
 pub use error::{DecodeError, EncodeError, Kind};
 pub use go_str::GoStr;
@@ -41,6 +44,7 @@ pub use shared::{SHARED_BYTES_MIN, from_bytes};
 pub use skip::SKIP_DEPTH_MAX;
 pub use sparse::{without_defaults, without_defaults_and};
 pub use time::{Offset, Time, TimeError};
+pub use unknown::{UnknownField, UnknownFields, find_unknown};
 pub use value::Value;
 
 /// For the derive's code only; not part of the interface.
@@ -48,7 +52,9 @@ pub use value::Value;
 pub mod __private {
     pub use serde;
 
+    pub use crate::GoStr;
     pub use crate::byte_fields::{NilAsDefault, ReadBytes, ReadText, WriteBytes, is_default};
+    pub use crate::carrier::{Carrier, ReadKnown, read_carrier, write_carrier};
     pub use crate::fields::{Fields, Keys, Order, ReadFields, ReadNext, read_struct, read_struct_in_place};
     pub use crate::rest::{KeepsRest, Rest, read_with_rest, read_with_rest_in_place, write_with_rest};
     pub use crate::shape::{Shape, Shaped, StructShape};

@@ -10,7 +10,8 @@ use serde::ser::{Serialize, SerializeMap, SerializeStruct, Serializer};
 
 use crate::fields::{Fields, FromMap, FromSeq, ReadFields};
 use crate::shape::{Shape, Shaped};
-use crate::{GoStr, Value};
+use crate::unknown::Step;
+use crate::{GoStr, UnknownFields, Value};
 
 /// Newtype name of a value whose bytes are written unchanged.
 pub(crate) const VERBATIM: &str = "proconsul_msgpack::Verbatim";
@@ -144,10 +145,21 @@ pub trait KeepsRest: Fields {
 /// # Errors
 /// An error of a field's value or of `serializer`.
 pub fn write_with_rest<T: KeepsRest, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-    let rest = value.rest();
+    write_fields(value, value.rest().iter(), UnknownFields::NONE, serializer)
+}
+
+/// Writes a structure with further fields of its own, which are sorted by key, and with those that `inner` has for its parts.
+pub(crate) fn write_fields<'a, T: Fields, S: Serializer>(
+    value: &T,
+    rest: impl Iterator<Item = (&'a GoStr, &'a Verbatim)> + Clone,
+    inner: &UnknownFields,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     let keys = T::KEYS.as_slice();
-    let mut out = Entries(serializer.serialize_map(Some(value.fields_present() + rest.len()))?);
-    let mut rest = rest.iter().peekable();
+    // The parts are completed in their encoded form, which a human-readable format does not have.
+    let inner = if serializer.is_human_readable() { UnknownFields::NONE } else { inner };
+    let mut out = Entries(serializer.serialize_map(Some(value.fields_present() + rest.clone().count()))?, inner);
+    let mut rest = rest.peekable();
     for &number in T::ORDER.as_slice() {
         let number = usize::from(number);
         while let Some((key, kept)) = rest.next_if(|(key, _)| key.as_bytes() < keys[number].as_bytes()) {
@@ -161,15 +173,19 @@ pub fn write_with_rest<T: KeepsRest, S: Serializer>(value: &T, serializer: S) ->
     out.0.end()
 }
 
-/// Adapts a map serializer to the fields of a structure.
-struct Entries<M>(M);
+/// Adapts a map serializer to the fields of a structure, and adds unknown fields to their values.
+struct Entries<'a, M>(M, &'a UnknownFields);
 
-impl<M: SerializeMap> SerializeStruct for Entries<M> {
+impl<M: SerializeMap> SerializeStruct for Entries<'_, M> {
     type Ok = M::Ok;
     type Error = M::Error;
 
     fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), M::Error> {
-        self.0.serialize_entry(key, value)
+        let Some(inner) = self.1.below.get(&Step::Key(GoStr::from_static(key))) else {
+            return self.0.serialize_entry(key, value);
+        };
+        let whole = crate::to_vec(value).and_then(|known| inner.add_to(&known));
+        self.0.serialize_entry(key, &whole.map_err(serde::ser::Error::custom)?)
     }
 
     fn end(self) -> Result<M::Ok, M::Error> {

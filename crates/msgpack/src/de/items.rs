@@ -1,5 +1,6 @@
 //! Elements of lists and maps, for serde's access traits.
 
+use serde::de::value::BorrowedBytesDeserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
 use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result};
@@ -112,5 +113,38 @@ impl<'de> de::VariantAccess<'de> for &mut Items<'_, 'de> {
     fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         self.parts.left = 0;
         de::Deserializer::deserialize_struct(&mut *self.de, "", fields, visitor)
+    }
+}
+
+/// A sequence of the next value and then, if that had unknown fields, of its bytes.
+pub(super) struct WithBytes<'a, 'de> {
+    de: &'a mut Deserializer<'de>,
+    /// The input from the start of the value.
+    input: &'de [u8],
+    /// Number of unknown fields before the value.
+    unknown: usize,
+    is_read: bool,
+}
+
+impl<'a, 'de> WithBytes<'a, 'de> {
+    #[inline]
+    pub(super) fn new(de: &'a mut Deserializer<'de>) -> Self {
+        Self { input: de.r.rest(), unknown: de.unknown, is_read: false, de }
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for WithBytes<'_, 'de> {
+    type Error = DecodeError;
+
+    #[inline]
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
+        if !std::mem::replace(&mut self.is_read, true) {
+            return seed.deserialize(&mut *self.de).map(Some);
+        }
+        if std::mem::replace(&mut self.unknown, self.de.unknown) == self.de.unknown {
+            return Ok(None);
+        }
+        let bytes = &self.input[..self.input.len() - self.de.r.rest().len()];
+        seed.deserialize(BorrowedBytesDeserializer::new(bytes)).map(Some)
     }
 }

@@ -1,0 +1,67 @@
+//! Generates the code for a structure whose unknown fields are attached to one of its strings.
+
+use proc_macro2::{Ident, TokenStream};
+use quote::quote;
+
+use crate::attr::{FieldInfo, Role};
+
+/// Parts of a structure's implementations that depend on whether it has a carrier.
+pub(crate) struct Code {
+    /// Implementations of `Carrier` and `ReadKnown`.
+    pub(crate) items: TokenStream,
+    /// Start of `serialize`.
+    pub(crate) write: TokenStream,
+    /// Body of `deserialize`.
+    pub(crate) read: TokenStream,
+    /// Body of `deserialize_in_place`.
+    pub(crate) read_in_place: TokenStream,
+}
+
+/// Generates these parts. `read` and `read_in_place` are the bodies for a structure without a carrier.
+pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream, read_in_place: TokenStream) -> Code {
+    let Some(FieldInfo { name: carrier, .. }) = fields.iter().find(|field| field.is_carrier) else {
+        return Code { items: quote!(), write: quote!(), read, read_in_place };
+    };
+    let rest = fields.iter().find(|field| matches!(field.role, Role::Rest)).map(|field| field.name);
+    let has_rest = rest.is_some();
+    let rest = match rest {
+        Some(rest) => quote!(::core::option::Option::Some(&self.#rest)),
+        None => quote!(::core::option::Option::None),
+    };
+    Code {
+        items: quote! {
+            #[automatically_derived]
+            impl __p::Carrier for #name {
+                #[inline]
+                fn carrier(&self) -> &__p::GoStr {
+                    &self.#carrier
+                }
+                #[inline]
+                fn carrier_mut(&mut self) -> &mut __p::GoStr {
+                    &mut self.#carrier
+                }
+            }
+            #[automatically_derived]
+            impl<'de> __p::ReadKnown<'de> for #name {
+                const HAS_REST: bool = #has_rest;
+                #[inline]
+                fn read_known<__D: __serde::Deserializer<'de>>(
+                    deserializer: __D, place: &mut Self,
+                ) -> ::core::result::Result<(), __D::Error> {
+                    #read_in_place
+                }
+            }
+        },
+        write: quote! {
+            if __p::Carrier::may_have_unknown_fields(self) {
+                return __p::write_carrier(self, #rest, serializer);
+            }
+        },
+        read: quote! {
+            let mut out = <Self as ::core::default::Default>::default();
+            __p::read_carrier(deserializer, &mut out)?;
+            ::core::result::Result::Ok(out)
+        },
+        read_in_place: quote!(__p::read_carrier(deserializer, place)),
+    }
+}

@@ -1,0 +1,162 @@
+//! Structures that keep unknown fields without having a field for them: the fields are attached to one of their strings.
+//!
+//! The decoder counts the unknown fields that it skips. If the count grows while it reads such a structure, it hands over the
+//! structure's bytes as well, and the unknown fields are collected from these. Otherwise keeping costs one comparison.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
+use serde::ser::{Serialize, Serializer};
+
+use crate::fields::Fields;
+use crate::rest::{Rest, write_fields};
+use crate::shape::Shaped;
+use crate::{GoStr, UnknownFields};
+
+/// Newtype name that requests a structure, followed by its bytes if it has unknown fields at any depth.
+pub(crate) const CARRIER: &str = "proconsul_msgpack::Carrier";
+
+/// A structure with a field marked `#[wire(carrier)]`: a [`GoStr`] to which the structure's unknown fields are attached.
+///
+/// They go wherever that string is moved or cloned to, and the structure that has it as its carrier writes them back. Assigning
+/// another string drops them; [`GoStr::set_text`] does not. They do not count for `==`: see [`same_unknown_fields`].
+///
+/// ```
+/// use proconsul_msgpack::{Carrier, GoStr, Wire, from_slice, to_vec};
+///
+/// #[derive(Clone, Default, Wire)]
+/// struct Known {
+///     #[wire(carrier)]
+///     name: GoStr,
+/// }
+/// let newer = b"\x82\xa3Age\x07\xa4Name\xa1x";
+/// let known: Known = from_slice(newer)?;
+/// assert_eq!(known.name, "x");
+/// assert!(known.unknown_fields().get("Age").is_some());
+/// assert_eq!(to_vec(&known.clone())?, newer);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub trait Carrier: Serialize + Shaped + Sized {
+    /// Returns the string that the unknown fields are attached to.
+    fn carrier(&self) -> &GoStr;
+
+    /// Returns that string, to change it.
+    fn carrier_mut(&mut self) -> &mut GoStr;
+
+    /// Returns false if the structure was decoded without unknown fields, also in its parts, and was given none since.
+    #[inline]
+    fn may_have_unknown_fields(&self) -> bool {
+        self.carrier().attached().is_some()
+    }
+
+    /// Returns the unknown fields, without those of inner structures that keep their own.
+    #[inline]
+    fn unknown_fields(&self) -> &UnknownFields {
+        self.carrier().attached().unwrap_or(UnknownFields::NONE)
+    }
+
+    /// Replaces the unknown fields.
+    fn set_unknown_fields(&mut self, fields: UnknownFields) {
+        self.carrier_mut().attach(fields);
+    }
+
+    /// Replaces the unknown fields by those of another structure.
+    #[inline]
+    fn copy_unknown_fields(&mut self, from: &impl Carrier) {
+        if self.may_have_unknown_fields() || from.may_have_unknown_fields() {
+            self.set_unknown_fields(from.unknown_fields().clone());
+        }
+    }
+}
+
+/// Returns true if two structures have the same unknown fields, at every depth. They are encoded only if one of them has any.
+#[inline]
+pub fn same_unknown_fields<T: Carrier>(one: &T, other: &T) -> bool {
+    !(one.may_have_unknown_fields() || other.may_have_unknown_fields())
+        || UnknownFields::within(one) == UnknownFields::within(other)
+}
+
+/// Writes a structure with the unknown fields of its carrier, and with its `rest` if it has one.
+///
+/// # Errors
+/// An error of a field's value or of `serializer`.
+pub fn write_carrier<T: Carrier + Fields, S: Serializer>(
+    value: &T,
+    rest: Option<&Rest>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let unknown = value.unknown_fields();
+    // The string may come from a structure of another type, to which some of these keys were unknown.
+    let own = rest.unwrap_or(&unknown.own).iter().filter(|(key, _)| T::field_number(key).is_none());
+    write_fields(value, own, unknown, serializer)
+}
+
+/// The derive's reader of a structure's known fields.
+pub trait ReadKnown<'de>: Carrier {
+    /// True if the structure has a `rest`, which takes the unknown fields of the structure itself.
+    const HAS_REST: bool;
+
+    /// Reads the structure in place, without attaching anything.
+    ///
+    /// # Errors
+    /// An error of a field's type or of the format.
+    fn read_known<D: Deserializer<'de>>(deserializer: D, place: &mut Self) -> Result<(), D::Error>;
+}
+
+/// Reads a structure in place, and attaches its unknown fields to its carrier. Other formats than this crate's drop them.
+///
+/// # Errors
+/// An error of a field's type or of the format.
+#[inline]
+pub fn read_carrier<'de, T: ReadKnown<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+    place: &mut T,
+) -> Result<(), D::Error> {
+    if deserializer.is_human_readable() {
+        return T::read_known(deserializer, place);
+    }
+    deserializer.deserialize_newtype_struct(CARRIER, Known(place))
+}
+
+/// Reads the known fields of a structure.
+struct Known<'a, T>(&'a mut T);
+
+impl<'de, T: ReadKnown<'de>> DeserializeSeed<'de> for Known<'_, T> {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        T::read_known(deserializer, self.0)
+    }
+}
+
+impl<'de, T: ReadKnown<'de>> Visitor<'de> for Known<'_, T> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a structure")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        T::read_known(deserializer, self.0)
+    }
+
+    #[inline]
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<(), A::Error> {
+        parts.next_element_seed(Known(&mut *self.0))?;
+        if let Some(bytes) = parts.next_element::<&[u8]>()? {
+            attach(self.0, bytes);
+        }
+        Ok(())
+    }
+}
+
+/// Attaches the fields even if inner structures have kept them all, so that the carrier shows that there are some.
+#[cold]
+fn attach<'de, T: ReadKnown<'de>>(structure: &mut T, bytes: &[u8]) {
+    let mut fields = UnknownFields::left_to(T::shape(), bytes);
+    if T::HAS_REST {
+        fields.own.clear();
+    }
+    structure.set_unknown_fields(fields);
+}
