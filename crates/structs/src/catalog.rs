@@ -23,6 +23,7 @@ pub struct RegisterRequest {
     /// The node's name.
     pub node: GoStr,
     /// The node's address.
+    #[wire(carrier)]
     pub address: GoStr,
     /// The node's further addresses.
     pub tagged_addresses: Map<GoStr>,

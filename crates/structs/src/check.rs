@@ -37,6 +37,7 @@ pub struct HealthCheck {
     /// `passing`, `warning` or `critical`; an empty one is stored as critical.
     pub status: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub notes: GoStr,
     /// Output of its last run.
     pub output: GoStr,

@@ -80,6 +80,7 @@ pub struct Coordinate {
     /// The node.
     pub node: GoStr,
     /// Its network segment.
+    #[wire(carrier)]
     pub segment: GoStr,
     /// Its partition. Empty here always.
     pub partition: GoStr,

@@ -25,6 +25,7 @@ text_set! {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationState {
     /// The datacenter that it is about.
+    #[wire(carrier)]
     pub datacenter: GoStr,
     /// Its mesh gateways.
     pub mesh_gateways: List<CheckServiceNode>,

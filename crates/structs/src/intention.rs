@@ -64,6 +64,7 @@ pub struct Intention {
     #[wire("ID")]
     pub id: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// Namespace of the source. `default` or empty here.
     #[wire("SourceNS")]
@@ -207,6 +208,7 @@ pub struct SourceIntention {
     #[wire("Type")]
     pub source_type: IntentionSourceType,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// Metadata it had in the older form.
     pub legacy_meta: Map<GoStr>,

@@ -17,6 +17,7 @@ pub struct DirEntry {
     /// Number of times that the key has been locked.
     pub lock_index: u64,
     /// The key: any bytes, `/` by custom between levels.
+    #[wire(carrier)]
     pub key: GoStr,
     /// A number that clients may keep with the key; it means nothing here.
     pub flags: u64,

@@ -18,6 +18,7 @@ pub mod health; // Health: checks, and services with their checks
 pub mod intention; // Intention: allowed and denied calls between services
 pub mod internal; // Internal: dumps, events, keys of gossip, virtual addresses
 pub mod kvs; // KVS: keys, values and operations on them
+pub mod newer; // fields and kinds of Consul versions after 1.21
 pub mod node; // nodes
 pub mod operator; // Operator: consensus, autopilot, usage
 pub mod peering; // records of peerings in the raft log

@@ -13,6 +13,7 @@ pub struct Node {
     /// Its name, by which everything else refers to it. Compared without regard to case.
     pub node: GoStr,
     /// Its address on the network of its datacenter.
+    #[wire(carrier)]
     pub address: GoStr,
     /// Its datacenter.
     pub datacenter: GoStr,

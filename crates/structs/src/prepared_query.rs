@@ -40,6 +40,7 @@ pub struct PreparedQuery {
     #[wire("ID")]
     pub id: GoStr,
     /// Its name; for templates the prefix. Empty: by id only.
+    #[wire(carrier)]
     pub name: GoStr,
     /// A session that it ends with. Empty: none.
     pub session: GoStr,

@@ -76,6 +76,7 @@ pub struct ConnectProxyConfig {
     /// Port of that instance. Zero: its own.
     pub local_service_port: i64,
     /// Socket of that instance, in place of a port.
+    #[wire(carrier)]
     pub local_service_socket_path: GoStr,
     /// Mode in which traffic reaches the proxy.
     pub mode: ProxyMode,
@@ -118,6 +119,7 @@ pub struct Upstream {
     /// Socket to listen on, in place of a port.
     pub local_bind_socket_path: GoStr,
     /// Rights on that socket, octal.
+    #[wire(carrier)]
     pub local_bind_socket_mode: GoStr,
     /// Settings that only proxies understand.
     pub config: Opaque,
@@ -151,6 +153,7 @@ pub struct ExposePath {
     /// Port where the proxy listens for it.
     pub listener_port: i64,
     /// The path.
+    #[wire(carrier)]
     pub path: GoStr,
     /// Port of the service that serves it.
     pub local_path_port: i64,
@@ -198,6 +201,7 @@ pub struct EnvoyExtension {
     /// Its settings.
     pub arguments: Opaque,
     /// Versions of Consul it is meant for.
+    #[wire(carrier)]
     pub consul_version: GoStr,
     /// Versions of Envoy it is meant for.
     pub envoy_version: GoStr,

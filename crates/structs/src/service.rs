@@ -1,5 +1,6 @@
 //! Services on nodes.
 
+mod ports; // named ports
 mod validate; // checks of a service as such
 
 use proconsul_msgpack::{GoStr, Wire};
@@ -8,6 +9,7 @@ use crate::{
     List, Map, Token, check::CheckType, node::Locality, proxy::ConnectProxyConfig, raft::RaftIndex, text_set::text_set,
 };
 
+pub use ports::ServicePort;
 pub use validate::METRICS_SOCKET_DIR_BYTES_MAX;
 
 /// Name and id of the service that the servers themselves are.
@@ -63,6 +65,7 @@ pub struct NodeService {
     /// Its port.
     pub port: i64,
     /// Path of the socket it listens on, in place of a port.
+    #[wire(carrier)]
     pub socket_path: GoStr,
     /// Its share of requests. Nil: one each.
     pub weights: Option<Weights>,
@@ -119,6 +122,7 @@ pub struct ServiceNode {
     /// See [`NodeService::port`].
     pub service_port: i64,
     /// See [`NodeService::socket_path`].
+    #[wire(carrier)]
     pub service_socket_path: GoStr,
     /// See [`NodeService::enable_tag_override`].
     pub service_enable_tag_override: bool,

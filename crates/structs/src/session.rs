@@ -37,6 +37,7 @@ pub struct Session {
     #[wire("ID")]
     pub id: GoStr,
     /// Its name, for people.
+    #[wire(carrier)]
     pub name: GoStr,
     /// The node it lives on.
     pub node: GoStr,

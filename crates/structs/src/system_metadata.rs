@@ -20,6 +20,7 @@ pub struct SystemMetadataEntry {
     /// Subject of the note: `intention-format`, `virtual-ips`...
     pub key: GoStr,
     /// The note.
+    #[wire(carrier)]
     pub value: GoStr,
     /// Raft indexes of its creation and its last change.
     #[wire(embed)]

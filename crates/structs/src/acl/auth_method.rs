@@ -47,6 +47,7 @@ pub struct AclAuthMethod {
     /// Its name as user interfaces show it.
     pub display_name: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// Lifetime of its tokens. Zero: unlimited.
     #[wire("MaxTokenTTL")]
@@ -71,6 +72,7 @@ pub struct AclAuthMethodListStub {
     /// See [`AclAuthMethod::display_name`].
     pub display_name: GoStr,
     /// See [`AclAuthMethod::description`].
+    #[wire(carrier)]
     pub description: GoStr,
     /// See [`AclAuthMethod::max_token_ttl`].
     #[wire("MaxTokenTTL")]

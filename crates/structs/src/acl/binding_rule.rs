@@ -34,6 +34,7 @@ pub struct AclBindingRule {
     #[wire("ID")]
     pub id: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// The auth method. It cannot be changed.
     pub auth_method: GoStr,

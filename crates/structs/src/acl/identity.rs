@@ -8,7 +8,7 @@ use crate::List;
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclLink {
     /// Its id, a UUID.
-    #[wire("ID")]
+    #[wire("ID", carrier)]
     pub id: GoStr,
     /// Its name. In a reply it is the present one; it is not stored.
     pub name: GoStr,
@@ -18,6 +18,7 @@ pub struct AclLink {
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclServiceIdentity {
     /// The service.
+    #[wire(carrier)]
     pub service_name: GoStr,
     /// Datacenters in which they hold. Nil or empty: all; for a local token: its own.
     pub datacenters: List<GoStr>,
@@ -27,6 +28,7 @@ pub struct AclServiceIdentity {
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclNodeIdentity {
     /// The node.
+    #[wire(carrier)]
     pub node_name: GoStr,
     /// The one datacenter in which they hold.
     pub datacenter: GoStr,
@@ -39,6 +41,7 @@ pub struct AclTemplatedPolicy {
     #[wire("TemplateID")]
     pub template_id: GoStr,
     /// The template's name: `builtin/service`, `builtin/node`, `builtin/dns`...
+    #[wire(carrier)]
     pub template_name: GoStr,
     /// Values to fill in. Nil for templates that want nothing.
     pub template_variables: Option<AclTemplatedPolicyVariables>,

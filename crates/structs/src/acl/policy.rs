@@ -19,6 +19,7 @@ pub struct AclPolicy {
     /// Its name, unique: letters, digits, `-`, `_`, and `/` in those that are built in.
     pub name: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// The rules, in HCL or JSON.
     pub rules: GoStr,
@@ -40,6 +41,7 @@ pub struct AclPolicyListStub {
     /// See [`AclPolicy::name`].
     pub name: GoStr,
     /// See [`AclPolicy::description`].
+    #[wire(carrier)]
     pub description: GoStr,
     /// See [`AclPolicy::datacenters`].
     pub datacenters: List<GoStr>,

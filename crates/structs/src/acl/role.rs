@@ -20,6 +20,7 @@ pub struct AclRole {
     /// Its name, unique.
     pub name: GoStr,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// Policies whose rights it gives.
     pub policies: List<AclLink>,

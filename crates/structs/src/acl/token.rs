@@ -32,6 +32,7 @@ pub struct AclToken {
     #[wire("SecretID")]
     pub secret_id: Token,
     /// Description for people.
+    #[wire(carrier)]
     pub description: GoStr,
     /// Policies whose rights it has.
     pub policies: List<AclLink>,
@@ -71,6 +72,7 @@ pub struct AclTokenListStub {
     #[wire("SecretID")]
     pub secret_id: Token,
     /// See [`AclToken::description`].
+    #[wire(carrier)]
     pub description: GoStr,
     /// See [`AclToken::policies`].
     pub policies: List<AclLink>,

@@ -18,6 +18,7 @@ pub struct ServiceDefaults {
     /// `service-defaults`.
     pub kind: ConfigEntryKind,
     /// The service.
+    #[wire(carrier)]
     pub name: GoStr,
     /// Protocol it speaks: `tcp`, `http`, `http2`, `grpc`. Empty: what `proxy-defaults` say, else tcp.
     pub protocol: GoStr,
@@ -125,6 +126,7 @@ pub struct ProxyDefaults {
     /// `proxy-defaults`.
     pub kind: ConfigEntryKind,
     /// `global`.
+    #[wire(carrier)]
     pub name: GoStr,
     /// Settings that only proxies understand, and `protocol`.
     pub config: Opaque,

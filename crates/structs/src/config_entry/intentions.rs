@@ -15,6 +15,7 @@ pub struct ServiceIntentions {
     /// `service-intentions`.
     pub kind: ConfigEntryKind,
     /// The service that is called.
+    #[wire(carrier)]
     pub name: GoStr,
     /// Callers, in order of precedence.
     pub sources: List<SourceIntention>,

@@ -20,6 +20,7 @@ pub struct UpstreamConfiguration {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct UpstreamConfig {
     /// The upstream's name. Empty in defaults.
+    #[wire(carrier)]
     pub name: GoStr,
     /// Peered cluster of the upstream. Empty: our own.
     pub peer: GoStr,

@@ -34,6 +34,7 @@ pub struct CaRoot {
     /// Certificates that stand between it and those of services, PEM.
     pub intermediate_certs: List<GoStr>,
     /// The certificate that signs, PEM. Of the oldest form; not used.
+    #[wire(carrier)]
     pub signing_cert: GoStr,
     /// Its key, PEM. Of the oldest form; not used.
     pub signing_key: Secret,
@@ -73,6 +74,7 @@ pub struct CaConfiguration {
     #[wire("ClusterID")]
     pub cluster_id: GoStr,
     /// Provider that signs: `consul`, `vault` or `aws-pca`.
+    #[wire(carrier)]
     pub provider: GoStr,
     /// Settings of the provider. Hidden, since keys and tokens are part of them.
     pub config: Secret<Map<Value>>,
@@ -89,7 +91,7 @@ pub struct CaConfiguration {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaConsulProviderState {
     /// Its id, a digest of the provider's configuration.
-    #[wire("ID")]
+    #[wire("ID", carrier)]
     pub id: GoStr,
     /// The key that signs, PEM.
     pub private_key: Secret,

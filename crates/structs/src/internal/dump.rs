@@ -56,6 +56,7 @@ pub struct NodeInfo {
     /// See [`Node::peer_name`].
     pub peer_name: GoStr,
     /// See [`Node::address`].
+    #[wire(carrier)]
     pub address: GoStr,
     /// See [`Node::tagged_addresses`].
     pub tagged_addresses: Map<GoStr>,

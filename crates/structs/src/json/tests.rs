@@ -199,7 +199,7 @@ fn unknown_fields_are_shown_where_they_are_kept_and_taken_only_when_asked() {
     assert_eq!(refused(Keeps::shape(), Form::Cli, &json), "Newer: Keeps has no such field");
     let keeping = Json { keep_unknown: true, ..Json::new(Form::Cli) };
     assert_eq!(keeping.to_wire(Keeps::shape(), &json).unwrap(), newer);
-    assert!(keeping.to_wire(DirEntry::shape(), &json!({"Newer": 1})).is_err());
+    assert!(keeping.to_wire(crate::node::Locality::shape(), &json!({"Newer": 1})).is_err());
 }
 
 #[test]

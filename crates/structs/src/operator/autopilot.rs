@@ -21,6 +21,7 @@ pub struct AutopilotConfig {
     /// Time for which a new server must be healthy before it gets a vote.
     pub server_stabilization_time: GoDuration,
     /// Metadata key of servers' zones. Enterprise only.
+    #[wire(carrier)]
     pub redundancy_zone_tag: GoStr,
     /// Gives votes to servers of a newer version without waiting for enough of them. Enterprise only.
     pub disable_upgrade_migration: bool,

@@ -34,6 +34,7 @@ impl NodeService {
             self.check_gateway(&mut faults);
         }
         self.check_connect(&mut faults);
+        self.check_ports(&mut faults);
         if faults.is_empty() { Ok(()) } else { Err(WireText::several(&faults)) }
     }
 

@@ -2,7 +2,7 @@
 
 mod cases; // the table
 
-use proconsul_msgpack::{GoStr, Shaped, from_slice, to_vec};
+use proconsul_msgpack::{GoStr, Shape, Shaped, from_slice, to_vec};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -53,8 +53,14 @@ fn check<T: Shaped + Serialize + DeserializeOwned>(bytes: &[u8], verdict: &Verdi
         Taken(expected) | RefusedByGoAlone(expected) => {
             let by_shape = by_shape.expect("it is read");
             let again = to_vec(&typed.expect("it is read")).expect("it has an encoding");
-            let written = json::to_wire(T::shape(), Form::Wire, &by_shape).expect("what is read is written");
+            let keeping = json::Json { keep_unknown: true, ..json::Json::new(Form::Wire) };
+            let written = keeping.to_wire(T::shape(), &by_shape).expect("what is read is written");
             assert!(written == again, "{input}: {} {}", written.escape_ascii(), again.escape_ascii());
+            // Go drops the fields that it does not know.
+            let mut by_shape = by_shape;
+            if let (Shape::Struct(known), Some(fields)) = (T::shape(), by_shape.as_object_mut()) {
+                fields.retain(|key, _| known().get(key).is_some());
+            }
             let set = set(by_shape, json::from_wire(T::shape(), Form::Wire, &zero::<T>()).ok());
             assert!(same_json(&set, expected), "{input}: {set} is not {expected}");
         }

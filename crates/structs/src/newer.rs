@@ -1,0 +1,142 @@
+//! Fields and kinds of Consul versions after 1.21.
+//!
+//! No structure has a field for them. Each stored record keeps its unknown fields as a [`Carrier`] or in its `rest`, and the
+//! functions here read the ones that a server acts on. [`check_write`] decides whether a leader accepts a request that has some.
+
+use proconsul_msgpack::{
+    Carrier, GoStr, Shape, Shaped, UnknownField, Value, Verbatim, find_unknown, from_slice, to_vec,
+};
+use proconsul_types::WireText;
+use serde::de::DeserializeOwned;
+
+use crate::{
+    acl::{AclAuthMethod, AclToken},
+    catalog::RegisterRequest,
+    config_entry::{ConfigEntryKind, ServiceDefaults},
+    intention::SourceIntention,
+    service::ServicePort,
+};
+
+/// Largest size of the unknown fields of one request, keys and values together. It is Consul's default limit of a transaction.
+pub const UNKNOWN_BYTES_MAX: usize = 512 * 1024;
+
+/// Longest path of a field that an error repeats, in characters.
+const PATH_CHARS_MAX: usize = 200;
+
+/// Kind of the config entry with the cluster's rate limits, since Consul 2.0.
+pub const RATE_LIMIT: &str = "rate-limit";
+/// Kind of the config entry of an inference gateway, since Consul 2.1.
+pub const INFERENCE_GATEWAY: &str = "inference-gateway";
+
+const TOKEN_NAME: &str = "Name";
+const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
+const MAX_REQUEST_HEADERS_KB: &str = "MaxRequestHeadersKB";
+
+/// Returns true for a kind of config entries that only newer Consul has.
+pub fn is_newer_kind(kind: &ConfigEntryKind) -> bool {
+    matches!(kind, ConfigEntryKind::Unknown(kind) if *kind == RATE_LIMIT || *kind == INFERENCE_GATEWAY)
+}
+
+/// Returns false if newer Consul has this field with another type. Its agents could not decode a reply with such a value.
+/// `structure` is Rust's name of the type that has the field, and `value` is encoded.
+pub fn has_valid_type(structure: &str, key: &[u8], value: &[u8]) -> bool {
+    fn is<T: DeserializeOwned>(value: &[u8]) -> bool {
+        from_slice::<T>(value).is_ok()
+    }
+    match (structure, std::str::from_utf8(key).unwrap_or_default()) {
+        ("NodeService" | "ServiceDefinition", "Ports") | ("ConnectProxyConfig", "LocalServicePorts") => {
+            is::<Vec<ServicePort>>(value)
+        }
+        ("Upstream", "DestinationPort") | ("AclToken", TOKEN_NAME) | ("AclAuthMethod", TOKEN_NAME_FORMAT) => {
+            is::<GoStr>(value)
+        }
+        ("ServiceDefaults" | "ApiGatewayListener", MAX_REQUEST_HEADERS_KB) => is::<u32>(value),
+        _ => true,
+    }
+}
+
+/// Checks that the unknown fields of an encoded write request will all be kept. Those of the request itself are options of the
+/// call and need not be, nor do zero values.
+///
+/// # Errors
+/// Names the first field that has no place in a stored record, has the wrong type, or exceeds [`UNKNOWN_BYTES_MAX`].
+pub fn check_write(request: Shape, body: &[u8]) -> Result<(), WireText> {
+    let (mut bytes, mut refusal) = (0, None);
+    let walked = find_unknown(request, body, |field| {
+        if refusal.is_some() {
+            return;
+        }
+        bytes += if field.is_kept { field.key.len() + field.value.len() } else { 0 };
+        refusal = fault_of(field, bytes).map(|cause| {
+            let path: String = field.to_string().chars().take(PATH_CHARS_MAX).collect();
+            format!("cannot store the field {path}: {cause}")
+        });
+    });
+    let unreadable = walked.err().map(|cause| format!("cannot store the request's unknown fields: {cause}"));
+    refusal.or(unreadable).map_or(Ok(()), |text| Err(WireText::other(text)))
+}
+
+/// `bytes` is the size of the request's kept fields up to this one.
+fn fault_of(field: &UnknownField<'_>, bytes: usize) -> Option<String> {
+    if !field.is_kept || is_taken_when_stored(field) {
+        let is_lost = !field.is_top_level() && !field.is_zero();
+        is_lost.then(|| "this server does not know it, and has no place to keep it. Leave it out".to_owned())
+    } else if bytes > UNKNOWN_BYTES_MAX {
+        Some(format!("the request's unknown fields are larger than the limit of {UNKNOWN_BYTES_MAX} bytes"))
+    } else if from_slice::<Value>(field.value).is_err() {
+        Some("its value has too many parts, or nests too deep".to_owned())
+    } else if !has_valid_type(field.structure, field.key, field.value) {
+        Some("its value does not have the type that the field has in Consul".to_owned())
+    } else {
+        None
+    }
+}
+
+/// Returns true if a record is stored or saved as another structure, in which the field's key has a meaning.
+fn is_taken_when_stored(field: &UnknownField<'_>) -> bool {
+    let stored = match field.structure {
+        "Node" => RegisterRequest::shape(),
+        "Intention" => SourceIntention::shape(),
+        _ => return false,
+    };
+    matches!(stored, Shape::Struct(stored) if stored().fields.iter().any(|known| known.key.as_bytes() == field.key))
+}
+
+fn text(kept: Option<&Verbatim>) -> GoStr {
+    kept.and_then(|value| from_slice(value.as_bytes()).ok()).unwrap_or_default()
+}
+
+impl AclToken {
+    /// Returns the token's `Name`; empty if it has none.
+    pub fn name(&self) -> GoStr {
+        text(self.unknown_fields().get(TOKEN_NAME))
+    }
+
+    /// Sets the token's `Name`. It is attached to [`description`](Self::description), so set that first.
+    ///
+    /// # Errors
+    /// The name is longer than MessagePack can express.
+    pub fn set_name(&mut self, name: &str) -> Result<(), proconsul_msgpack::EncodeError> {
+        let mut fields = self.unknown_fields().clone();
+        fields.insert(GoStr::from_static(TOKEN_NAME), Verbatim::from_encoding(to_vec(name)?.into()));
+        self.set_unknown_fields(fields);
+        Ok(())
+    }
+}
+
+impl AclAuthMethod {
+    /// Returns the method's `TokenNameFormat`: the template of the names of its tokens. Empty: they have no name.
+    pub fn token_name_format(&self) -> GoStr {
+        text(self.unknown_fields().get(TOKEN_NAME_FORMAT))
+    }
+}
+
+impl ServiceDefaults {
+    /// Returns the entry's `MaxRequestHeadersKB`: the largest size of the headers that the service's proxies accept.
+    pub fn max_request_headers_kb(&self) -> Option<u32> {
+        from_slice(self.rest.get(MAX_REQUEST_HEADERS_KB.as_bytes())?.as_bytes()).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests;
