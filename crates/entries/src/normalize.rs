@@ -9,6 +9,7 @@ use proconsul_structs::{
         ApiGateway, ConfigEntry, ConfigEntryKind, HttpPathMatchType, HttpRoute, IngressGateway, JwtProvider,
         ProxyDefaults, ResourceReference, ServiceDefaults, ServiceRouter, ServiceSplitter,
     },
+    newer::is_newer_kind,
     raft::RaftIndex,
 };
 use proconsul_types::fold::fold;
@@ -27,20 +28,26 @@ pub const REPEATED_BYTES_MAX: usize = 64 << 20;
 
 const CLOCK_SKEW_SECONDS_DEFAULT: i64 = 30;
 
-/// Brings an entry into the form in which it is stored: drops unknown fields, fills defaults, and sets `Hash`.
+/// Brings an entry into the form in which it is stored: fills defaults and sets `Hash`. Unknown fields are kept.
 ///
 /// # Errors
-/// The kind is unknown, the entry exceeds [`ENTRY_BYTES_MAX`], or `proxy-defaults` have a wrong name or unreadable settings.
+/// The kind is unknown, the entry exceeds [`ENTRY_BYTES_MAX`], a field of newer Consul has the wrong type, or `proxy-defaults` have
+/// a wrong name or unreadable settings.
 pub fn normalize(entry: &mut ConfigEntry) -> Verdict {
     let size = proconsul_msgpack::to_vec(&*entry).within("invalid config entry: ")?.len();
     require!(size <= ENTRY_BYTES_MAX, "config entry of {size} bytes is larger than the limit of {ENTRY_BYTES_MAX}");
+    if is_newer_kind(&entry.kind()) {
+        // Such an entry can only be deleted, for which its name is enough.
+        return Ok(());
+    }
     *entry = untyped::canonical(entry)?;
     fill_defaults(entry)?;
     set_hash(entry, entry_rules::hash(entry));
     Ok(())
 }
 
-/// True if two entries differ in nothing but their indexes, unknown fields and the order of opaque settings.
+/// True if two entries differ in nothing but their indexes and the order of opaque settings. Their hashes, which cover unknown
+/// fields, must be set.
 pub fn same_content(one: &ConfigEntry, other: &ConfigEntry) -> bool {
     if stored_hash(one) != stored_hash(other) {
         return false;
@@ -125,7 +132,7 @@ fn proxy_defaults(entry: &mut ProxyDefaults) -> Verdict {
         quoted(&entry.name)
     );
     entry.kind = ConfigEntryKind::ProxyDefaults;
-    entry.name = "global".into();
+    entry.name.set_text("global".into());
     entry.protocol = loose::decode::<ProxySettings>(&settings, Mode::Weak)?.protocol;
     Ok(())
 }

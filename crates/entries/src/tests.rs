@@ -50,10 +50,11 @@ fn hashes_and_refusals_are_consuls() {
 }
 
 #[test]
-fn unknown_fields_indexes_and_the_order_of_settings_are_no_difference() {
+fn unset_unknown_fields_indexes_and_the_order_of_settings_are_no_difference() {
     let entry = |text| admit("proxy-defaults", &serde_json::from_str(text).unwrap()).unwrap();
     let one = entry(r#"{"Config": {"a": {"x": 1, "y": 2}}}"#);
-    assert_eq!(one, entry(r#"{"Config": {"a": {"y": 2, "x": 1}}, "Colour": "red"}"#));
+    assert_eq!(one, entry(r#"{"Config": {"a": {"y": 2, "x": 1}}, "Colour": null}"#));
+    assert!(!same_content(&one, &entry(r#"{"Config": {"a": {"x": 1, "y": 2}}, "Colour": "red"}"#)));
     assert!(same_content(&one, &entry(r#"{"Config": {"a": {"x": 1, "y": 2}}, "ModifyIndex": 7}"#)));
     assert!(!same_content(&one, &entry(r#"{"Config": {"a": {"x": 2, "y": 1}}}"#)));
     assert!(!same_content(&one, &entry(r#"{"Config": {"a": {"x": 1, "y": 2}}, "Meta": {}}"#)), "nil is not empty");

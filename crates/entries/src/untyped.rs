@@ -3,7 +3,10 @@ use std::collections::BTreeMap;
 
 use proconsul_msgpack::{EncodeError, GoStr, Shape, Shaped, Value, from_slice, to_vec};
 use proconsul_state::entry_rules::{fields_of, refuse_each};
-use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryResponse};
+use proconsul_structs::{
+    config_entry::{ConfigEntry, ConfigEntryResponse},
+    newer::has_valid_type,
+};
 use proconsul_types::WireText;
 
 use crate::{
@@ -35,7 +38,7 @@ fn unknown_key(key: &str) -> String {
     format!("invalid config key {}{hint}", quoted(key.as_bytes()))
 }
 
-/// Copies an entry without unknown fields, and with its opaque maps sorted.
+/// Copies an entry with its opaque maps sorted, and without the unknown fields that are nil or the empty string.
 pub(crate) fn canonical(entry: &ConfigEntry) -> Result<ConfigEntry, WireText> {
     if let ConfigEntry::BoundApiGateway(_) = entry {
         // Only servers write these.
@@ -44,28 +47,36 @@ pub(crate) fn canonical(entry: &ConfigEntry) -> Result<ConfigEntry, WireText> {
     let kind = GoStr::from(&entry.kind());
     let (shape, mut fields) = (shape_of(&kind)?, fields_of(entry));
     require!(!fields.is_nil(), "config entry has too many values, or nests too deep");
-    prune(&mut fields, shape);
+    prune(&mut fields, shape)?;
     typed(&kind, &fields)
 }
 
-fn prune(value: &mut Value, shape: fn() -> Shape) {
+fn prune(value: &mut Value, shape: fn() -> Shape) -> Result<(), WireText> {
     match (shape(), value) {
         (Shape::Optional(content) | Shape::Nested(content), value) => prune(value, content),
         (Shape::Struct(structure), Value::Map(fields)) => {
             let structure = structure();
-            fields.retain_mut(|(key, value)| {
-                let field = key.to_str().and_then(|key| structure.get(key));
-                field.inspect(|field| prune(value, field.shape)).is_some()
-            });
+            let known = |key: &GoStr| key.to_str().and_then(|key| structure.get(key));
+            fields.retain(|(key, value)| known(key).is_some() || !(value.is_nil() || value.as_str() == Some("")));
+            fields.iter_mut().try_for_each(|(key, value)| {
+                if let Some(field) = known(key) {
+                    return prune(value, field.shape);
+                }
+                require!(
+                    to_vec(value).is_ok_and(|encoded| has_valid_type(structure.name, key, &encoded)),
+                    "cannot store the field {key}: its value does not have the type that the field has in Consul"
+                );
+                prune(value, Value::shape)
+            })
         }
-        (Shape::List(item), Value::List(items)) => items.iter_mut().for_each(|one| prune(one, item)),
-        (Shape::Map(item), Value::Map(pairs)) => pairs.iter_mut().for_each(|(_, one)| prune(one, item)),
-        (Shape::Any, Value::List(items)) => items.iter_mut().for_each(|one| prune(one, shape)),
+        (Shape::List(item), Value::List(items)) => items.iter_mut().try_for_each(|one| prune(one, item)),
+        (Shape::Map(item), Value::Map(pairs)) => pairs.iter_mut().try_for_each(|(_, one)| prune(one, item)),
+        (Shape::Any, Value::List(items)) => items.iter_mut().try_for_each(|one| prune(one, shape)),
         (Shape::Any, Value::Map(pairs)) => {
             *pairs = pairs.drain(..).collect::<BTreeMap<_, _>>().into_iter().collect();
-            pairs.iter_mut().for_each(|(_, one)| prune(one, shape));
+            pairs.iter_mut().try_for_each(|(_, one)| prune(one, shape))
         }
-        _ => {}
+        _ => Ok(()),
     }
 }
 

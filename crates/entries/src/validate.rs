@@ -14,7 +14,7 @@ mod tls; // versions and cipher suites
 
 use proconsul_msgpack::GoStr;
 use proconsul_state::entry_rules::{check_intentions, meta_faults, refuse_each};
-use proconsul_structs::{Map, config_entry::ConfigEntry};
+use proconsul_structs::{Map, config_entry::ConfigEntry, newer::is_newer_kind};
 
 use crate::{
     intentions::{check_patterns, check_repetition},
@@ -51,6 +51,11 @@ pub fn validate(entry: &ConfigEntry) -> Verdict {
         ConfigEntry::HttpRoute(entry) => api_gateway::http_route(entry),
         ConfigEntry::TcpRoute(entry) => api_gateway::tcp_route(entry),
         ConfigEntry::JwtProvider(entry) => jwt::check(entry),
+        // A server of Consul 1.21 in the cluster would stop at the log entry.
+        ConfigEntry::Unknown(_) if is_newer_kind(&entry.kind()) => Err(refusal!(
+            "cannot store a config entry of kind {}: this server does not enforce it. Write it while a Consul server leads",
+            entry.kind()
+        )),
         ConfigEntry::Unknown(entry) => Err(refusal!("invalid config entry kind: {}", entry.kind)),
     }
 }

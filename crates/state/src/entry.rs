@@ -1,13 +1,16 @@
 //! A log entry: Consul's raft message type byte, then one value, in MessagePack or, for peerings and resources, protobuf.
 
 use bytes::Bytes;
-use proconsul_msgpack::{DecodeError, EncodeError};
+use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Wire};
 use proconsul_structs::coordinate::Coordinate;
+use proconsul_structs::query::WriteRequest;
 use proconsul_structs::raft::{IGNORE_UNKNOWN_TYPE_FLAG, LogPayload, MessageType, TombstoneRequest};
 use proconsul_structs::{
     List, acl, catalog, config_entry, connect_ca, federation, intention, internal, kvs, operator, peering,
     prepared_query, session, system_metadata, txn,
 };
+
+use crate::newer;
 
 /// Declares [`Entry`]: a variant for each type that the log holds, with its decoder and its encoder.
 macro_rules! entries {
@@ -29,6 +32,10 @@ macro_rules! entries {
             /// Decodes the value that follows a type byte.
             fn decode_payload(kind: MessageType, body: &[u8]) -> Result<Entry, EntryError> {
                 let malformed = |cause| EntryError::Malformed { kind, cause };
+                if kind == MessageType::Txn {
+                    let LoggedTxn { datacenter, ops, write_request } = proconsul_msgpack::from_slice(body).map_err(malformed)?;
+                    return Ok(Entry::Txn(Box::new(txn::TxnRequest { datacenter, ops, write_request })));
+                }
                 $(if kind == <$ty as LogPayload>::TYPE {
                     return proconsul_msgpack::from_slice(body).map(Entry::$variant).map_err(malformed);
                 })*
@@ -47,6 +54,11 @@ macro_rules! entries {
             /// # Errors
             /// A string or list is longer than MessagePack can express.
             pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+                if let Entry::SystemMetadata(request) = self
+                    && let Some((byte, payload)) = newer::parts(request)
+                {
+                    return Ok([&[byte], payload.as_bytes()].concat());
+                }
                 match self {
                     $(Entry::$variant(payload) => payload.to_entry(),)*
                     $(Entry::$proto(payload) => payload.to_entry(),)*
@@ -59,6 +71,15 @@ macro_rules! entries {
             }
         }
     };
+}
+
+/// A transaction in the log. Unlike a request it keeps all its steps, because Consul's leader commits any number of them.
+#[derive(Wire, Default)]
+struct LoggedTxn {
+    datacenter: GoStr,
+    ops: List<txn::TxnOp>,
+    #[wire(embed)]
+    write_request: WriteRequest,
 }
 
 /// Payload of a checkpoint: nil.
@@ -116,7 +137,7 @@ entries! {
     AclAuthMethodDelete(acl::AclAuthMethodBatchDeleteRequest),
     /// Changes the federation state of a datacenter.
     FederationState(federation::FederationStateRequest),
-    /// Changes metadata that servers keep about themselves.
+    /// Changes metadata that servers keep about themselves. It also stands for the census and the feature gates of newer Consul.
     SystemMetadata(system_metadata::SystemMetadataRequest),
     /// Assigns manual virtual addresses to a service.
     UpdateVirtualIp(internal::ServiceVirtualIp),
@@ -172,6 +193,7 @@ impl Entry {
         let may_ignore = byte & IGNORE_UNKNOWN_TYPE_FLAG != 0;
         match MessageType::try_from(byte) {
             Ok(kind) => Self::decode_payload(kind, body),
+            Err(_) if newer::type_name(byte).is_some() => Ok(newer::entry(byte, body)),
             Err(unknown) if may_ignore => Ok(Entry::Ignored(unknown.byte)),
             Err(_) => Err(EntryError::Unknown(byte)),
         }

@@ -54,6 +54,7 @@
 pub mod acl; // rules of ACL records
 mod entry; // a log entry, decoded and encoded
 pub mod ids; // checks of UUIDs
+mod newer; // types of entries and records of Consul versions after 1.21
 mod outcome; // results of applying an entry
 mod peer; // the cluster that data belongs to
 pub mod radix; // the persistent tree under the tables

@@ -14,6 +14,6 @@ mod save; // converts tables to records
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use records::{Item, RECORD_BYTES_MAX, Records, RecordsError};
+pub use records::{AnyItem, Item, RECORD_BYTES_MAX, Records, RecordsError};
 pub use restore::{Restore, RestoreError};
 pub use save::{SaveError, snapshot_bytes, write_contents, write_snapshot};

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, io::Read, path::Path};
 use anyhow::{Context, Result};
 use proconsul_msgpack::from_slice;
 use proconsul_snapshot::{Meta, read_archive};
-use proconsul_state::snapshot::{Item, Records, RecordsError};
+use proconsul_state::snapshot::{AnyItem, Item, Records, RecordsError};
 use proconsul_structs::{kvs::DirEntry, raft::MessageType};
 use serde_json::{Value, json};
 
@@ -88,18 +88,20 @@ impl<'a> Counts<'a> {
     fn take(&mut self, piece: &[u8]) -> Result<(), RecordsError> {
         let Self { arguments, records, stats, keys, total, keys_total, header } = self;
         records.push(piece);
-        while let Some(item) = records.next_item()? {
-            let (kind, value) = match item {
-                Item::Record { kind, value } => (kind, value),
-                Item::Header { bytes, .. } => {
+        while let Some(item) = records.next_any()? {
+            let (kind, name, value) = match item {
+                AnyItem::Known(Item::Record { kind, value }) => (Some(kind), name(kind), value),
+                AnyItem::Newer { name, value, .. } => (None, name, value),
+                AnyItem::Known(Item::Header { bytes, .. }) => {
                     *header = bytes as u64;
                     continue;
                 }
+                _ => continue,
             };
             let bytes = 1 + value.len() as u64 + std::mem::take(header);
             *total += bytes;
-            add(stats, name(kind), bytes);
-            if kind == MessageType::Kvs
+            add(stats, name, bytes);
+            if kind == Some(MessageType::Kvs)
                 && arguments.kvdetails
                 && let Ok(entry) = from_slice::<DirEntry>(value)
                 && entry.key.starts_with(arguments.kvfilter.as_bytes())

@@ -62,10 +62,17 @@ fn entries_that_cannot_be_applied_are_named() {
     };
     check(&[], "a log entry is empty");
     check(&[16, 0x80], "a log entry of type IndexRequestType (16) cannot be applied: no log has such entries");
-    check(&[44, 0x80], "a log entry of unknown type 44 cannot be applied");
+    check(&[46, 0x80], "a log entry of unknown type 46 cannot be applied");
     check(&[2, 0xc1], "a log entry of type KVSRequestType does not decode");
     check(&[2], "a log entry of type KVSRequestType does not decode");
     // The flag lets an unknown type pass, but no known type that cannot be applied.
     check(&[128 | 16, 0x80], "a log entry of type IndexRequestType (16) cannot be applied: no log has such entries");
     assert_eq!(Entry::decode(&[128 | 44, 0x80]).expect("may be passed over"), Entry::Ignored(44));
+}
+
+#[test]
+fn a_transaction_in_the_log_keeps_more_steps_than_a_request_may_have() {
+    let ops = Some(vec![txn::TxnOp::default(); txn::OPS_MAX + 2]);
+    let entry = Entry::Txn(Box::new(txn::TxnRequest { ops, ..txn::TxnRequest::default() }));
+    assert!(Entry::decode(&entry.encode().expect("short")).expect("just written") == entry);
 }

@@ -3,6 +3,8 @@
 use proconsul_msgpack::{DecodeError, Scan, Scanner};
 use proconsul_structs::raft::{MessageType, SnapshotHeader};
 
+use crate::newer;
+
 /// Largest record that is accepted, in bytes. The largest legal records are values of keys and pieces of incomplete log entries.
 /// Both are bounded by the log's own limit, far below.
 pub const RECORD_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -61,6 +63,23 @@ pub enum Item<'b> {
     },
 }
 
+/// Next item of a snapshot of any version of Consul.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum AnyItem<'b> {
+    /// The header, or a record of a type that Consul 1.21 has.
+    Known(Item<'b>),
+    /// A record of a type that Consul has added since.
+    Newer {
+        /// Type byte of the record.
+        byte: u8,
+        /// Consul's name for the type.
+        name: &'static str,
+        /// Value of the record, not decoded.
+        value: &'b [u8],
+    },
+}
+
 /// Splits a snapshot into records. Buffers only the current one.
 #[derive(Debug, Default)]
 pub struct Records {
@@ -87,11 +106,17 @@ impl Records {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Returns the next item, if it is complete.
+    /// Returns the next item, if it is complete. Records of newer Consul are checked and skipped: to copy a snapshot, use
+    /// [`next_any`](Self::next_any).
     ///
     /// # Errors
     /// The bytes are not a snapshot. Reading cannot go on.
     pub fn next_item(&mut self) -> Result<Option<Item<'_>>, RecordsError> {
+        while self.newer_type().is_some() {
+            if self.next_any()?.is_none() {
+                return Ok(None);
+            }
+        }
         let kind = match (self.past_header, self.bytes.get(self.start)) {
             (_, None) => return Ok(None),
             (false, _) => None,
@@ -122,6 +147,29 @@ impl Records {
             return Ok(Some(Item::Header { header, bytes: value.len() }));
         };
         Ok(Some(Item::Record { kind, value }))
+    }
+
+    /// As [`next_item`](Self::next_item), with the records of newer Consul.
+    ///
+    /// # Errors
+    /// As [`next_item`](Self::next_item). A newer record that is malformed or too large counts as one of an unknown type.
+    pub fn next_any(&mut self) -> Result<Option<AnyItem<'_>>, RecordsError> {
+        let Some((byte, name)) = self.newer_type() else { return Ok(self.next_item()?.map(AnyItem::Known)) };
+        let begin = self.start + 1;
+        let rest = self.bytes.get(begin + self.scanned..).unwrap_or_default();
+        let Scan::Complete { used } = self.scanner.feed(rest).map_err(|_| RecordsError::Unknown(byte))? else {
+            self.scanned += rest.len();
+            return if self.scanned > RECORD_BYTES_MAX { Err(RecordsError::Unknown(byte)) } else { Ok(None) };
+        };
+        let end = begin + self.scanned + used;
+        (self.start, self.scanned) = (end, 0);
+        Ok(Some(AnyItem::Newer { byte, name, value: self.bytes.get(begin..end).unwrap_or_default() }))
+    }
+
+    /// Returns the type byte of the current record and its name, if the type is one of newer Consul.
+    fn newer_type(&self) -> Option<(u8, &'static str)> {
+        let byte = *self.bytes.get(self.start).filter(|_| self.past_header)?;
+        Some((byte, newer::type_name(byte)?))
     }
 
     /// Checks that the bytes ended where a record ends.

@@ -8,7 +8,7 @@ use proconsul_structs::{peering, protobuf::ProtoMessage};
 use prost::Message;
 use serde::de::DeserializeOwned;
 
-use super::records::{Item, Records, RecordsError};
+use super::records::{AnyItem, Item, Records, RecordsError};
 use crate::tables::{BadKey, Tables};
 use crate::{Record, Snapshot};
 
@@ -65,10 +65,11 @@ impl Restore {
     /// The bytes cannot be restored. The partial tables are useless.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.records.push(bytes);
-        while let Some(item) = self.records.next_item()? {
+        while let Some(item) = self.records.next_any()? {
             match item {
-                Item::Header { header, .. } => self.snapshot.index = header.last_index,
-                Item::Record { kind, value } => restore(&mut self.snapshot.tables, kind, value)?,
+                AnyItem::Known(Item::Header { header, .. }) => self.snapshot.index = header.last_index,
+                AnyItem::Known(Item::Record { kind, value }) => restore(&mut self.snapshot.tables, kind, value)?,
+                AnyItem::Newer { byte, value, .. } => self.snapshot.tables.restore_newer_record(byte, value),
             }
         }
         Ok(())
@@ -188,5 +189,6 @@ where
 {
     let raw: P = decode(kind, value)?;
     let record = R::decode(&raw.message()[..]).map_err(|cause| RestoreError::Message { kind, cause })?;
+    tables.keep_protobuf_fields(&record, raw.message());
     tables.restore_record(record).map_err(|cause| RestoreError::Refused { kind, cause: cause.to_string() })
 }

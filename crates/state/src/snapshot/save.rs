@@ -108,7 +108,7 @@ impl<W: Write> Out<W> {
         tables: &Tables,
     ) -> Result<(), SaveError> {
         let mut records = tables.saved_records().in_order::<R>();
-        records.try_for_each(|record| self.record(kind, &P::from(Bytes::from(record.encode_to_vec()))))
+        records.try_for_each(|record| self.record(kind, &P::from(tables.with_protobuf_fields(&**record))))
     }
 
     /// Writes every table, in the order of `SNAPSHOT_RECORDS`.
@@ -140,6 +140,7 @@ impl<W: Write> Out<W> {
         for resource in tables.all_resources() {
             self.record(MessageType::ResourceOperation, &Bytes::from(resource.encode_to_vec()))?;
         }
+        tables.saved_newer_records().for_each(|record| self.piece.extend_from_slice(record));
         self.record(MessageType::ChunkingState, &tables.saved_chunking())
     }
 

@@ -9,12 +9,6 @@ use proconsul_structs::raft::{MessageType, SNAPSHOT_RECORDS, SnapshotHeader};
 /// `state.bin` of `tests/golden/snapshots/rich.snap`.
 const RICH: &[u8] = include_bytes!("tests/rich.bin");
 
-/// Fields of the file that Consul 1.21.4 does not have. They are skipped, like every unknown field.
-const UNKNOWN: [&[u8]; 2] = [b"IncludeAll", b"SkipLocalDatacenter"];
-
-/// Length in bytes of the [`UNKNOWN`] fields with their values: for each its length, its name, and a boolean.
-const UNKNOWN_BYTES: usize = 1 + 10 + 1 + 1 + 19 + 1;
-
 pub(crate) fn restored(bytes: &[u8]) -> Result<Snapshot, RestoreError> {
     let mut restore = Restore::new();
     restore.feed(bytes)?;
@@ -49,12 +43,11 @@ fn unpacked(bytes: &[u8]) -> Value {
     value
 }
 
-/// Copy of a value with sorted maps and without [`UNKNOWN`] fields.
+/// Copy of a value with sorted maps.
 fn sorted(value: Value) -> Value {
     match value {
         Value::List(items) => Value::List(items.into_iter().map(sorted).collect()),
         Value::Map(mut entries) => {
-            entries.retain(|(name, _)| !UNKNOWN.iter().any(|unknown| **name == **unknown));
             entries.sort_by(|(left, _), (right, _)| left.cmp(right));
             Value::Map(entries.into_iter().map(|(key, value)| (key, sorted(value))).collect())
         }
@@ -85,7 +78,7 @@ fn a_consul_snapshot_is_saved_again_record_by_record() {
         assert_eq!(ours, theirs);
     }
     assert_eq!(ours.len(), theirs.len());
-    assert_eq!(bytes.len(), RICH.len() - UNKNOWN_BYTES, "byte for byte, but for the order within maps");
+    assert_eq!(bytes.len(), RICH.len(), "byte for byte, but for the order within maps");
     assert_eq!(snapshot_bytes(&snapshot).expect("it counts"), bytes.len() as u64);
     let again = restored(&bytes).expect("ours restores");
     assert_eq!(again.tables, snapshot.tables, "all that was restored is restored again");
@@ -148,7 +141,7 @@ fn with_record(byte: u8, value: &[u8]) -> Vec<u8> {
 #[test]
 fn an_unknown_record_is_named() {
     let error = |byte| restored(&with_record(byte, &[0xc0])).expect_err("nobody knows it").to_string();
-    assert_eq!(error(44), "the snapshot has a record of unknown type 44");
+    assert_eq!(error(46), "the snapshot has a record of unknown type 46");
     assert_eq!(error(64), "the snapshot has a record of type 64, which only Consul Enterprise knows");
     assert_eq!(error(200), "the snapshot has a record of type 200, which only Consul Enterprise knows");
     let not_saved = "the snapshot has a record of type DeregisterRequestType (1), which no snapshot has";

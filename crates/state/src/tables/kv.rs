@@ -10,7 +10,7 @@ use crate::Outcome;
 use crate::radix::{Cursor, Radix};
 use crate::watch::{Change, Watch, WatchSet};
 use bytes::Bytes;
-use proconsul_msgpack::{GoStr, SHARED_BYTES_MIN};
+use proconsul_msgpack::{Carrier, GoStr, SHARED_BYTES_MIN};
 use proconsul_structs::kvs::{DirEntry, KvOp, KvsRequest};
 use proconsul_structs::raft::{TombstoneOp, TombstoneRequest};
 use proconsul_types::{GoQuoted, WireText};
@@ -168,8 +168,8 @@ impl Tables {
         }
         self.indexes.kvs = self.indexes.kvs.max(entry.raft_index.modify_index);
         let value = entry.value.filter(|value| !value.is_empty()).map(detached);
-        let key = detached(entry.key.into());
-        self.kv.insert(Arc::new(DirEntry { key: key.into(), value, ..entry }));
+        let key = detached_key(entry.key);
+        self.kv.insert(Arc::new(DirEntry { key, value, ..entry }));
         Ok(())
     }
 
@@ -223,10 +223,10 @@ impl Transaction<'_> {
             Some(existing) => existing.raft_index.create_index,
             None => self.index,
         };
-        let key = detached(entry.key.into());
+        let key = detached_key(entry.key);
         // Go's decoder does not distinguish an empty value from a missing one, and every write passes through it.
         let value = entry.value.filter(|value| !value.is_empty()).map(detached);
-        self.put_entry(DirEntry { key: key.into(), value, ..entry });
+        self.put_entry(DirEntry { key, value, ..entry });
         Ok(())
     }
 
@@ -372,10 +372,17 @@ fn detached(bytes: Bytes) -> Bytes {
     if bytes.len() < SHARED_BYTES_MIN { bytes } else { Bytes::copy_from_slice(&bytes) }
 }
 
+/// As [`detached`], for a key. The entry's unknown fields stay attached to it.
+fn detached_key(mut key: GoStr) -> GoStr {
+    key.set_text(key.as_bytes().into());
+    key
+}
+
 /// True if storing `new` over `old` changes nothing that a reader sees. A nil value equals an empty one.
 fn is_unchanged(old: &DirEntry, new: &DirEntry) -> bool {
     old.lock_index == new.lock_index
         && old.flags == new.flags
         && old.value.as_deref().unwrap_or_default() == new.value.as_deref().unwrap_or_default()
         && old.session == new.session
+        && old.unknown_fields() == new.unknown_fields()
 }

@@ -14,6 +14,7 @@ pub mod entry_rules; // rules for config entries that endpoints share
 mod federation; // federation states of datacenters
 mod intentions; // intentions, in either form
 mod key; // keys of records
+pub(super) mod newer; // entries and records of Consul versions after 1.21
 mod peering; // peerings, their trust bundles and secrets
 pub(super) mod prepared_queries; // prepared queries
 mod refusal; // parts of the texts of refusals
@@ -131,6 +132,8 @@ macro_rules! record_tables {
             $($(#[$doc])* $field: Radix<Arc<$record>>,)*
             /// Secondary indexes of ACL records.
             acl: acl::Lookups,
+            /// Data of newer Consul.
+            newer: newer::NewerData,
         }
 
         $(

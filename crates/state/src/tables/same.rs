@@ -4,8 +4,11 @@
 //! name only without regard to case. Some fields are ignored as well, so that a registration that changes only these changes
 //! nothing: a locality, a service's socket path, a check's type, interval, timeout and exposed port. Source: `Node.IsSame`,
 //! `ServiceNode.IsSameService` and `HealthCheck.IsSame` in `structs.go`.
+//!
+//! Unknown fields count, though `==` does not see them.
 
 use crate::fold;
+use proconsul_msgpack::{Carrier, same_unknown_fields};
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::node::Node;
@@ -33,7 +36,9 @@ pub(super) fn node(old: &Node, new: &Node) -> bool {
         raft_index: old.raft_index,
         ..new.clone()
     };
-    fold::same(&old.node, &new.node) && as_old == *old
+    // A registration's unknown fields are its node's. Zero values among them do not count: every call of a newer agent may have some.
+    let unknown = |node: &Node| node.unknown_fields().without_zeros();
+    fold::same(&old.node, &new.node) && as_old == *old && unknown(old) == unknown(new)
 }
 
 pub(super) fn service(old: &NodeService, new: &NodeService) -> bool {
@@ -43,7 +48,7 @@ pub(super) fn service(old: &NodeService, new: &NodeService) -> bool {
         raft_index: old.raft_index,
         ..new.clone()
     };
-    as_old == *old
+    as_old == *old && same_unknown_fields(old, new)
 }
 
 pub(super) fn check(old: &HealthCheck, new: &HealthCheck) -> bool {
@@ -56,5 +61,5 @@ pub(super) fn check(old: &HealthCheck, new: &HealthCheck) -> bool {
         raft_index: old.raft_index,
         ..new.clone()
     };
-    fold::same(&old.node, &new.node) && as_old == *old
+    fold::same(&old.node, &new.node) && as_old == *old && same_unknown_fields(old, new)
 }

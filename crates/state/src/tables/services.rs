@@ -225,7 +225,9 @@ impl Transaction<'_> {
 
     fn add_virtual_ip(&mut self, instance: &mut Instance) -> Result<(), String> {
         let row = instance.row.clone();
-        let Some(destination) = destination_of(&row) else { return Ok(()) };
+        let Some(destination) = destination_of(&row).filter(|_| self.tables.assigns_virtual_ips()) else {
+            return Ok(());
+        };
         let address = self
             .assign_virtual_ip(peer_of(&row), destination)
             .map_err(|cause| format!("failed updating virtual IP: failed updating virtual IP: {cause}"))?;

@@ -102,7 +102,7 @@ impl Transaction<'_> {
 
     /// Assigns a virtual address to a service that only config entries may know: it can be reached too.
     fn config_entry_has_virtual_ip(&mut self, entry: &ConfigEntry) -> Result<(), WireText> {
-        if let Some(service) = service_with_virtual_ip(entry) {
+        if let Some(service) = service_with_virtual_ip(entry).filter(|_| self.tables.assigns_virtual_ips()) {
             self.assign_virtual_ip(Peer::LOCAL, &service).map_err(refused)?;
         }
         Ok(())

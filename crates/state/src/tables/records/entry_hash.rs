@@ -54,7 +54,7 @@ static TYPES_BY_KIND: LazyLock<BTreeMap<GoStr, GoType>> = LazyLock::new(|| match
     _ => BTreeMap::new(),
 });
 
-/// Hashes all of an entry but its indexes and its hash. Zero for an unknown kind.
+/// Hashes all of an entry but its indexes and its hash. Unknown fields count too. Zero for an unknown kind.
 pub fn hash(entry: &ConfigEntry) -> u64 {
     let Some(go_type) = TYPES_BY_KIND.get(&GoStr::from(&entry.kind())) else { return 0 };
     let hash = go_type.hash(&fields_of(entry));
@@ -126,9 +126,11 @@ impl GoType {
         match (self, value) {
             (Self::Collection(_) | Self::Bytes, Value::Nil) => 0,
             (_, Value::Nil) => fnv(0_i64.to_le_bytes()),
-            (Self::Struct { seed, fields }, _) => fields
-                .iter()
-                .fold(*seed, |all, (key, of)| all ^ field(key, of.hash(value.get(key).unwrap_or(&Value::Nil)))),
+            (Self::Struct { seed, fields }, _) => {
+                fields.iter().fold(seed ^ unknown(value, fields), |all, (key, of)| {
+                    all ^ field(key, of.hash(value.get(key).unwrap_or(&Value::Nil)))
+                })
+            }
             (Self::Uint32, Value::Int(number)) => fnv((*number as u32).to_le_bytes()),
             (Self::Uint32, Value::Uint(number)) => fnv((*number as u32).to_le_bytes()),
             (Self::Float32, Value::F64(number)) => fnv((*number as f32).to_le_bytes()),
@@ -144,6 +146,14 @@ impl GoType {
             (_, Value::Map(pairs)) => pairs.iter().fold(0, |all, (key, one)| all ^ field(key, item.hash(one))),
         }
     }
+}
+
+/// Hashes the fields of a structure that are not among `known`; zero if there are none. Nil counts as missing.
+fn unknown(structure: &Value, known: &[(&str, GoType)]) -> u64 {
+    let Value::Map(fields) = structure else { return 0 };
+    let is_known = |key: &GoStr| known.iter().map(|(name, _)| name).chain(&IGNORED).any(|name| key == name);
+    let unknown = fields.iter().filter(|(key, value)| !value.is_nil() && !is_known(key));
+    unknown.fold(0, |all, (key, value)| all ^ field(key, GoType::Plain.hash(value)))
 }
 
 fn byte_list(bytes: &[u8]) -> u64 {

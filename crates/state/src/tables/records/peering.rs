@@ -8,6 +8,7 @@ use proconsul_structs::peering as message;
 use proconsul_types::{GoQuoted, WireText};
 use prost::Message;
 
+use super::newer::protobuf::first_field;
 use super::{Record, refused};
 use crate::Outcome;
 use crate::tables::transaction::Transaction;
@@ -68,6 +69,7 @@ impl Transaction<'_> {
         {
             self.remove_record::<PeeringSecrets>(key);
         }
+        self.tables.keep_protobuf_fields(&peering, first_field(&message.0));
         self.put(peering)?;
         self.change_secrets(request.secrets_request)
             .map_err(|cause| refused(format!("failed to write peering establishment secret: {cause}")))?;
@@ -80,8 +82,8 @@ impl Transaction<'_> {
         if held.is_active() {
             return Err(refused("cannot delete a peering without first marking for deletion"));
         }
-        if let Ok(key) = held.key() {
-            self.remove_record::<Peering>(key);
+        if let Some(old) = held.key().ok().and_then(|key| self.remove_record::<Peering>(key)) {
+            self.tables.drop_protobuf_fields(&*old);
         }
         Ok(Outcome::Nothing)
     }
@@ -117,6 +119,7 @@ impl Transaction<'_> {
         let mut peering = held.clone();
         peering.peer_ca_pems = bundle.root_pe_ms.iter().map(|pem| with_line_end(pem)).collect();
         self.put(peering)?;
+        self.tables.keep_protobuf_fields(&bundle, first_field(&message.0));
         self.put(bundle)?;
         Ok(Outcome::Nothing)
     }
@@ -126,8 +129,10 @@ impl Transaction<'_> {
         message: &message::PeeringTrustBundleDeleteRequest,
     ) -> Result<Outcome, WireText> {
         let request = decode::<pbpeering::PeeringTrustBundleDeleteRequest>(&message.0)?;
-        if let Ok(key) = PeeringTrustBundle::key_of(&[request.name.as_bytes()]) {
-            self.remove_record::<PeeringTrustBundle>(key);
+        if let Ok(key) = PeeringTrustBundle::key_of(&[request.name.as_bytes()])
+            && let Some(old) = self.remove_record::<PeeringTrustBundle>(key)
+        {
+            self.tables.drop_protobuf_fields(&*old);
         }
         Ok(Outcome::Nothing)
     }

@@ -9,6 +9,9 @@ use crate::tables::transaction::Transaction;
 
 impl Transaction<'_> {
     pub(super) fn apply_system_metadata(&mut self, request: &SystemMetadataRequest) -> Result<Outcome, WireText> {
+        if let Some((byte, payload)) = crate::newer::parts(request) {
+            return self.apply_newer(byte, payload);
+        }
         let Some(entry) = &request.entry else { return Err(refused("missing system metadata")) };
         match &request.op {
             SystemMetadataOp::Upsert => {

@@ -1,6 +1,6 @@
 //! Service instance as it is stored.
 
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_structs::node::Node;
 use proconsul_structs::raft::RaftIndex;
 use proconsul_structs::service::{NodeService, ServiceAddress, ServiceNode, Weights};
@@ -32,7 +32,7 @@ impl Instance {
             locally_registered_as_sidecar: false,
             ..service
         };
-        let row = ServiceNode {
+        let mut row = ServiceNode {
             id: host.id.clone(),
             node: node.clone(),
             address: host.address.clone(),
@@ -56,6 +56,10 @@ impl Instance {
             peer_name: service.peer_name.clone(),
             raft_index: service.raft_index,
         };
+        if service.may_have_unknown_fields() {
+            // A row has each field of the service under a longer key: `Ports` is `ServicePorts`.
+            row.set_unknown_fields(service.unknown_fields().with_prefix("Service"));
+        }
         Instance { row: Arc::new(row), service: Arc::new(service), node: Arc::clone(host) }
     }
 
