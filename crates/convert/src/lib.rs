@@ -4,6 +4,7 @@ mod common; // pbcommon
 mod config_entry; // pbconfigentry
 mod connect; // pbconnect
 mod events; // pbevents
+mod newer; // pbservice: named ports, which the generated types lack
 mod proxy; // pbservice: proxies
 mod raw; // messages in raw values
 mod service; // pbservice: nodes, services, checks
@@ -15,6 +16,7 @@ mod opaque; // free-form settings
 
 pub use error::{ConvertError, Reason};
 pub use mirror::Mirror;
+pub use newer::{add_ports, read_ports};
 
 #[cfg(test)]
 mod tests;

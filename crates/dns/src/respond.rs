@@ -118,6 +118,8 @@ struct Query<'a> {
     has_edns: bool,
     /// Number of aliases that may still be followed.
     depth: u8,
+    /// Name of the port that the name asks for; `None`: the default port.
+    port_name: Option<&'a str>,
 }
 
 /// Number of aliases that are followed one after another.

@@ -91,6 +91,14 @@ pub fn parse(labels: &[&str], asked_type: u16) -> Option<Target> {
     }
 }
 
+/// Removes the labels `<name>.port` from those behind the kind of a service's name, and returns the port's name.
+pub(crate) fn take_port_name<'a>(labels: &mut Vec<&'a str>, asked_type: u16) -> Option<&'a str> {
+    let (Kind::Service, _, suffixes) = split(labels, asked_type)? else { return None };
+    let pair = suffixes.chunks(2).position(|pair| matches!(pair, [_, "port"])).filter(|_| suffixes.len() % 2 == 0)?;
+    let at = labels.len() - suffixes.len() + 2 * pair;
+    labels.drain(at..at + 2).next()
+}
+
 #[derive(Clone, Copy)]
 enum Kind {
     Service,

@@ -15,7 +15,7 @@ use std::{
 use proconsul_msgpack::GoStr;
 use proconsul_proto::{
     pbpeering::{Peering, PeeringServerAddresses, PeeringTrustBundle},
-    pbpeerstream::{ExportedService, ExportedServiceList},
+    pbpeerstream::ExportedServiceList,
 };
 use proconsul_state::{Exports, Peer, RecordTable, Tables, Watch, WatchSet};
 use proconsul_structs::{
@@ -205,7 +205,7 @@ impl Source {
                 Ok(PeeringServerAddresses { addresses: addresses::alive(tables).ok()? }.encode_to_vec())
             }
             Kind::ServiceList => Ok(ExportedServiceList { services: names.collect() }.encode_to_vec()),
-            Kind::Service => self.service(id, tables).map(|service| service.encode_to_vec()),
+            Kind::Service => self.service(id, tables),
         })
     }
 
@@ -219,16 +219,20 @@ impl Source {
         })
     }
 
-    fn service(&self, id: &str, tables: &Tables) -> Result<ExportedService, String> {
+    /// Encodes an `ExportedService`, whose only field is the list of instances.
+    fn service(&self, id: &str, tables: &Tables) -> Content {
         let nodes = match (id.strip_suffix(PROXY_SUFFIX), &self.trust_domain) {
             (None, _) => instances::of_service(tables, id)?,
             (Some(name), Some(trust_domain)) if self.exports.chains.contains(name.as_bytes()) => {
                 let Self { peering, datacenter, gateways, .. } = self;
-                Mesh { peer: &peering.name, datacenter, trust_domain, gateways }.proxies(tables, name)?
+                let proxies = Mesh { peer: &peering.name, datacenter, trust_domain, gateways }.proxies(tables, name)?;
+                proxies.iter().map(Message::encode_to_vec).collect()
             }
             (Some(_), _) => Vec::new(),
         };
-        Ok(ExportedService { nodes })
+        let mut message = Vec::new();
+        prost::encoding::bytes::encode_repeated(1, &nodes, &mut message);
+        Ok(message)
     }
 }
 

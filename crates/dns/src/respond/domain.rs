@@ -22,7 +22,7 @@ impl<C: Catalog> Responder<'_, C> {
             record_type::AXFR => response.set_code(Code::NotImplemented),
             record_type => {
                 let name = &*question.name;
-                let query = Query { name, record_type, has_edns: self.has_edns, depth: DEPTH_MAX };
+                let query = Query { name, record_type, has_edns: self.has_edns, depth: DEPTH_MAX, port_name: None };
                 let mut sections = Sections::default();
                 let found = self.find(query, &mut sections);
                 response.answer = sections.answer;
@@ -44,13 +44,15 @@ impl<C: Catalog> Responder<'_, C> {
     pub(super) fn find(&mut self, query: Query<'_>, to: &mut Sections) -> Result<(), Failure> {
         let name = query.name.to_lowercase();
         let before = self.before_domain(&name);
-        let target = target::parse(&name::labels(before), query.record_type).ok_or(Failure::NotFound)?;
+        let mut labels = name::labels(before);
+        let port_name = target::take_port_name(&mut labels, query.record_type);
+        let target = target::parse(&labels, query.record_type).ok_or(Failure::NotFound)?;
         let only_passing = self.settings.only_passing;
         match target {
             Target::Service { name: service, tag, place } => {
                 let (datacenter, peer) = self.datacenter_and_peer(place);
                 let lookup = ServiceLookup { service, tag, datacenter, peer, only_passing, ..ServiceLookup::default() };
-                self.instances(query, &lookup, to)
+                self.instances(Query { port_name, ..query }, &lookup, to)
             }
             Target::Connect { name: service, place } => {
                 let datacenter = self.datacenter(place);
@@ -131,7 +133,7 @@ impl<C: Catalog> Responder<'_, C> {
             return records.clone();
         }
         let mut sections = Sections::default();
-        let query = Query { name, record_type: record_type::ANY, has_edns: false, depth };
+        let query = Query { name, record_type: record_type::ANY, has_edns: false, depth, port_name: None };
         // A name without an answer has no records.
         let _ = self.find(query, &mut sections);
         self.resolved.insert(key, sections.answer.clone());

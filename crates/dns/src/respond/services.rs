@@ -22,16 +22,24 @@ struct Instance<'a> {
     node: &'a Node,
     service: &'a NodeService,
     weight: u16,
+    /// The port that the query asks for.
+    port: i64,
 }
 
 impl<'a> Instance<'a> {
-    fn of(one: &'a CheckServiceNode) -> Option<Self> {
-        Some(Self { node: one.node.as_deref()?, service: one.service.as_deref()?, weight: weight(one) })
+    /// Returns `None` for an instance without a port of this name.
+    fn of(one: &'a CheckServiceNode, port_name: Option<&str>) -> Option<Self> {
+        let service = one.service.as_deref()?;
+        let port = match port_name {
+            Some(name) => service.ports().iter().find(|port| port.name.eq_ignore_ascii_case(name.as_bytes()))?.port,
+            None => service.default_port(),
+        };
+        Some(Self { node: one.node.as_deref()?, service, weight: weight(one), port })
     }
 
     /// Returns its SRV record.
     fn srv(&self, query: Query<'_>, ttl: u32, target: String) -> Record {
-        let port = self.service.port as u16;
+        let port = self.port as u16;
         let data = Data::Srv { priority: 1, weight: self.weight, port, target };
         Record { name: query.name.to_owned(), ttl, data }
     }
@@ -74,10 +82,10 @@ impl<C: Catalog> Responder<'_, C> {
         ttl: u32,
         to: &mut Sections,
     ) -> Result<(), Failure> {
-        if found.is_empty() {
+        let mut instances = found.iter().filter_map(|one| Instance::of(one, query.port_name)).peekable();
+        if instances.peek().is_none() {
             return Err(Failure::NotFound);
         }
-        let instances = found.iter().filter_map(Instance::of);
         if query.record_type == record_type::SRV {
             self.add_srv_records(query, instances, ttl, to);
         } else {
@@ -96,7 +104,7 @@ impl<C: Catalog> Responder<'_, C> {
     ) {
         let mut seen = HashSet::new();
         for one in instances {
-            let place = (&one.node.node, addresses::of_service(one.service, record_type::SRV), one.service.port);
+            let place = (&one.node.node, addresses::of_service(one.service, record_type::SRV), one.port);
             if !seen.insert(place) {
                 continue;
             }

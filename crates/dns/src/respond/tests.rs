@@ -350,3 +350,24 @@ fn the_order_of_a_prepared_query_stays_and_holds_only_for_the_clients_network() 
         assert!(ask(name).ends_with(&[32, scope, 10, 0, 0, 4]), "{name}");
     }
 }
+
+#[test]
+fn a_service_with_named_ports_is_found_at_its_default_port_or_by_a_ports_name() {
+    use proconsul_structs::service::ServicePort;
+    let mut named = instance(node("n1", "10.0.0.1"), "web", "", 0);
+    let service = std::sync::Arc::make_mut(&mut named.service.as_mut().unwrap().0);
+    service.set_ports(&[ServicePort::new("Metrics", 9090, false), ServicePort::new("http", 8080, true)]).unwrap();
+    let catalog = Few(vec![named, instance(node("n2", "10.0.0.2"), "web", "", 80)]);
+    for (name, expected) in [
+        ("web.service.consul.", &["80", "8080"][..]),
+        ("_web._tcp.service.metrics.port.consul.", &["9090"]),
+        ("web.service.http.port.dc1.dc.consul.", &["8080"]),
+        ("web.service.other.port.consul.", &[]),
+    ] {
+        let lines = lines(&Settings::default(), &catalog, name, SRV);
+        let mut ports: Vec<_> =
+            lines.iter().filter(|it| it.starts_with('=')).filter_map(|it| it.split(' ').nth(6)).collect();
+        ports.sort_unstable();
+        assert_eq!((&*lines[0], &*ports), (if expected.is_empty() { NO_NAME } else { OK }, expected), "{name}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Instances as peers see them: with one check in place of all, and with the mesh gateways in place of proxies.
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use proconsul_convert::Mirror;
+use proconsul_convert::{Mirror, add_ports};
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbservice;
 use proconsul_state::{Peer, Tables, WatchSet, is_http, limits::TAGGED_ADDRESS_VIRTUAL_IP};
@@ -9,6 +9,7 @@ use proconsul_structs::{
     health::CheckServiceNode,
     service::{CONSUL_SERVICE, ServiceKind},
 };
+use prost::Message;
 
 use crate::resource::PROXY_SUFFIX;
 
@@ -21,14 +22,18 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'$').remove(b'&').remove(b'+')
     .remove(b',').remove(b'/').remove(b':').remove(b';').remove(b'=').remove(b'@');
 
-/// Typical instances of a service.
-pub(super) fn of_service(tables: &Tables, name: &str) -> Result<Vec<pbservice::CheckServiceNode>, String> {
+/// Typical instances of a service, each encoded with its named ports.
+pub(super) fn of_service(tables: &Tables, name: &str) -> Result<Vec<Vec<u8>>, String> {
     let (_, instances) = tables.check_service_nodes(Peer::LOCAL, name.as_bytes(), &mut WatchSet::off());
     // The catalog ignores letter case, so an export of `Consul` finds the servers.
     let is_shown = |instance: &&CheckServiceNode| {
         instance.service.as_ref().is_some_and(|it| it.kind == ServiceKind::Typical && it.service != CONSUL_SERVICE)
     };
-    instances.iter().filter(is_shown).map(|instance| shown(instance, |service| service)).collect()
+    let encoded = |instance: &CheckServiceNode| {
+        let known = shown(instance, |service| service)?.encode_to_vec();
+        Ok(instance.service.iter().fold(known, |encoded, service| add_ports(encoded, &[], service)))
+    };
+    instances.iter().filter(is_shown).map(encoded).collect()
 }
 
 /// The mesh as one peer enters it.

@@ -105,8 +105,9 @@ fn remove<'a>(
 
 /// True if a registration would change nothing.
 fn is_same(stored: &CheckServiceNode, sent: &RegisterRequest) -> bool {
+    let has_same_ports = stored.service.as_ref().map(|it| it.ports()) == sent.service.as_ref().map(|it| it.ports());
     let stored = stored.to_proto().and_then(|stored| registration(stored, &sent.peer_name.to_str_lossy()));
-    stored.is_ok_and(|stored| comparable(stored) == comparable(sent.clone()))
+    has_same_ports && stored.is_ok_and(|stored| comparable(stored) == comparable(sent.clone()))
 }
 
 /// A registration without the parts that the store fills in, and those that only show how it was decoded.

@@ -1,7 +1,7 @@
 //! Bounded decoding of resources. Two bytes of a list can stand for a kilobyte of memory, so lists are decoded item by item.
 use std::{fmt::Display, iter};
 
-use proconsul_convert::Mirror;
+use proconsul_convert::{Mirror, read_ports};
 use proconsul_proto::pbservice;
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, node::Node, service::NodeService};
 use proconsul_types::fold::same;
@@ -42,9 +42,14 @@ pub(super) fn names(content: &[u8]) -> Result<Vec<String>, String> {
 pub(super) fn instances(content: &[u8], service: &str, peer: &str) -> Result<Vec<RegisterRequest>, String> {
     let mut bytes = 0;
     let decode = |item: Result<&[u8], String>| {
-        let instance = record(item?)?;
+        let item = item?;
+        let instance = record(item)?;
         check(&instance, service)?;
-        let request = registration(instance, peer).map_err(malformed)?;
+        let mut request = registration(instance, peer).map_err(malformed)?;
+        let ports = read_ports(item).map_err(malformed)?;
+        if let Some(service) = request.service.as_mut().filter(|_| !ports.is_empty()) {
+            service.set_ports(&ports).map_err(malformed)?;
+        }
         bytes += weight(&request);
         (bytes <= SERVICE_BYTES_MAX)
             .then_some(request)

@@ -135,3 +135,16 @@ fn an_export_in_another_letter_case_removes_no_proxies() {
         assert_eq!(to.summary(), ["n web-sidecar-proxy/web-sidecar-proxy-instance-0"], "{names:?}");
     }
 }
+
+#[test]
+fn named_ports_reach_the_peer_and_so_does_a_change_of_them() {
+    let (mut from, mut to) = (Cluster::new(), Cluster::new());
+    from.export(&["web"]);
+    for number in [8080, 8081] {
+        let ports = json!([{"Name": "metrics", "Port": 9090}, {"Name": "http", "Port": number, "Default": true}]);
+        from.register("n", &json!({"ID": "i", "Service": "web", "Ports": ports}), &[]);
+        from.send(&mut to);
+        let imported = to.imported().remove(0).service.unwrap();
+        assert_eq!((imported.ports().len(), imported.default_port()), (2, number));
+    }
+}
