@@ -74,6 +74,12 @@ impl Identity {
         }
     }
 
+    /// Returns the value of a JWT's claim by its mapped name, in its own letter case.
+    pub fn claim(&self, name: &str) -> Option<&str> {
+        let Facts::Jwt(claims) = &self.facts else { return None };
+        claims.values.get(name).map(String::as_str)
+    }
+
     /// Creates the identity of a JWT. Each of `mapped` is a variable, empty if the token lacks its claim.
     pub(crate) fn of_claims<'a>(claims: Claims, mapped: impl Iterator<Item = &'a String>) -> Self {
         let variables = mapped.map(|name| variable("value.", name, claims.values.get(name).map_or("", String::as_str)));

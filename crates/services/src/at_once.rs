@@ -6,7 +6,7 @@ use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, decod
 use proconsul_structs::{Method, RpcInfo};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Caller, Context};
+use crate::{Caller, Context, gate::decode_request};
 
 /// Handler of a method that answers at once. Refuses requests for other datacenters.
 pub(crate) fn at_once<M, F>(context: &Arc<Context>, answer: F) -> impl Handler + use<M, F>
@@ -48,7 +48,7 @@ where
             let rights = context.authorizers.of(request.token())?;
             answer(Caller { context, rights: &rights }, request).map(|reply| Answer::Now(Reply::value(reply)))
         };
-        let request = match decode::<M::Request>(call.body) {
+        let request = match decode_request::<M>(call.body) {
             Ok(request) => request,
             Err(fault) => return HandlerFuture::ready(Err(fault)),
         };

@@ -2,11 +2,11 @@
 use std::{future::Future, marker::PhantomData, sync::Arc};
 
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, probe};
 use proconsul_structs::{Method, RpcInfo};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::Services;
+use crate::{Services, gate::decode_request};
 
 /// Handler of a method that runs as a future on the server that the request is for, after the confirmation of a consistent read.
 /// The future is dropped when its client goes. It resolves the token itself, by [`Context::rights`](crate::Context::rights).
@@ -37,7 +37,7 @@ where
 {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
         let context = &self.services.context;
-        let request = decode::<M::Request>(call.body);
+        let request = decode_request::<M>(call.body);
         let request = match request.and_then(|request| context.check_destination(&request).map(|()| request)) {
             Ok(request) => request,
             Err(fault) => return HandlerFuture::ready(Err(fault)),

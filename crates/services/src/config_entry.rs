@@ -13,6 +13,7 @@ use proconsul_structs::{
     Method,
     config_entry::ConfigEntryKind,
     methods::config_entry::{Apply, Delete, Get, List, ListAll, ResolveServiceConfig},
+    newer::is_newer_kind,
 };
 use proconsul_types::metric;
 
@@ -31,5 +32,6 @@ pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
 }
 
 fn check_kind(kind: &ConfigEntryKind) -> Result<(), String> {
-    if ConfigEntryKind::KNOWN.contains(kind) { Ok(()) } else { Err(format!("invalid config entry kind: {kind}")) }
+    let is_valid = ConfigEntryKind::KNOWN.contains(kind) || is_newer_kind(kind);
+    if is_valid { Ok(()) } else { Err(format!("invalid config entry kind: {kind}")) }
 }

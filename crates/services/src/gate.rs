@@ -2,11 +2,11 @@
 //! to the log.
 use std::{fmt::Display, sync::Arc, time::SystemTime};
 
-use proconsul_msgpack::{DecodeError, GoStr, Time};
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, decode};
+use proconsul_msgpack::{DecodeError, Decoder, GoStr, Time};
+use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply};
 use proconsul_state::Entry;
-use proconsul_structs::{Method, RpcInfo};
-use proconsul_types::WireText;
+use proconsul_structs::{Method, RpcInfo, methods, newer};
+use proconsul_types::{Operation, WireText};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{Access, Elsewhere, Services};
@@ -49,7 +49,7 @@ where
     }
 
     fn begin(&self, call: Call<'_>) -> Result<HandlerFuture, Fault> {
-        let mut request = decode::<M::Request>(call.body)?;
+        let mut request = decode_request::<M>(call.body)?;
         if self.needs_acls {
             check_enabled(&self.services)?;
         }
@@ -79,6 +79,28 @@ where
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
         self.inner.probe(partial)
     }
+}
+
+/// Decodes the request of a method, and refuses a write with an unknown field that would be lost: see [`newer::check_write`].
+pub(crate) fn decode_request<M: Method<Request: DeserializeOwned>>(body: &[u8]) -> Result<M::Request, Fault> {
+    let mut decoder = Decoder::new(body);
+    let request = decoder.decode().map_err(|error| Fault::undecodable(&error))?;
+    if !decoder.remaining().is_empty() {
+        return Err(Fault::undecodable(&DecodeError::Trailing(decoder.remaining().len())));
+    }
+    if decoder.saw_unknown_fields() {
+        check_unknown_fields(M::INDEX, body)?;
+    }
+    Ok(request)
+}
+
+#[cold]
+fn check_unknown_fields(method: u16, body: &[u8]) -> Result<(), WireText> {
+    // The parameters of a login are not stored.
+    let stores =
+        methods::METHODS[usize::from(method)].operation == Operation::Write && method != methods::acl::Login::INDEX;
+    let marker = stores.then(|| methods::markers().find(|marker| marker.index == method)).flatten();
+    marker.map_or(Ok(()), |marker| newer::check_write((marker.request)(), body))
 }
 
 /// Router of a method that every datacenter answers.

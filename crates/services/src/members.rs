@@ -11,7 +11,7 @@ use std::{
     net::IpAddr,
 };
 
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_state::{Entry, Peer, Snapshot, WatchSet};
 use proconsul_structs::{
     Shared,
@@ -130,16 +130,19 @@ fn register_alive(
         return None;
     };
     // The agent itself registers the rest, which is kept.
-    let (tagged_addresses, node_meta) = match node {
+    let (tagged_addresses, node_meta) = match &node {
         Some(node) => (node.tagged_addresses.clone(), node.meta.clone()),
         None => (None, Some(BTreeMap::from([(GoStr::from_static(NODE_VERSION), version.into())]))),
     };
-    let request = RegisterRequest {
+    let mut request = RegisterRequest {
         tagged_addresses,
         node_meta,
         service,
         ..with_health(member, PASSING, SERF_CHECK_ALIVE_OUTPUT, here)
     };
+    if let Some(node) = node {
+        request.copy_unknown_fields(&*node);
+    }
     Some(Entry::Register(Box::new(request)))
 }
 

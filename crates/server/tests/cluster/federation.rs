@@ -1,4 +1,6 @@
 //! Federation states and the failover of prepared queries between two datacenters.
+mod newer; // fields of newer Consul between servers and datacenters
+
 use proconsul_server::{GossipConfig, PortAt, Server};
 use serde_json::json;
 

@@ -65,7 +65,9 @@ impl Holder {
         let missing = |by, value: &[u8]| Fault::answer(format!("No such ACL {} with {by} {}", R::NOUN, quoted(value)));
         for AclLink { id, name } in links.iter_mut().flatten() {
             if id.is_empty() {
-                *id = R::named(at, name, &mut WatchSet::off()).ok_or_else(|| missing("name", name))?.id().clone();
+                id.set_text(
+                    R::named(at, name, &mut WatchSet::off()).ok_or_else(|| missing("name", name))?.id().clone(),
+                );
             } else if self != Self::Role {
                 let failed =
                     |cause| Fault::answer(format!("Error looking up {} for ID: {}: {cause}", R::NOUN, quoted(id)));

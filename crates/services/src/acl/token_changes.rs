@@ -1,7 +1,7 @@
 //! `ACL.TokenSet`, `ACL.TokenClone` and `ACL.TokenDelete`.
 use std::sync::Arc;
 
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_netrpc::Fault;
 use proconsul_state::acl::{ANONYMOUS_ACCESSOR, is_expired};
 use proconsul_structs::{
@@ -49,14 +49,19 @@ pub(super) async fn clone(services: Arc<Services>, mut request: AclTokenSetReque
         return services.calls.call::<TokenClone>(&request).await;
     }
     require!(original.auth_method.is_empty(), "Cannot clone a token created from an auth method");
-    let description = request.acl_token.description;
-    let copy = AclToken {
+    let asked = request.acl_token;
+    // The copy has the original's unknown fields, unless the request has some.
+    let unknown =
+        if asked.unknown_fields().without_zeros().is_empty() { AclToken::clone(&original) } else { asked.clone() };
+    let description = asked.description;
+    let mut copy = AclToken {
         accessor_id: GoStr::EMPTY,
         secret_id: Token::default(),
         description: if description.is_empty() { original.description.clone() } else { description },
         raft_index: RaftIndex::default(),
         ..Arc::unwrap_or_clone(original)
     };
+    copy.copy_unknown_fields(&unknown);
     token_writer::create(&services, copy, Origin::Request).await
 }
 

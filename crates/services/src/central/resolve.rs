@@ -104,6 +104,7 @@ fn proxy_settings(own: &ServiceDefaults) -> impl Iterator<Item = (GoStr, Value)>
         ("max_inbound_connections", number(own.max_inbound_connections)),
         ("local_connect_timeout_ms", number(own.local_connect_timeout_ms)),
         ("local_request_timeout_ms", number(own.local_request_timeout_ms)),
+        ("max_request_headers_kb", own.max_request_headers_kb().map(|size| Value::Uint(size.into()))),
     ];
     settings.into_iter().filter_map(|(key, value)| Some((GoStr::from_static(key), value?)))
 }

@@ -37,7 +37,9 @@ async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), 
     if config.state.reveal().as_ref().is_some_and(|state| !state.is_empty()) && config.state != old.state {
         return Err(fault("CA Provider State is read-only"));
     }
-    if (&config.provider, &config.config) == (&old.provider, &old.config) {
+    if (&config.provider, &config.config) == (&old.provider, &old.config)
+        && proconsul_msgpack::same_unknown_fields(&config, old)
+    {
         return Ok(());
     }
     config.cluster_id = old.cluster_id.clone();

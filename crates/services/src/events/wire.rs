@@ -1,5 +1,5 @@
 //! Events as protobuf messages: those of `subscribe`, and of `pbevents` for private topics.
-use proconsul_convert::{ConvertError, Mirror};
+use proconsul_convert::{ConvertError, Mirror, add_ports};
 use proconsul_proto::{
     pbevents, pbservice,
     pbsubscribe::{
@@ -12,16 +12,17 @@ use prost::Message;
 
 use super::{Op, Payload, Unencodable};
 
+/// Numbers of the fields that lead from an event to its instance: `ServiceHealth`, `CheckServiceNode`.
+const TO_INSTANCE: [u32; 2] = [10, 2];
+
 /// Encodes one event.
 pub(super) fn encode(index: u64, payload: &Payload) -> Result<Vec<u8>, Unencodable> {
     Ok(match payload {
-        Payload::Health(op, one) => consul(
-            index,
-            event::Payload::ServiceHealth(ServiceHealthUpdate {
-                op: catalog_op(*op).into(),
-                check_service_node: one.to_proto()?,
-            }),
-        ),
+        Payload::Health(op, one) => {
+            let update = ServiceHealthUpdate { op: catalog_op(*op).into(), check_service_node: one.to_proto()? };
+            let encoded = consul(index, event::Payload::ServiceHealth(update));
+            one.service.iter().fold(encoded, |encoded, service| add_ports(encoded, &TO_INSTANCE, service))
+        }
         Payload::ConfigEntry(op, entry) => consul(
             index,
             event::Payload::ConfigEntry(ConfigEntryUpdate {
@@ -110,4 +111,38 @@ fn session(op: Op, session: &Session) -> Result<pbevents::SessionUpdate, Convert
         }
     };
     Ok(pbevents::SessionUpdate { op: own_op(op), session: Some(session) })
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_msgpack::{from_slice, to_vec};
+    use serde_json::json;
+
+    use super::*;
+
+    /// Encodes the fields of a message, each with its key.
+    fn field(key: &[u8], content: &[u8]) -> Vec<u8> {
+        [key, &[content.len() as u8], content].concat()
+    }
+
+    #[test]
+    fn a_health_event_has_the_named_ports_in_the_fields_of_newer_consul() {
+        let ports = json!([{"Name": "http", "Port": 80, "Default": true}]);
+        let upstreams = json!([{"DestinationName": "a"}, {"DestinationName": "b", "DestinationPort": "admin"}]);
+        let service =
+            json!({"Service": "web", "Ports": ports, "Proxy": {"LocalServicePorts": ports, "Upstreams": upstreams}});
+        let instance = from_slice(&to_vec(&json!({"Node": {"Node": "n"}, "Service": service})).unwrap()).unwrap();
+        let encoded = encode(7, &Payload::Health(Op::Set, instance)).unwrap();
+        let Some(event::Payload::ServiceHealth(update)) = Event::decode(&encoded[..]).unwrap().payload else {
+            panic!()
+        };
+        let known = update.check_service_node.unwrap().service.unwrap();
+        let (proxy, port) = (known.proxy.clone().unwrap(), b"\x08\x50\x12\x04http\x18\x01");
+        let upstream = [proxy.upstreams[1].encode_to_vec(), field(b"\x72", b"admin")].concat();
+        for part in [field(b"\x32", &upstream), field(b"\x72", port)] {
+            assert!(encoded.windows(part.len()).any(|window| window == part), "{part:x?}");
+        }
+        // The service is the last part of the event, and `Ports` is field 20 of it.
+        assert!(known.service == "web" && encoded.ends_with(&field(b"\xa2\x01", port)));
+    }
 }

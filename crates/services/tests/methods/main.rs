@@ -11,6 +11,7 @@ mod events; // recorded subscriptions
 mod gossip; // events and keys on a server with gossip
 mod insecure; // methods of byte 7
 mod mutate; // arguments with missing or wrong parts
+mod newer; // fields and kinds of newer Consul
 mod operator; // Raft and autopilot on a server without Raft
 mod recorded; // recorded answers of Consul
 mod server; // server for tests, with a log that applies at once

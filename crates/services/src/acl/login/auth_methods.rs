@@ -1,7 +1,10 @@
 //! `ACL.AuthMethod*`.
-use std::{fmt::Display, sync::Arc};
+use std::{borrow::Cow, fmt::Display, sync::Arc};
 
-use proconsul_login::TYPES;
+use proconsul_login::{
+    Identity, TYPES,
+    interpolation::{Scope, interpolate},
+};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, WatchSet};
@@ -69,7 +72,9 @@ pub(super) async fn set(services: Arc<Services>, request: AclAuthMethodSetReques
     check_name(&name)?;
     method.method_type = settled_type(method.method_type, stored(&services, &name).as_deref())?;
     check_tokens(&method, services.is_primary())?;
-    validators::create(&method).map_err(invalid)?.probe().await.map_err(invalid)?;
+    let validator = validators::create(&method).map_err(invalid)?;
+    token_name(&method, &validator.placeholder()).map_err(|cause| invalid(format!("TokenNameFormat: {cause}")))?;
+    validator.probe().await.map_err(invalid)?;
     let batch = AclAuthMethodBatchSetRequest { auth_methods: Some(vec![method.into()]) };
     gate::apply(&services, Entry::AclAuthMethodSet(batch.into()), "Failed to apply auth method upsert request").await?;
     Ok(stored(&services, &name).map(Arc::unwrap_or_clone).unwrap_or_default())
@@ -89,6 +94,37 @@ pub(super) async fn delete(services: Arc<Services>, request: AclAuthMethodDelete
 
 pub(super) fn stored(services: &Services, name: &GoStr) -> Option<Arc<AclAuthMethod>> {
     services.context.store.snapshot().record(&[name], &mut WatchSet::off()).1
+}
+
+/// Makes the name of a new token from the method's `TokenNameFormat` and a random number; `None` if the method has no format.
+pub(super) fn token_name(method: &AclAuthMethod, identity: &Identity) -> Result<Option<String>, Fault> {
+    let format = method.token_name_format();
+    if format.is_empty() {
+        return Ok(None);
+    }
+    let name = interpolate(&format.to_str_lossy(), &NameVariables { method, identity });
+    let name = name.map_err(gate::because("failed to generate ACL token name"))?;
+    Ok(Some(format!("{name}-{}", fastrand::u64(..))))
+}
+
+/// Variables of a `TokenNameFormat`.
+struct NameVariables<'a> {
+    method: &'a AclAuthMethod,
+    identity: &'a Identity,
+}
+
+impl Scope for NameVariables<'_> {
+    fn variable(&self, name: &str) -> Option<Cow<'_, str>> {
+        match name {
+            "auth_method_type" => Some(self.method.method_type.to_string().into()),
+            "auth_method_name" => Some(self.method.name.to_str_lossy()),
+            // The variables of bind names are in lower case, and a claim is not.
+            _ => {
+                let claim = name.strip_prefix("value.").and_then(|claim| self.identity.claim(claim));
+                claim.map(Cow::from).or_else(|| self.identity.variable(name))
+            }
+        }
+    }
 }
 
 fn check_name(name: &[u8]) -> Result<(), Fault> {

@@ -76,14 +76,18 @@ pub async fn log_in(services: &Services, login: &AclLoginParams) -> Result<AclTo
     let method = auth_methods::stored(services, &method.name)
         .filter(|now| now.raft_index.create_index == method.raft_index.create_index)
         .ok_or_else(unknown)?;
+    let name = auth_methods::token_name(&method, &identity).map_err(LoginError::NotCreated)?;
     let grants = grants(services, &method, identity).await.map_err(LoginError::NotCreated)?;
-    let token = AclToken {
+    let mut token = AclToken {
         description: description(&login.meta).into(),
         auth_method: method.name.clone(),
         local: method.token_locality != TokenLocality::Global,
         expiration_ttl: method.max_token_ttl,
         ..grants.ok_or(LoginError::Unbound)?
     };
+    if let Some(name) = name {
+        token.set_name(&name).map_err(|error| LoginError::NotCreated(Fault::unencodable(&error)))?;
+    }
     token_writer::create(services, token, Origin::Login).await.map_err(|fault| {
         if fault.to_string().ends_with(UNPRIVILEGED) { LoginError::Unbound } else { LoginError::NotCreated(fault) }
     })
