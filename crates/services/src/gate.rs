@@ -83,13 +83,18 @@ where
 
 /// Decodes the request of a method, and refuses a write with an unknown field that would be lost: see [`newer::check_write`].
 pub(crate) fn decode_request<M: Method<Request: DeserializeOwned>>(body: &[u8]) -> Result<M::Request, Fault> {
+    decode_request_of(M::INDEX, body)
+}
+
+/// As [`decode_request`], for the method at this position of the method table.
+pub(crate) fn decode_request_of<Request: DeserializeOwned>(method: u16, body: &[u8]) -> Result<Request, Fault> {
     let mut decoder = Decoder::new(body);
     let request = decoder.decode().map_err(|error| Fault::undecodable(&error))?;
     if !decoder.remaining().is_empty() {
         return Err(Fault::undecodable(&DecodeError::Trailing(decoder.remaining().len())));
     }
     if decoder.saw_unknown_fields() {
-        check_unknown_fields(M::INDEX, body)?;
+        check_unknown_fields(method, body)?;
     }
     Ok(request)
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub use consensus::{Consensus, ConsensusFuture};
 use parking_lot::Mutex;
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Registry, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Registry, Reply, probe};
 use proconsul_structs::{
     Method, RpcInfo,
     methods::operator::{
@@ -23,7 +23,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use sole_server::SoleServer;
 pub(crate) use usage::register;
 
-use crate::{Access, Context, at_once::at_once};
+use crate::{Access, Context, at_once::at_once, gate::decode_request_of};
 
 /// Registers the methods of `Operator` about Raft and autopilot.
 pub fn register_consensus(registry: &mut Registry, context: &Arc<Context>, consensus: &Arc<dyn Consensus>) {
@@ -80,7 +80,7 @@ struct Change<Q, R> {
 
 impl<Q: DeserializeOwned + RpcInfo, R: Serialize + Send + 'static> Handler for Change<Q, R> {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let begun = decode::<Q>(call.body).and_then(|request| {
+        let begun = decode_request_of::<Q>(call.info.method_index, call.body).and_then(|request| {
             self.context.check_destination(&request)?;
             self.context.authorizers.of(request.token())?.demand(Access::OperatorWrite)?;
             (self.begin.lock())(&self.context, &*self.consensus, request)

@@ -2,12 +2,12 @@
 use std::{marker::PhantomData, sync::Arc};
 
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, probe};
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{Method, RpcInfo};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Appended, Caller, Context, authorize};
+use crate::{Appended, Caller, Context, authorize, gate::decode_request};
 
 /// Handler of a method that appends to the log, after [`authorize`] has checked the entry.
 pub(crate) struct Write<M, Prepare, Finish> {
@@ -31,7 +31,7 @@ where
     Finish: Fn(Outcome) -> Result<M::Reply, Fault> + Clone + Send + Sync + 'static,
 {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let prepared = decode::<M::Request>(call.body)
+        let prepared = decode_request::<M>(call.body)
             .and_then(|request| self.context.check_destination(&request).map(|()| request))
             .and_then(|request| self.context.authorizers.of(request.token()).map(|rights| (request, rights)))
             .map_err(Err)

@@ -9,6 +9,7 @@ use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, Tables, WatchSet, query_name};
 use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryKind},
+    newer::RATE_LIMIT,
     prepared_query::PreparedQuery,
 };
 use proconsul_types::WireText;
@@ -190,6 +191,7 @@ pub(crate) fn config_entry_owner<'a>(kind: &ConfigEntryKind, name: &'a GoStr) ->
             Access::ServiceWrite(name)
         }
         Kind::ServiceIntentions => Access::IntentionWrite(name),
+        Kind::Unknown(kind) if *kind == RATE_LIMIT => Access::OperatorWrite,
         _ => Access::MeshWrite,
     }
 }

@@ -1,5 +1,5 @@
 //! Reduces a log entry to the records that it would change.
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{Carrier, GoStr, UnknownFields};
 use proconsul_state::Entry;
 use proconsul_structs::{
     Map,
@@ -69,6 +69,8 @@ pub(super) struct NodeWrite<'a> {
     pub(super) id: &'a GoStr,
     /// `None`: a node that exists stays as it is (`SkipNodeUpdate`).
     update: Option<NodeFields<'a>>,
+    /// Unknown fields of the update. They do not count for `==`.
+    unknown: &'a UnknownFields,
 }
 
 /// Fields of a node, but for its name.
@@ -86,7 +88,9 @@ impl NodeWrite<'_> {
 
     /// True if the write leaves this stored node as it is.
     pub(super) fn keeps(&self, stored: &Node) -> bool {
-        self.update.is_none_or(|update| update == fields(stored))
+        self.update.is_none_or(|update| {
+            update == fields(stored) && self.unknown.without_zeros() == stored.unknown_fields().without_zeros()
+        })
     }
 }
 
@@ -126,7 +130,12 @@ fn of_registration(request: &RegisterRequest) -> Vec<Write<'_>> {
     let RegisterRequest { node, id, address, datacenter, tagged_addresses, node_meta, locality, service, .. } = request;
     let update = ([id, address, datacenter], [tagged_addresses, node_meta], locality);
     let mut writes: Vec<_> = service.iter().flat_map(service_names).collect();
-    writes.push(Write::PutNode(NodeWrite { name: node, id, update: (!request.skip_node_update).then_some(update) }));
+    writes.push(Write::PutNode(NodeWrite {
+        name: node,
+        id,
+        update: (!request.skip_node_update).then_some(update),
+        unknown: request.unknown_fields(),
+    }));
     writes.extend(service.iter().map(|service| Write::PutService { node, service }));
     writes.extend(request.check.iter().chain(request.checks.iter().flatten()).map(Write::PutCheck));
     writes
@@ -151,7 +160,12 @@ fn of_step(op: &TxnOp) -> Vec<Write<'_>> {
         Vec::new()
     } else if let Some(step) = &op.node {
         let Node { node: name, id, peer_name, .. } = &step.node;
-        let put = Write::PutNode(NodeWrite { name, id, update: Some(fields(&step.node)) });
+        let put = Write::PutNode(NodeWrite {
+            name,
+            id,
+            update: Some(fields(&step.node)),
+            unknown: step.node.unknown_fields(),
+        });
         by_verb(&step.verb, peer_name, [Write::Named(Access::NodeWrite(name))], put, Write::RemoveNode(name))
     } else if let Some(TxnServiceOp { verb, node, service }) = op.service.as_deref() {
         let (put, remove) = (Write::PutService { node, service }, Write::RemoveService { node, id: &service.id, by });

@@ -1,13 +1,13 @@
 //! `Catalog.Register`: checks and completes a registration before it is logged.
 //!
 //! Source: `catalog_endpoint.go`; golden case `catalog/register-errors`.
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Peer, Tables, WatchSet, ids::go_character};
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, service::NodeService, status::Empty};
 use proconsul_types::WireText;
 
-use crate::{Caller, echo::repeating, write::Refused};
+use crate::{Access, Caller, Rights, echo::repeating, write::Refused};
 
 /// Length of a node id in bytes, hyphens included.
 const UUID_BYTES: usize = 36;
@@ -18,13 +18,25 @@ const ANY_ADDRESS: [&str; 3] = ["0.0.0.0", "::", "[::]"];
 
 /// Checks and completes a registration. Permissions are checked when it is appended, by [`authorize`](crate::authorize).
 pub(super) fn prepare(
-    Caller { context, .. }: Caller<'_>,
+    Caller { context, rights }: Caller<'_>,
     mut request: RegisterRequest,
 ) -> Result<Entry, Refused<Empty>> {
     complete(&mut request).map_err(|text| Err(text.into()))?;
     let tables = context.store.snapshot();
     request.checks.iter().flatten().try_for_each(|check| check_placement(&tables, &request, check)).map_err(Err)?;
+    keep_unknown_node_fields(&tables, rights, &mut request);
     Ok(Entry::Register(Box::new(request)))
+}
+
+/// A request's own unknown fields may be those of its node, or options of the call. From a caller that may not write the node they
+/// are taken for options, so that a service's token is not denied and the node stays as it is.
+fn keep_unknown_node_fields(tables: &Tables, rights: &Rights, request: &mut RegisterRequest) {
+    if let (_, Some(stored)) = tables.node(Peer::LOCAL, &request.node, &mut WatchSet::off())
+        && request.unknown_fields() != stored.unknown_fields()
+        && !rights.allows(Access::NodeWrite(&stored.node))
+    {
+        request.copy_unknown_fields(&*stored);
+    }
 }
 
 fn complete(request: &mut RegisterRequest) -> Result<(), WireText> {

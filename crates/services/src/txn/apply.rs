@@ -2,10 +2,11 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, probe};
 use proconsul_state::{Entry, Outcome, WatchSet};
 use proconsul_structs::{
     RpcInfo,
+    methods::txn::Apply,
     session::{SessionOp, SessionRequest},
     txn::{TxnError, TxnOp, TxnRequest, TxnResponse},
 };
@@ -15,7 +16,7 @@ use super::{
     filter, refused,
     vet::{errors, vet},
 };
-use crate::{Appended, Caller, Context, Rights, authorize};
+use crate::{Appended, Caller, Context, Rights, authorize, gate::decode_request};
 
 /// Error of a transaction whose results outgrew their limit between the check and the apply.
 const RESULTS_DROPPED: &str =
@@ -37,7 +38,7 @@ impl Handler for ApplyHandler {
 impl ApplyHandler {
     fn begin(&self, call: &Call<'_>) -> Result<HandlerFuture, Fault> {
         let context = &self.0;
-        let request = decode::<TxnRequest>(call.body)?;
+        let request = decode_request::<Apply>(call.body)?;
         context.check_destination(&request)?;
         let rights = context.authorizers.of(request.token())?;
         Ok(match append(Caller { context, rights: &rights }, request) {

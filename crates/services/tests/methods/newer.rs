@@ -1,6 +1,7 @@
 //! Writes with fields that Consul 1.21 does not have: they are in the replies, or the write is refused by their name.
 use proconsul_msgpack::{Decoder, GoStr, from_slice, to_vec};
 use proconsul_services::{Features, acl::initialize};
+use proconsul_state::Entry;
 use proconsul_structs::Token;
 use serde_json::{Value, json};
 
@@ -141,6 +142,73 @@ async fn config_entries_keep_unknown_fields_and_a_change_of_one_is_written() {
         let resolved: Value = from_slice(&from_slice::<GoStr>(&resolved).unwrap()).unwrap();
         assert_eq!(resolved["ProxyConfig"]["max_request_headers_kb"], size);
     }
+}
+
+#[tokio::test]
+async fn a_write_with_a_field_that_would_be_lost_is_refused_by_its_name() {
+    let server = guarded().await;
+    let before = server.store().snapshot().index;
+    for (method, request, field) in [
+        (
+            "Catalog.Register",
+            json!({"Node": "n", "Address": "a", "Service": {"Service": "s", "Ports": 80}}),
+            "Service.Ports",
+        ),
+        ("Txn.Apply", json!({"Ops": [{"Lease": {"Verb": "grant"}}]}), "Ops.0.Lease"),
+        ("ACL.TokenSet", json!({"ACLToken": {"Name": ["a list"]}}), "ACLToken.Name"),
+        (
+            "Coordinate.Update",
+            json!({"Node": "n", "Coord": {"Vec": [0, 0, 0, 0, 0, 0, 0, 0], "Drift": 0.5}}),
+            "Coord.Drift",
+        ),
+    ] {
+        let text = call(&server, method, request).await.refused();
+        assert!(text.contains(&format!("cannot store the field {field}: ")), "{method}: {text}");
+    }
+    let entry = json!({"Kind": "service-defaults", "Name": "web", "MaxRequestHeadersKB": "many"});
+    assert!(change_entry(&server, "ConfigEntry.Apply", &entry).await.refused().contains("field MaxRequestHeadersKB"));
+    assert_eq!(server.store().snapshot().index, before);
+    let with_option = json!({"Op": "set", "DirEnt": {"Key": "k", "Unset": false}, "TraceID": "7"});
+    assert_eq!(reply(&server, "KVS.Apply", with_option).await, false);
+}
+
+#[tokio::test]
+async fn unknown_fields_change_a_node_only_with_permission_to_write_it() {
+    let server = guarded().await;
+    reply(
+        &server,
+        "ACL.PolicySet",
+        json!({"Policy": {"Name": "web", "Rules": "service \"web\" { policy = \"write\" }"}}),
+    )
+    .await;
+    let token = reply(&server, "ACL.TokenSet", json!({"ACLToken": {"Policies": [{"Name": "web"}]}})).await;
+    for (token, rack, expected) in
+        [(&json!("root"), "a", "a"), (&token["SecretID"], "b", "a"), (&json!("root"), "c", "c")]
+    {
+        let request =
+            json!({"Node": "n", "Address": "10.0.0.1", "Rack": rack, "Service": {"Service": "web"}, "Token": token});
+        reply(&server, "Catalog.Register", request).await;
+        assert_eq!(reply(&server, "Catalog.ListNodes", json!({})).await["Nodes"][0]["Rack"], expected);
+    }
+}
+
+#[tokio::test]
+async fn an_entry_of_a_newer_kind_is_served_and_deleted_but_not_written() {
+    let server = guarded().await;
+    let entry = json!({"Kind": "rate-limit", "Name": "global", "Config": {"ReadRate": 1.5}});
+    let text = change_entry(&server, "ConfigEntry.Apply", &entry).await.refused();
+    assert!(text.contains("rate-limit") && text.contains("does not enforce"), "{text}");
+    let logged = [vec![22], to_vec(&GoStr::from(entry_request("upsert", &entry))).unwrap()].concat();
+    server.log(Entry::decode(&logged).unwrap());
+    assert_eq!(stored_entry(&server, "rate-limit", "global").await["Config"], entry["Config"]);
+
+    reply(&server, "ACL.PolicySet", json!({"Policy": {"Name": "mesh", "Rules": "mesh = \"write\""}})).await;
+    let token = reply(&server, "ACL.TokenSet", json!({"ACLToken": {"Policies": [{"Name": "mesh"}]}})).await;
+    let fields = to_vec(&json!({"Op": "delete", "Entry": entry, "Token": token["SecretID"]})).unwrap();
+    let request = to_vec(&GoStr::from([to_vec("rate-limit").unwrap(), fields].concat())).unwrap();
+    assert!(server.call("ConfigEntry.Delete", &request).await.refused().contains("'operator:write'"));
+    change_entry(&server, "ConfigEntry.Delete", &entry).await.replied();
+    assert_eq!(stored_entry(&server, "rate-limit", "global").await, Value::Null);
 }
 
 #[tokio::test]
