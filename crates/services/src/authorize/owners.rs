@@ -8,11 +8,12 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, Tables, WatchSet, query_name};
 use proconsul_structs::{
+    check::SERF_CHECK_ID,
     config_entry::{ConfigEntry, ConfigEntryKind},
     newer::RATE_LIMIT,
     prepared_query::PreparedQuery,
 };
-use proconsul_types::WireText;
+use proconsul_types::{WireText, fold};
 
 use super::{
     Denial, envoy,
@@ -61,6 +62,10 @@ impl<'a> Authorization<'a> {
             }
             Write::PutCheck(check) => {
                 self.owner_of_check(&check.node, &check.service_id)?;
+                // The leader takes a node with this check for an agent, and removes it unless it is a gossip member.
+                if fold::same(&check.check_id, SERF_CHECK_ID.as_bytes()) {
+                    self.node(&check.node)?;
+                }
                 self.check(&check.node, &check.check_id).map_err(|_| foreign("check ID", &check.check_id))
             }
             Write::RemoveService { node, id, by: Removal::Transaction } => {

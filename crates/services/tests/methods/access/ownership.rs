@@ -95,6 +95,9 @@ async fn a_check_is_written_only_by_the_owner_of_its_instance_or_node() {
         }
         assert_denied(&server, token, on_n1("Check", check)).await;
     }
+    // The leader would remove the node, which is no gossip member.
+    assert_denied(&server, "web", on_n1("Check", check("serfHealth", "web", "web"))).await;
+    assert_denied(&server, "web", txn([step("Check", "set", check("serfHealth", "web", "web"))])).await;
     // The check keeps the name that its instance had.
     assert_changes(&server, ROOT, on_n1("Service", service("db", "web"))).await;
     assert_denied(&server, "db", deregister("CheckID", "db-up")).await;
