@@ -1,7 +1,7 @@
 //! Write: creates or updates a resource.
 use std::{collections::BTreeMap, sync::Arc};
 
-use proconsul_proto_public::pbresource::{Resource, Status as ResourceStatus};
+use proconsul_proto_public::pbresource::{Resource, Status as ResourceStatus, Tombstone};
 use proconsul_services::Rights;
 use tonic::{Code, Status, metadata::MetadataMap};
 
@@ -10,10 +10,11 @@ use super::{
     backend::{Consistency, StorageError},
     deletion,
     errors::{internal, invalid, status},
-    registry::resolve,
+    registry::{TOMBSTONE, resolve},
     retry::{Failed, retry_cas},
     rights::{rights_of, token_of},
     ulid,
+    unpack::unpack,
 };
 
 impl Resources {
@@ -25,6 +26,9 @@ impl Resources {
     ) -> Result<Resource, Status> {
         let resource = self.mutated_and_valid(metadata, resource).await?;
         let rights = rights_of(&self.backend.context, &token_of(metadata)).await?;
+        if !rights.allows_all() {
+            self.may_write_tombstone(&rights, &resource).await?;
+        }
         let written = retry_cas(&resource.version, || self.try_write(&rights, resource.clone())).await;
         written.map(Arc::unwrap_or_clone).map_err(|failed| match failed {
             Failed::Status(status) => status,
@@ -32,6 +36,18 @@ impl Resources {
             Failed::Storage(StorageError::WrongUid) => status(Code::FailedPrecondition, StorageError::WrongUid),
             Failed::Storage(error) => internal("failed to write resource", error),
         })
+    }
+
+    /// Requires write access to the resource that a tombstone names, if that exists: the reaper is going to delete its children.
+    async fn may_write_tombstone(&self, rights: &Rights, resource: &Resource) -> Result<(), Status> {
+        let Ok(Tombstone { owner: Some(owner) }) = unpack(resource.data.as_ref(), TOMBSTONE.message) else {
+            return Ok(());
+        };
+        match self.backend.read(Consistency::Strong, &owner).await {
+            Ok(owner) | Err(StorageError::OtherVersion { stored: owner, .. }) => may_replace(rights, &owner),
+            Err(StorageError::NotFound) => Ok(()),
+            Err(error) => Err(internal("failed to resolve owner", error)),
+        }
     }
 
     async fn try_write(&self, rights: &Rights, mut input: Resource) -> Result<Arc<Resource>, Failed> {

@@ -83,12 +83,12 @@ async fn a_list_leaves_out_what_may_not_be_read() {
     assert_eq!(tombstones, denied("'operator:read'"));
 }
 
-/// Rights to write one service.
+/// Rights to write one service, and those of an operator.
 struct Owner(GoStr);
 
 impl Authorizer for Owner {
     fn allows(&self, access: Access<'_>) -> bool {
-        access == Access::ServiceWrite(&self.0)
+        access == Access::ServiceWrite(&self.0) || access == Access::OperatorWrite
     }
 
     fn accessor(&self) -> Option<GoStr> {
@@ -110,4 +110,18 @@ async fn an_update_needs_the_services_of_the_resource_that_it_replaces() {
     export("db").await.unwrap();
     let (code, text) = code(export("web")).await;
     assert!(code == Code::PermissionDenied && text.ends_with("'service:write' on \"db\""), "{text}");
+}
+
+#[tokio::test]
+async fn a_tombstone_needs_the_resource_whose_children_it_deletes() {
+    use proconsul_proto_public::pbresource::Tombstone;
+    let World { service, .. } = &World::with(Arc::new(Known));
+    let artist = service.write(by("all", WriteRequest { resource: Some(an_artist("a")) })).await.unwrap();
+    let owner = artist.into_inner().resource.unwrap().id;
+    let data = Some(pack(&Tombstone { owner }, crate::resource::registry::TOMBSTONE.message));
+    let tombstone = Resource { id: Some(id(kind("internal", "v1", "Tombstone"), "t")), data, ..Default::default() };
+    let write = |token| service.write(by(token, WriteRequest { resource: Some(tombstone.clone()) }));
+    let (code, text) = code(write("web")).await;
+    assert!(code == Code::PermissionDenied && text.contains("'key:write'"), "{text}");
+    write("all").await.unwrap();
 }
