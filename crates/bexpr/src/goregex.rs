@@ -36,6 +36,14 @@ impl GoRegex {
         Self::build(pattern, REGEX_GROUPS_MAX)
     }
 
+    /// Tells whether Go accepts a pattern, without compiling it.
+    ///
+    /// # Errors
+    /// [`GoRegexError::Syntax`] only.
+    pub fn check(pattern: &[u8]) -> Result<(), GoRegexError> {
+        parse::translate(pattern, 0).map(drop).map_err(|error| GoRegexError::Syntax(error.to_string()))
+    }
+
     /// Compiles a pattern of which only the first groups capture.
     fn build(pattern: &[u8], groups: usize) -> Result<Self, GoRegexError> {
         let translated = parse::translate(pattern, groups).map_err(|error| GoRegexError::Syntax(error.to_string()))?;

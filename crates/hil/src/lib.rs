@@ -13,13 +13,17 @@ mod value; // values and their conversions
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use machine::Purpose;
 use value::Value;
 
-/// Deepest nesting of expressions. It bounds the parser's stack.
+/// Deepest nesting of expressions in [`Template::parse`].
 pub const NESTING_MAX: usize = 64;
 
 /// Most bytes that variables and functions may contribute to one rendering.
 pub const INSERTED_BYTES_MAX: usize = 1 << 20;
+
+/// Most bytes that variables and functions may contribute to one [`Template::check`].
+pub const CHECKED_BYTES_MAX: usize = 64 << 20;
 
 /// Variables and functions of a rendering.
 pub trait Scope {
@@ -48,6 +52,11 @@ impl TemplateError {
     pub fn exceeds_limit(&self) -> bool {
         self.0.ends_with(&too_deep()) || self.0.ends_with(&too_long())
     }
+
+    /// True if names and types are right and only a value is unfit, such as a text that is no number, or a divisor of zero.
+    pub fn is_about_value(&self) -> bool {
+        self.0.starts_with("__builtin_")
+    }
 }
 
 fn too_deep() -> String {
@@ -72,7 +81,23 @@ impl Template {
     /// # Errors
     /// The syntax is wrong, or the nesting exceeds [`NESTING_MAX`].
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
-        Ok(Self { program: parser::parse(text)?, source: text.into() })
+        Ok(Self { program: parser::parse(text, NESTING_MAX)?, source: text.into() })
+    }
+
+    /// Parses a text of any nesting, as HIL does.
+    ///
+    /// # Errors
+    /// The syntax is wrong.
+    pub fn parse_any_depth(text: &str) -> Result<Self, TemplateError> {
+        Ok(Self { program: parser::parse(text, usize::MAX)?, source: text.into() })
+    }
+
+    /// Tells whether HIL can render the template, however long its values are. Those beyond [`CHECKED_BYTES_MAX`] count as empty.
+    ///
+    /// # Errors
+    /// A name is unknown, or an operand is unfit.
+    pub fn check(&self, scope: &impl Scope) -> Result<(), TemplateError> {
+        machine::run(self, scope, Purpose::Check).map(drop).map_err(TemplateError)
     }
 
     /// Replaces every expression by its value.
@@ -80,7 +105,7 @@ impl Template {
     /// # Errors
     /// A name is unknown, an operand is unfit, or the values exceed [`INSERTED_BYTES_MAX`].
     pub fn render(&self, scope: &impl Scope) -> Result<String, TemplateError> {
-        machine::run(self, scope).map_err(TemplateError)
+        machine::run(self, scope, Purpose::Render).map_err(TemplateError)
     }
 }
 

@@ -5,18 +5,25 @@
 use std::borrow::Cow;
 
 use crate::{
-    INSERTED_BYTES_MAX, Scope, Step, Template, place, too_long,
+    CHECKED_BYTES_MAX, INSERTED_BYTES_MAX, Scope, Step, Template, place, too_long,
     value::{Type, Value},
 };
 
-pub(crate) fn run(template: &Template, scope: &dyn Scope) -> Result<String, String> {
+/// Reason for a run, which decides how much it may insert.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    Render,
+    Check,
+}
+
+pub(crate) fn run(template: &Template, scope: &dyn Scope, purpose: Purpose) -> Result<String, String> {
     for (at, step) in &template.program {
         if let Some(fault) = unresolved(step, scope) {
             let (line, column) = place(&template.source, *at);
             return Err(format!("{line}:{column}: {fault}"));
         }
     }
-    let mut machine = Machine { scope, stack: Vec::new(), inserted: 0, wrong_value: None };
+    let mut machine = Machine { scope, purpose, stack: Vec::new(), inserted: 0, wrong_value: None };
     for (at, step) in &template.program {
         let value = machine.step(step).map_err(|fault| {
             let (line, column) = place(&template.source, *at);
@@ -43,6 +50,7 @@ fn unresolved(step: &Step, scope: &dyn Scope) -> Option<String> {
 
 struct Machine<'a> {
     scope: &'a dyn Scope,
+    purpose: Purpose,
     stack: Vec<Value>,
     inserted: usize,
     wrong_value: Option<String>,
@@ -72,11 +80,12 @@ impl Machine<'_> {
 
     fn insert(&mut self, text: Option<Cow<'_, str>>) -> Result<Value, String> {
         let text = text.unwrap_or_default();
-        self.inserted += text.len();
-        if self.inserted > INSERTED_BYTES_MAX {
-            return Err(too_long());
+        self.inserted = self.inserted.saturating_add(text.len());
+        match self.purpose {
+            Purpose::Render if self.inserted > INSERTED_BYTES_MAX => Err(too_long()),
+            Purpose::Check if self.inserted > CHECKED_BYTES_MAX => Ok(Type::Text.zero()),
+            _ => Ok(Value::Text(text.into_owned())),
         }
-        Ok(Value::Text(text.into_owned()))
     }
 
     fn operate(&mut self, sign: &str) -> Result<Value, String> {

@@ -1,5 +1,5 @@
-//! From a text to a program, by precedence climbing.
-use crate::{NESTING_MAX, Step, TemplateError, Value, place, token::Token, too_deep};
+//! From a text to a program, by precedence climbing. Open expressions are on the heap, so that no nesting exhausts the stack.
+use crate::{Step, TemplateError, Value, place, token::Token, too_deep};
 
 /// Binary operators, the loosest first.
 const PRECEDENCE: [&[&str]; 6] =
@@ -7,30 +7,97 @@ const PRECEDENCE: [&[&str]; 6] =
 
 type Parsed<T = ()> = Result<T, TemplateError>;
 
-pub(crate) fn parse(source: &str) -> Parsed<Vec<(usize, Step)>> {
-    let mut parser = Parser { source, at: 0, depth: 0, program: Vec::new() };
-    parser.text(false)?;
+pub(crate) fn parse(source: &str, depth_max: usize) -> Parsed<Vec<(usize, Step)>> {
+    let pending = vec![Goal::Text { start: 0, parts: 1, quoted: false }];
+    let mut parser = Parser { source, at: 0, depth: 0, depth_max, pending, program: Vec::new() };
+    while let Some(goal) = parser.pending.pop() {
+        parser.reach(goal)?;
+    }
     Ok(parser.program)
+}
+
+/// Part of the grammar that is still to be parsed. `start` is the offset at which its expression began.
+enum Goal<'a> {
+    /// Literals and `${…}` up to the end, or up to and with the closing quote.
+    Text {
+        start: usize,
+        parts: usize,
+        quoted: bool,
+    },
+    Expression,
+    /// The `? a : b` that may follow a condition.
+    Choice {
+        start: usize,
+    },
+    /// Operands that are joined by operators of this or a later level.
+    Operations(usize),
+    /// The rest of such a chain, after an operand.
+    Operators {
+        start: usize,
+        loosest: usize,
+    },
+    Operand,
+    /// The rest of a call, after this many arguments.
+    Arguments {
+        start: usize,
+        function: &'a str,
+        count: usize,
+    },
+    Colon,
+    Close(&'static str),
+    Emit(usize, Step),
+    /// The end of one level of nesting.
+    Ascend,
 }
 
 struct Parser<'a> {
     source: &'a str,
     at: usize,
     depth: usize,
+    depth_max: usize,
+    /// Goals, the next one last.
+    pending: Vec<Goal<'a>>,
     program: Vec<(usize, Step)>,
 }
 
 impl<'a> Parser<'a> {
-    /// Parses literals and `${…}` up to the end, or up to and with the closing quote.
-    fn text(&mut self, quoted: bool) -> Parsed {
-        let (start, mut parts) = (self.at, 1);
-        while self.literal(quoted)? {
-            self.expression()?;
-            self.close("}")?;
-            parts += 2;
+    fn reach(&mut self, goal: Goal<'a>) -> Parsed {
+        match goal {
+            Goal::Text { start, parts, quoted } => {
+                if self.literal(quoted)? {
+                    self.then([Goal::Expression, Goal::Close("}"), Goal::Text { start, parts: parts + 2, quoted }]);
+                } else {
+                    self.program.push((start, Step::Concatenate(parts)));
+                }
+            }
+            Goal::Expression => {
+                self.descend()?;
+                let (start, _) = self.peek();
+                self.then([Goal::Operations(0), Goal::Choice { start }, Goal::Ascend]);
+            }
+            Goal::Choice { start } => {
+                if self.take("?") {
+                    self.then([Goal::Expression, Goal::Colon, Goal::Expression, Goal::Emit(start, Step::Choose)]);
+                }
+            }
+            Goal::Operations(loosest) => {
+                let (start, _) = self.peek();
+                self.then([Goal::Operand, Goal::Operators { start, loosest }]);
+            }
+            Goal::Operators { start, loosest } => self.operator(start, loosest),
+            Goal::Operand => self.operand()?,
+            Goal::Arguments { start, function, count } => self.argument(start, function, count),
+            Goal::Colon => self.require(":", ":")?,
+            Goal::Close(bracket) => self.require(bracket, &Token::Sign(bracket).to_string())?,
+            Goal::Emit(at, step) => self.program.push((at, step)),
+            Goal::Ascend => self.depth -= 1,
         }
-        self.program.push((start, Step::Concatenate(parts)));
         Ok(())
+    }
+
+    /// Makes these goals the next ones, in their order.
+    fn then<const N: usize>(&mut self, goals: [Goal<'a>; N]) {
+        self.pending.extend(goals.into_iter().rev());
     }
 
     /// Parses a literal and its terminator. True if that is `${`.
@@ -66,33 +133,15 @@ impl<'a> Parser<'a> {
         Ok(terminator == "${")
     }
 
-    fn expression(&mut self) -> Parsed {
-        self.nested(|parser| {
-            let (start, _) = parser.peek();
-            parser.operations(0)?;
-            if parser.take("?") {
-                parser.expression()?;
-                parser.require(":", ":")?;
-                parser.expression()?;
-                parser.program.push((start, Step::Choose));
-            }
-            Ok(())
-        })
-    }
-
-    /// Parses operands that are joined by operators of `loosest` or a later level.
-    fn operations(&mut self, loosest: usize) -> Parsed {
-        let (start, _) = self.peek();
-        self.operand()?;
-        while let (_, Token::Sign(sign)) = self.peek()
+    fn operator(&mut self, start: usize, loosest: usize) {
+        if let (_, Token::Sign(sign)) = self.peek()
             && let Some(level) = PRECEDENCE.iter().position(|signs| signs.contains(&sign))
             && level >= loosest
         {
             self.at += sign.len();
-            self.operations(level + 1)?;
-            self.program.push((start, Step::Operator(sign)));
+            let rest = Goal::Operators { start, loosest };
+            self.then([Goal::Operations(level + 1), Goal::Emit(start, Step::Operator(sign)), rest]);
         }
-        Ok(())
     }
 
     fn operand(&mut self) -> Parsed {
@@ -100,62 +149,63 @@ impl<'a> Parser<'a> {
         self.at += token.text().len();
         let too_large =
             |what: &str| self.error(start, &format!("{what}: parsing \"{}\": value out of range", token.text()));
-        let constant = match token {
-            Token::Sign("(") => return self.expression().and_then(|()| self.close(")")),
-            Token::Sign("\"") => return self.text(true),
-            Token::Sign("-") => return self.unary(start, Value::Int(0), "-"),
-            Token::Sign("!") => return self.unary(start, Value::Bool(false), "=="),
-            Token::Name(word @ ("true" | "false")) => Value::Bool(word == "true"),
-            Token::Name(name) => {
-                return if self.take("(") { self.call(start, name) } else { self.variable(start, name) };
+        let constant = |value| Goal::Emit(start, Step::Constant(value));
+        match token {
+            Token::Sign("(") => self.then([Goal::Expression, Goal::Close(")")]),
+            Token::Sign("\"") => self.then([Goal::Text { start: self.at, parts: 1, quoted: true }]),
+            Token::Sign("-") => self.unary(start, Value::Int(0), "-")?,
+            Token::Sign("!") => self.unary(start, Value::Bool(false), "==")?,
+            Token::Name(word @ ("true" | "false")) => self.then([constant(Value::Bool(word == "true"))]),
+            Token::Name(name) => self.name(start, name),
+            Token::Integer(text) => {
+                let number = text.parse().map_err(|_| too_large("invalid integer: strconv.Atoi"))?;
+                self.then([constant(Value::Int(number))]);
             }
-            Token::Integer(text) => Value::Int(text.parse().map_err(|_| too_large("invalid integer: strconv.Atoi"))?),
             Token::Float(text) => match text.parse::<f64>() {
-                Ok(number) if number.is_finite() => Value::Float(number),
+                Ok(number) if number.is_finite() => self.then([constant(Value::Float(number))]),
                 _ => return Err(too_large("invalid float: strconv.ParseFloat")),
             },
             _ => return Err(self.unexpected(start, "expression", token)),
-        };
-        self.program.push((start, Step::Constant(constant)));
+        }
         Ok(())
     }
 
     /// Parses the operand of a prefix that stands for `left sign`.
     fn unary(&mut self, start: usize, left: Value, sign: &'static str) -> Parsed {
         self.program.push((start, Step::Constant(left)));
-        self.nested(Self::operand)?;
-        self.program.push((start, Step::Operator(sign)));
+        self.descend()?;
+        self.then([Goal::Operand, Goal::Ascend, Goal::Emit(start, Step::Operator(sign))]);
         Ok(())
     }
 
-    fn call(&mut self, start: usize, function: &str) -> Parsed {
-        let mut arguments = 0;
-        while (arguments == 0 || self.take(",")) && self.peek().1 != Token::Sign(")") {
-            self.expression()?;
-            arguments += 1;
+    /// Parses what follows a name: the arguments of a function, or the index of a variable.
+    fn name(&mut self, start: usize, name: &'a str) {
+        if self.take("(") {
+            return self.argument(start, name, 0);
         }
-        self.program.push((start, Step::Call { function: function.into(), arguments }));
-        self.close(")")
-    }
-
-    fn variable(&mut self, start: usize, name: &str) -> Parsed {
         self.program.push((start, Step::Variable(name.into())));
         let (bracket, _) = self.peek();
         if self.take("[") {
-            self.expression()?;
-            self.close("]")?;
-            self.program.push((bracket, Step::Index));
+            self.then([Goal::Expression, Goal::Close("]"), Goal::Emit(bracket, Step::Index)]);
         }
-        Ok(())
     }
 
-    fn nested(&mut self, parse: fn(&mut Self) -> Parsed) -> Parsed {
-        if self.depth == NESTING_MAX {
+    fn argument(&mut self, start: usize, function: &'a str, count: usize) {
+        if (count == 0 || self.take(",")) && self.peek().1 != Token::Sign(")") {
+            self.then([Goal::Expression, Goal::Arguments { start, function, count: count + 1 }]);
+        } else {
+            self.then([
+                Goal::Emit(start, Step::Call { function: function.into(), arguments: count }),
+                Goal::Close(")"),
+            ]);
+        }
+    }
+
+    fn descend(&mut self) -> Parsed {
+        if self.depth == self.depth_max {
             return Err(self.error(self.at, &too_deep()));
         }
         self.depth += 1;
-        parse(self)?;
-        self.depth -= 1;
         Ok(())
     }
 
@@ -172,10 +222,6 @@ impl<'a> Parser<'a> {
             self.at += sign.len();
         }
         is_next
-    }
-
-    fn close(&mut self, bracket: &'static str) -> Parsed {
-        self.require(bracket, &Token::Sign(bracket).to_string())
     }
 
     fn require(&mut self, sign: &'static str, shown: &str) -> Parsed {

@@ -39,3 +39,16 @@ fn inserted_values_are_bounded() {
     assert!(interpolate("${v}${v}", &scope).is_ok());
     assert!(interpolate("${v}${v}${v}", &scope).is_err());
 }
+
+#[test]
+fn a_check_finds_faults_at_any_depth() {
+    let check = |inner: &str| {
+        let text = format!("${{{}{inner}{}}}", "(-".repeat(50_000), ")".repeat(50_000));
+        Template::parse_any_depth(&text)?.check(&Example)
+    };
+    assert_eq!(check("n"), Ok(()));
+    for (inner, is_about_value) in [("n n", false), ("unknown", false), ("true", false), ("a.b-c", true), ("1/0", true)]
+    {
+        assert_eq!(check(inner).unwrap_err().is_about_value(), is_about_value, "{inner}");
+    }
+}

@@ -13,6 +13,9 @@ const REPEAT_MAX: u32 = 1000;
 /// Go's limit for the height of the syntax tree.
 const HEIGHT_MAX: usize = 1000;
 
+/// Go's limit for the instructions of a compiled pattern: 128 MiB, at 40 bytes each.
+const INSTRUCTIONS_MAX: u64 = (128 << 20) / 40;
+
 /// Syntax error in Go's words: the kind, and the part of the pattern that it concerns.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Error {
@@ -48,12 +51,14 @@ struct Item {
     /// The product of the counted repetitions inside.
     repeats: u32,
     height: usize,
+    /// Instructions that Go compiles it to, unless it merges the common beginnings of alternatives.
+    instructions: u64,
     is_repeat: bool,
 }
 
 impl Item {
     fn leaf(text: String) -> Self {
-        Self { text, repeats: 1, height: 1, is_repeat: false }
+        Self { text, repeats: 1, height: 1, instructions: 1, is_repeat: false }
     }
 }
 
@@ -82,6 +87,7 @@ impl Group {
         let mut item = joined(self.done, "|");
         item.text = format!("({}{})", if self.is_numbered { "" } else { "?:" }, item.text);
         item.height += usize::from(captures);
+        item.instructions += 2 * u64::from(captures);
         item.is_repeat = false;
         item
     }
@@ -92,8 +98,10 @@ fn joined(mut items: Vec<Item>, between: &str) -> Item {
         return items.remove(0);
     }
     let texts: Vec<&str> = items.iter().map(|item| item.text.as_str()).collect();
+    let branches = if between.is_empty() { 0 } else { items.len().saturating_sub(1) as u64 };
     Item {
         text: texts.join(between),
+        instructions: (branches + items.iter().map(|item| item.instructions).sum::<u64>()).max(1),
         repeats: items.iter().map(|item| item.repeats).max().unwrap_or(1),
         height: 1 + items.iter().map(|item| item.height).max().unwrap_or(0),
         is_repeat: false,
@@ -130,7 +138,13 @@ pub(super) fn translate(pattern: &[u8], capturing: usize) -> Result<String, Erro
     if !parser.groups.is_empty() {
         return Err(Error::new("missing closing )", pattern));
     }
-    Ok(parser.group.close().text)
+    let whole = parser.group.close();
+    check_size(&whole, pattern)?;
+    Ok(whole.text)
+}
+
+fn check_size(item: &Item, pattern: &[u8]) -> Result<(), Error> {
+    if item.instructions > INSTRUCTIONS_MAX { Err(Error::new("expression too large", pattern)) } else { Ok(()) }
 }
 
 impl<'a> Parser<'a> {
@@ -224,6 +238,7 @@ impl<'a> Parser<'a> {
         if item.height > HEIGHT_MAX {
             return Err(Error::new("expression nests too deeply", self.whole));
         }
+        check_size(&item, self.whole)?;
         self.group.open.push(item);
         Ok(())
     }
@@ -264,7 +279,12 @@ impl<'a> Parser<'a> {
         };
         text.extend(is_lazy.then_some('?'));
         self.rest = after;
-        self.push(Item { text, repeats, height: item.height + 1, is_repeat: true })
+        let instructions = match (u64::from(least), most.map(u64::from)) {
+            (0, None) => 2 + item.instructions,
+            (least, None) => 1 + least * item.instructions,
+            (least, Some(most)) => (most * item.instructions + most - least).max(1),
+        };
+        self.push(Item { text, repeats, instructions, height: item.height + 1, is_repeat: true })
     }
 
     fn backslash(&mut self) -> Result<(), Error> {

@@ -59,3 +59,12 @@ fn groups_keep_their_numbers_and_their_greed() {
     assert_eq!(groups(&"(a?)".repeat(100)).len(), 1 + crate::REGEX_GROUPS_MAX);
     assert!(groups("(x)").is_empty());
 }
+
+#[test]
+fn a_pattern_is_too_large_for_go_from_the_same_size_on() {
+    for (part, most) in [("x{1000}", 3355), ("(x{0,1000})", 1676), ("x{1000,}", 3352)] {
+        assert_eq!(super::GoRegex::check(part.repeat(most).as_bytes()), Ok(()), "{part}");
+        let error = super::GoRegex::check(part.repeat(most + 1).as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with("error parsing regexp: expression too large"), "{part}");
+    }
+}

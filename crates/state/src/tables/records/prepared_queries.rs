@@ -1,6 +1,8 @@
 //! Prepared queries, by id, by name and by session. Source: `prepared_query.go`.
 
 mod template; // queries that are filled in from a name
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -65,6 +67,8 @@ pub fn query_name(query: &PreparedQuery) -> Option<&GoStr> {
 pub fn check_template_limits(query: &Arc<PreparedQuery>) -> Result<(), String> {
     match is_template(query).then(|| Template::compile(query)) {
         Some(Err(Flaw::TooLarge(text))) => Err(text),
+        // Only a group beyond the limit makes it fail here. The store would accept it, and every use would fail.
+        Some(Err(Flaw::Malformed(text))) if Template::check_without_limits(query).is_ok() => Err(text),
         _ => Ok(()),
     }
 }
@@ -147,8 +151,9 @@ impl Transaction<'_> {
         self.store_record(query.clone()).map_err(failed)?;
         let stored = self.stored(&[&query.id]).map_err(failed)?.cloned();
         match stored.and_then(|query| self.tables.queries.insert(&query)) {
-            Some(Flaw::Malformed(text)) => Err(refused(format!("failed compiling template: {text}"))),
-            _ => Ok(()),
+            Some(_) => Template::check_without_limits(query)
+                .map_err(|flaw| refused(format!("failed compiling template: {flaw}"))),
+            None => Ok(()),
         }
     }
 

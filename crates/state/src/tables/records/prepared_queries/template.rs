@@ -1,10 +1,11 @@
 //! Templates: prepared queries whose texts are filled in from the name that a caller asks for.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt::Arguments;
 use std::sync::Arc;
 
-use proconsul_bexpr::{GoRegex, GoRegexError};
+use proconsul_bexpr::{GoRegex, GoRegexError, REGEX_GROUPS_MAX};
 use proconsul_hil::{Scope, TemplateError};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
@@ -51,9 +52,7 @@ impl PartialEq for Template {
 impl Template {
     /// Checks the syntax, and that the template can be filled in for its own name.
     pub(super) fn compile(query: &Arc<PreparedQuery>) -> Result<Self, Flaw> {
-        if let QueryTemplateType::Unknown(word) = &query.template.template_type {
-            return Err(Flaw::Malformed(format!("Bad Template.Type '{word}'")));
-        }
+        check_type(query)?;
         let mut bytes = 0;
         each_interpolated(&mut query.service.clone(), |path, text| {
             count(&mut bytes, text)?;
@@ -64,6 +63,34 @@ impl Template {
         Ok(template)
     }
 
+    /// Returns Consul's error for a template that [`compile`](Self::compile) has refused, perhaps only for a limit. The outcome of a
+    /// committed entry must not depend on a limit that Consul lacks.
+    ///
+    /// A group that is beyond the limits of regular expressions has no known value, so it counts as fit for any operator.
+    pub(super) fn check_without_limits(query: &PreparedQuery) -> Result<(), Flaw> {
+        check_type(query)?;
+        let parse = |path: Arguments<'_>, text: &GoStr| {
+            proconsul_hil::Template::parse_any_depth(&text.to_str_lossy())
+                .map_err(|error| Flaw::Malformed(format!("Bad format '{text}' in Service.{path}: {error}")))
+        };
+        let mut service = query.service.clone();
+        each_interpolated(&mut service, |path, text| parse(path, text).map(drop))?;
+        GoRegex::check(&query.template.regexp).map_err(|error| Flaw::Malformed(format!("Bad Regexp: {error}")))?;
+        let (full, pattern) = (&*query.name.to_str_lossy(), pattern(&query.template.regexp));
+        let groups = pattern.iter().flatten().flat_map(|pattern| pattern.submatches(full)).collect();
+        let scope = Asked { full, prefix: full, segment: "", groups, highest_group: Cell::new(None) };
+        each_interpolated(&mut service, |path, text| {
+            scope.highest_group.set(None);
+            let Err(error) = parse(path, text)?.check(&scope) else { return Ok(()) };
+            let is_unknown =
+                |group| pattern.is_err() || (group > REGEX_GROUPS_MAX && scope.groups.len() > REGEX_GROUPS_MAX);
+            if error.is_about_value() && scope.highest_group.get().is_some_and(is_unknown) {
+                return Ok(());
+            }
+            Err(Flaw::Malformed(format!("Bad evaluation for '{text}' in Service.{path}: {error}")))
+        })
+    }
+
     /// Fills the template in for a name, and for the network segment of the caller's agent.
     pub(super) fn render(&self, name: &GoStr, segment: &GoStr) -> Result<PreparedQuery, Flaw> {
         if self.pattern.is_some() && name.len() > MATCHED_NAME_BYTES_MAX {
@@ -71,7 +98,8 @@ impl Template {
         }
         let full = &*name.to_str_lossy();
         let groups = self.pattern.as_ref().map(|pattern| pattern.submatches(full)).unwrap_or_default();
-        let scope = Asked { full, prefix: &self.query.name.to_str_lossy(), segment: &segment.to_str_lossy(), groups };
+        let (prefix, segment) = (&*self.query.name.to_str_lossy(), &*segment.to_str_lossy());
+        let scope = Asked { full, prefix, segment, groups, highest_group: Cell::new(None) };
         let (mut query, mut bytes) = (PreparedQuery::clone(&self.query), 0);
         each_interpolated(&mut query.service, |path, text| {
             let failed = |error| Flaw::of(&error, format_args!("Bad evaluation for '{text}' in Service.{path}"));
@@ -91,6 +119,8 @@ struct Asked<'a> {
     prefix: &'a str,
     segment: &'a str,
     groups: Vec<&'a str>,
+    /// Highest number that `match` was called with.
+    highest_group: Cell<Option<usize>>,
 }
 
 impl Scope for Asked<'_> {
@@ -106,8 +136,17 @@ impl Scope for Asked<'_> {
     }
 
     fn call(&self, function: &str, argument: i64) -> Option<Cow<'_, str>> {
-        let group = usize::try_from(argument).ok().and_then(|number| self.groups.get(number).copied());
+        let number = usize::try_from(argument).ok();
+        self.highest_group.set(self.highest_group.get().max(number));
+        let group = number.and_then(|number| self.groups.get(number).copied());
         (function == "match").then(|| group.unwrap_or_default().into())
+    }
+}
+
+fn check_type(query: &PreparedQuery) -> Result<(), Flaw> {
+    match &query.template.template_type {
+        QueryTemplateType::Unknown(word) => Err(Flaw::Malformed(format!("Bad Template.Type '{word}'"))),
+        _ => Ok(()),
     }
 }
 
