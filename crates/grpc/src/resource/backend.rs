@@ -181,10 +181,18 @@ impl Backend {
         Ok(leader)
     }
 
-    async fn append(&self, request: Request) -> Result<Outcome, StorageError> {
-        let kind = match request {
-            Request::Write(_) => pbstorage::LogType::Write,
-            Request::Delete(_) => pbstorage::LogType::Delete,
+    async fn append(&self, mut request: Request) -> Result<Outcome, StorageError> {
+        let kind = match &mut request {
+            Request::Write(write) => {
+                let resource = write.resource.get_or_insert_default();
+                complete(resource.id.get_or_insert_default());
+                resource.owner.iter_mut().for_each(complete);
+                pbstorage::LogType::Write
+            }
+            Request::Delete(delete) => {
+                complete(delete.id.get_or_insert_default());
+                pbstorage::LogType::Delete
+            }
         };
         let log = pbstorage::Log { r#type: kind.into(), request: Some(request) };
         let entry = Entry::Resource(Box::new(StorageLog(Bytes::from(log.encode_to_vec()))));
@@ -195,6 +203,12 @@ impl Backend {
             Err(fault) => Err(StorageError::Other(options::text(&fault))),
         }
     }
+}
+
+/// Replaces the missing parts of an id by empty ones, which mean the same. Consul's servers crash when they apply an id without them.
+fn complete(id: &mut Id) {
+    id.r#type.get_or_insert_default();
+    id.tenancy.get_or_insert_default();
 }
 
 fn unexpected() -> StorageError {

@@ -71,6 +71,15 @@ async fn another_version_of_a_type_is_told_with_what_is_stored() {
 }
 
 #[tokio::test]
+async fn no_id_in_the_log_lacks_a_part_that_consul_dereferences() {
+    let partial = Resource { owner: Some(Id::default()), ..Resource::default() };
+    let stored = World::new().forwarding().write(write(partial)).await.unwrap().into_inner().resource.unwrap();
+    for id in [stored.id.unwrap(), stored.owner.unwrap()] {
+        assert!(id.r#type.is_some() && id.tenancy.is_some());
+    }
+}
+
+#[tokio::test]
 async fn requests_that_say_nothing_harm_nobody() {
     let forwarding = World::new().forwarding();
     assert_eq!(code(forwarding.read(blank())).await.0, Code::NotFound);
