@@ -15,6 +15,7 @@ mod kinds; // names of services by kind
 mod kv; // keys and values, and the tombstones of deleted ones
 mod metadata; // limits of service metadata
 mod nodes; // nodes
+mod orphaned_checks; // removals of instances that Consul rolls back
 mod records; // tables of records, one for each type
 mod resources; // resources of the second generation
 mod same; // comparison of new records with stored ones
@@ -128,6 +129,7 @@ impl Tables {
                 | Entry::Coordinates(_)
                 | Entry::Resource(_)
         );
+        let whole = whole && !matches!(entry, Entry::Deregister(request) if self.may_orphan_check(request));
         let undo = (!whole).then(|| self.clone());
         let counted = self.counted();
         let mut transaction = Transaction::new(index, self);
@@ -151,12 +153,16 @@ impl Tables {
             record => transaction.apply_record(record),
         };
         let Transaction { mut changes, lock_delays, resource, .. } = transaction;
-        // A transaction with a failed step reports the errors in its response, and changes nothing.
-        let failed = match &outcome {
+        let is_failure = |outcome: &Result<Outcome, WireText>| match outcome {
+            // A transaction with a failed step reports the errors in its response, and changes nothing.
             Ok(Outcome::Txn(response)) => response.errors.as_ref().is_some_and(|errors| !errors.is_empty()),
             Ok(_) => false,
             Err(_) => true,
         };
+        let before = undo.as_ref().filter(|_| !is_failure(&outcome));
+        let rolled_back = before.and_then(|before| self.refusal_at_commit(before, entry, &changes));
+        let failed = rolled_back.is_some() || is_failure(&outcome);
+        let outcome = rolled_back.map_or(outcome, Ok);
         if failed {
             if let Some(before) = undo {
                 *self = before;

@@ -50,7 +50,7 @@ impl Tables {
         self.is_unreplicated
             || self.virtual_ips.counter != 0
             || self.has_flag(SERVICES_FLAG)
-            || self.records.in_order::<AutopilotConfig>().next().is_none()
+            || !self.has_autopilot_config()
     }
 
     /// True if the services of a terminating gateway get virtual IPs, and keep them because of the gateway.
@@ -59,6 +59,15 @@ impl Tables {
             return self.assigns_virtual_ips();
         }
         self.has_flag(GATEWAYS_FLAG) || self.records.in_order::<CaRoot>().next().is_none()
+    }
+
+    /// True if a cluster's leader has set this store up, so that Consul's servers may apply the same log.
+    pub(in crate::tables) fn is_of_cluster(&self) -> bool {
+        !self.is_unreplicated && (self.has_flag(SERVICES_FLAG) || self.has_autopilot_config())
+    }
+
+    fn has_autopilot_config(&self) -> bool {
+        self.records.in_order::<AutopilotConfig>().next().is_some()
     }
 
     fn has_flag(&self, key: &str) -> bool {

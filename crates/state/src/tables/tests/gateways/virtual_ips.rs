@@ -38,6 +38,21 @@ fn restarted(world: &World) -> World {
 }
 
 #[test]
+fn a_log_of_consul_assigns_no_address_before_its_flag() {
+    let [services, gateways] = flags();
+    let mut world = after([autopilot(), upsert(speaking("early", "http")), proxy_for("early"), roots()]);
+    let (_, proxies) = world.tables.service_nodes(Peer::LOCAL, b"early-proxy", &mut WatchSet::off());
+    assert!(proxies[0].service_tagged_addresses.iter().flatten().next().is_none());
+    for entry in [services, upsert(terminating("gw", &["behind"])), proxy_for("web"), gateways] {
+        world = restarted(&world);
+        world.done(&entry);
+    }
+    world.done(&upsert(terminating("other", &["late"])));
+    assert_eq!(addresses(&world.tables, ["early", "behind", "web", "late"]), [0, 0, 1, 2]);
+    assert!(world.tables.missing_virtual_ip_flags().is_empty());
+}
+
+#[test]
 fn a_log_of_the_first_release_keeps_the_addresses_that_it_assigned_before_the_flags() {
     let [services, gateways] = flags();
     let behind = upsert(terminating("gw", &["behind"]));
@@ -103,4 +118,15 @@ fn outdated_claims_in_a_snapshot_of_consul_are_dropped() {
     tables.restore_index(&IndexEntry { key: records[0].clone().into(), value: world.index - 1 });
     tables.restore_gateway_claims();
     assert!(tables.saved_indexes().keys().all(|name| !records.contains(name)));
+}
+
+#[test]
+fn a_cluster_keeps_an_instance_whose_check_spells_its_id_differently() {
+    let history = || [instance("web"), register(with_check(node("n"), "c", "WEB", "passing"))];
+    let mut world = after([autopilot()].into_iter().chain(history()));
+    assert_eq!(world.refused(&deregister("n", "web", "")), "Missing service registration");
+    world.clone().done(&deregister("n", "", ""));
+    world.done(&deregister("n", "", "c"));
+    world.done(&deregister("n", "web", ""));
+    after(history()).done(&deregister("n", "web", ""));
 }

@@ -1,0 +1,63 @@
+//! Consul's refusal to remove an instance with a check that spells the instance's id in another letter case.
+//!
+//! Consul's tables ignore letter case, but the code that turns a commit's changes into events does not. It takes the check's spelling for
+//! another instance, fails to read that, and the whole entry is rolled back. A cluster's servers must all keep the instance then; removing
+//! the check first is the remedy. Source: `ServiceHealthEventsFromChanges` in `catalog_events.go`.
+
+use proconsul_structs::catalog::DeregisterRequest;
+use proconsul_structs::check::HealthCheck;
+use proconsul_structs::txn::{TxnError, TxnResponse};
+use proconsul_types::WireText;
+
+use super::Tables;
+use crate::peer::Peer;
+use crate::watch::{Change, Changes, WatchSet};
+use crate::{Entry, Outcome};
+
+const MISSING_SERVICE: &str = "Missing service registration";
+
+impl Tables {
+    /// True if a deregistration names an instance that has such a check.
+    pub(super) fn may_orphan_check(&self, request: &DeregisterRequest) -> bool {
+        let peer = Peer::named(&request.peer_name);
+        self.services.get(peer, &request.node, &request.service_id).is_some_and(|instance| {
+            let ids = self.checks.ids_of(peer, &request.node, &request.service_id);
+            let mut checks = ids.iter().filter_map(|id| self.checks.get(peer, &request.node, id));
+            checks.any(|check| check.service_id != instance.service.id)
+        })
+    }
+
+    /// Returns the outcome of an entry that led from `before` to these tables, if Consul rolls it back.
+    pub(super) fn refusal_at_commit(&self, before: &Tables, entry: &Entry, changes: &Changes) -> Option<Outcome> {
+        let has_orphan = |change: &Change| match change {
+            Change::NodeChecks(node) => self.has_orphaned_check(before, Peer::named(&node.peer), &node.name),
+            _ => false,
+        };
+        let may_remove = matches!(entry, Entry::Deregister(_) | Entry::Txn(_))
+            && changes.iter().any(|change| matches!(change, Change::AllServices(_)));
+        if !(may_remove && self.is_of_cluster() && changes.iter().any(has_orphan)) {
+            return None;
+        }
+        Some(match entry {
+            Entry::Txn(_) => {
+                let errors = Some(vec![TxnError { op_index: 0, what: MISSING_SERVICE.into() }]);
+                Outcome::Txn(Box::new(TxnResponse { errors, ..TxnResponse::default() }))
+            }
+            _ => Outcome::Error(WireText::other(MISSING_SERVICE)),
+        })
+    }
+
+    /// True if a node has lost an instance that a check named in another spelling. A change of the node, or of a check of the node
+    /// itself, makes Consul read all of the node's instances instead, which succeeds.
+    fn has_orphaned_check(&self, before: &Tables, peer: Peer<'_>, node: &[u8]) -> bool {
+        let [old, new] = [before, self].map(|tables| tables.node_checks(peer, node, &mut WatchSet::off()).1);
+        let is_orphaned = |check: &HealthCheck| {
+            before.services.get(peer, node, &check.service_id).is_some_and(|it| it.service.id != check.service_id)
+                && self.services.get(peer, node, &check.service_id).is_none()
+        };
+        let [old_own, new_own] = [&old, &new].map(|checks| checks.iter().filter(|check| check.service_id.is_empty()));
+        old.iter().any(|check| is_orphaned(check))
+            && before.nodes.by_name(peer, node) == self.nodes.by_name(peer, node)
+            && old_own.eq(new_own)
+    }
+}
