@@ -1,5 +1,7 @@
 //! Values of any type: Go's `interface{}`.
 
+pub(crate) mod stored;
+
 use std::fmt;
 
 use bytes::Bytes;
@@ -8,6 +10,7 @@ use serde::ser::{Serialize, Serializer};
 
 use crate::de::{ANY_VALUE, EXT_VARIANT};
 use crate::go_str::GoStr;
+use crate::rest::Verbatim;
 use crate::shared::share;
 
 /// Any value, as Go reads it without a target type: the small integer forms and the signed ones are [`Value::Int`], the unsigned
@@ -80,6 +83,9 @@ impl From<bool> for Value {
 
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Some(encoded) = self.encoded_part() {
+            return Verbatim::from_encoding(encoded.clone()).serialize(serializer);
+        }
         match self {
             Self::Nil => serializer.serialize_unit(),
             Self::Bool(v) => serializer.serialize_bool(*v),
@@ -102,7 +108,7 @@ impl<'de> Deserialize<'de> for Value {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(ValueVisitor)
         } else {
-            deserializer.deserialize_newtype_struct(ANY_VALUE, ValueVisitor)
+            stored::read(deserializer, |deserializer| deserializer.deserialize_newtype_struct(ANY_VALUE, ValueVisitor))
         }
     }
 }

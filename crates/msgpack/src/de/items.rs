@@ -5,6 +5,11 @@ use serde::de::{self, DeserializeSeed, Visitor};
 
 use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result};
 use crate::error::DecodeError;
+use crate::value::stored::is_decoding_stored;
+
+/// Size in bytes up to which an element of stored data does not count towards [`EXPANSION_BYTES_MAX`]: that of strings and untyped
+/// values, which Go may write in one byte. It writes a structure with all its fields.
+const STORED_FREE_BYTES: usize = 64;
 
 /// Remaining parts of a list, or of a map (keys and values counted).
 #[derive(Clone, Copy)]
@@ -39,7 +44,11 @@ impl<'de> Items<'_, 'de> {
         let start = self.de.r.at();
         let value = seed.deserialize(&mut *self.de)?;
         let free = EXPANSION_FREE.saturating_mul(self.de.r.at() - start);
-        self.de.expansion += size_of::<T::Value>().saturating_sub(free);
+        let excess = size_of::<T::Value>().saturating_sub(free);
+        if excess == 0 || (size_of::<T::Value>() <= STORED_FREE_BYTES && is_decoding_stored()) {
+            return Ok(value);
+        }
+        self.de.expansion += excess;
         if self.de.expansion > EXPANSION_BYTES_MAX { Err(DecodeError::TooSparse) } else { Ok(value) }
     }
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use proconsul_msgpack::Value;
 use proconsul_raft::{self as raft, Image, Output, StateMachine};
 use proconsul_router::ErrorChain;
 use proconsul_state::{
@@ -37,7 +38,10 @@ impl StoreMachine {
 
     /// Decodes the command that an entry holds or completes; `None`: there is none.
     fn decode(&self, entry: &raft::Entry) -> Result<Option<Entry>, String> {
-        let decode = |bytes: &[u8]| Entry::decode(bytes).map_err(|error| ErrorChain(&error).to_string());
+        // A committed entry is past refusing, so the limits for requests do not apply to it.
+        let decode = |bytes: &[u8]| {
+            Value::decoding_stored(|| Entry::decode(bytes)).map_err(|error| ErrorChain(&error).to_string())
+        };
         // Consul's log verifier keeps its sums in the extensions of its checkpoints.
         let verifier = u8::from(MessageType::LogVerifierCheckpoint) | IGNORE_UNKNOWN_TYPE_FLAG;
         if entry.kind != raft::Entry::COMMAND {
@@ -132,7 +136,11 @@ impl Image for StoreImage {
 mod tests {
     use bytes::Bytes;
     use proconsul_state::WatchSet;
-    use proconsul_structs::kvs::{DirEntry, KvOp, KvsRequest};
+    use proconsul_structs::{
+        catalog::RegisterRequest,
+        kvs::{DirEntry, KvOp, KvsRequest},
+        service::NodeService,
+    };
 
     use super::*;
     use crate::cluster::chunks::{CHUNK_BYTES, split};
@@ -174,6 +182,22 @@ mod tests {
         machine.apply(&entries([set(1), set(2)].map(|data| (data, Bytes::new())))).unwrap();
         machine.image().write(&mut bytes).unwrap();
         assert!(!String::from_utf8_lossy(&bytes).contains("proconsul."));
+    }
+
+    #[test]
+    fn a_committed_value_that_is_too_deep_for_a_request_is_applied_and_saved() {
+        let mut service = NodeService { id: "web".into(), service: "web".into(), ..NodeService::default() };
+        service.proxy.config = Some([("deep".into(), Value::from("here"))].into());
+        let request = RegisterRequest { node: "n".into(), service: Some(service), ..RegisterRequest::default() };
+        let mut data = Entry::Register(Box::new(request)).encode().unwrap();
+        let (at, lists) = (data.windows(5).position(|bytes| bytes == b"\xa4here").unwrap(), [0x91; 5000]);
+        data.splice(at..at, lists);
+        assert!(Entry::decode(&data).is_err());
+        let (machine, mut first, mut second) = (StoreMachine::new(Arc::default()), Vec::new(), Vec::new());
+        machine.apply(&entries([(data.into(), Bytes::new())])).unwrap();
+        machine.image().write(&mut first).unwrap();
+        machine.read(&mut &first[..]).unwrap().write(&mut second).unwrap();
+        assert!(first == second && first.windows(lists.len()).any(|bytes| bytes == lists));
     }
 
     #[test]

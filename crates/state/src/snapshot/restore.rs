@@ -1,7 +1,7 @@
 //! Converts records to tables.
 
 use bytes::Bytes;
-use proconsul_msgpack::DecodeError;
+use proconsul_msgpack::{DecodeError, Value};
 use proconsul_proto_public::pbresource::Resource;
 use proconsul_structs::raft::MessageType;
 use proconsul_structs::{peering, protobuf::ProtoMessage};
@@ -65,6 +65,11 @@ impl Restore {
     /// The bytes cannot be restored. The partial tables are useless.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.records.push(bytes);
+        // A snapshot holds what was committed, so the limits for requests do not apply to it.
+        Value::decoding_stored(|| self.restore_whole_records())
+    }
+
+    fn restore_whole_records(&mut self) -> Result<(), RestoreError> {
         while let Some(item) = self.records.next_any()? {
             match item {
                 AnyItem::Known(Item::Header { header, .. }) => self.snapshot.index = header.last_index,
