@@ -5,7 +5,7 @@
 mod decision; // the intention that decides on a connection
 pub mod legacy; // intentions with ids
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
 pub use decision::Decisions;
 use proconsul_msgpack::GoStr;
@@ -84,7 +84,10 @@ pub fn to_destination(at: &Tables, name: &GoStr, watches: &mut WatchSet) -> List
 /// Lists the intentions that cover a local source.
 pub fn from_source(at: &Tables, name: &GoStr, target: Target, watches: &mut WatchSet) -> Listed {
     unmigrated(at, watches, |old| covers(&old.source_ns, &old.source_name, name)).unwrap_or_else(|| {
-        let (index, entries) = at.config_entries_of_kind(KIND, watches);
+        let (index, mut entries) = at.intentions_with_source(name, watches);
+        let own: HashSet<_> = entries.iter().map(Arc::as_ptr).collect();
+        let (_, of_all) = at.intentions_with_source(WILDCARD.as_bytes(), watches);
+        entries.extend(of_all.into_iter().filter(|entry| !own.contains(&Arc::as_ptr(entry))));
         (index, from_source_among(at, &entries, name, target))
     })
 }

@@ -118,7 +118,7 @@ impl<M: Method<Request = ServiceSpecificRequest, Reply = IndexedServiceList> + '
         let mut survey = Survey { at, watches, index: 0 };
         let intentions = survey.read(|at, watches| intentions::from_source(at, service_name, self.target, watches));
         let decisions = Decisions::by_destination(&intentions, self.default_allow);
-        let names = allowed::among(allowed::callees(&mut survey, self.target), service_name, &decisions);
+        let names = allowed::among(allowed::callees(&mut survey, self.target, &decisions), service_name, &decisions);
         let mut services = names.into_iter().map(|name| ServiceName { name }).collect();
         let hidden = visible::service_list(rights, &mut services);
         let reply = IndexedServiceList { services: Some(services), query_meta: filtered(survey.index, hidden) };

@@ -81,6 +81,7 @@ pub struct Tables {
     gateways: CopyOnWrite<gateways::Gateways>,
     coordinates: CopyOnWrite<coordinates::CoordinateTable>,
     records: CopyOnWrite<records::RecordTables>,
+    dependents: CopyOnWrite<records::config_graph::Dependents>,
     queries: CopyOnWrite<records::prepared_queries::QueryLookup>,
     resources: CopyOnWrite<resources::ResourceTable>,
     chunking: CopyOnWrite<ChunkingState>,

@@ -42,6 +42,12 @@ impl<'a> Decisions<'a> {
         Self { first, default_allow }
     }
 
+    /// Names that have an intention, in any order, if no other name is allowed, whatever its HTTP requests are.
+    pub fn only_candidates(&self) -> Option<impl Iterator<Item = &'a [u8]>> {
+        let allows_others = self.decide(&WILDCARD.into(), true).allowed;
+        (!allows_others).then(|| self.first.keys().copied())
+    }
+
     /// Decides on the connection with `name`. `allow_permissions` is the decision where it depends on the HTTP request.
     pub fn decide(&self, name: &GoStr, allow_permissions: bool) -> IntentionDecisionSummary {
         let default_allow = self.default_allow;

@@ -8,15 +8,25 @@ use proconsul_structs::service::ServiceKind;
 
 use super::Survey;
 
-/// Names that a transparent proxy could call. A virtual address counts as a service: a resolver alone may stand behind it.
-pub(super) fn callees(survey: &mut Survey<'_>, target: Target) -> BTreeSet<GoStr> {
-    if target == Target::Destination {
-        return names_of(survey, &[ServiceKind::Destination]);
+/// Names that a transparent proxy could call. A virtual address counts as a service: a resolver alone may stand behind it. Names that
+/// `decisions` are sure to deny may be left out.
+pub(super) fn callees(survey: &mut Survey<'_>, target: Target, decisions: &Decisions<'_>) -> BTreeSet<GoStr> {
+    let (at, has_addresses) = (survey.at, target == Target::Service);
+    let kind = if has_addresses { ServiceKind::Typical } else { ServiceKind::Destination };
+    if has_addresses {
+        survey.watches.add(|| Watch::Records(RecordTable::VirtualIps));
+        survey.note((at.indexes.virtual_ips, ()));
     }
-    let mut names = names_of(survey, &[ServiceKind::Typical]);
-    survey.watches.add(|| Watch::Records(RecordTable::VirtualIps));
-    let addresses = survey.note((survey.at.indexes.virtual_ips, survey.at.all_virtual_ips()));
-    names.extend(addresses.map(|address| address.service.service_name.name));
+    if let Some(candidates) = decisions.only_candidates() {
+        survey.read(|at, watches| (at.watch_names_of_kind(&kind, watches), ()));
+        let exists =
+            |name: &GoStr| at.is_name_of_kind(&kind, name) || (has_addresses && at.has_virtual_ip_in_any_peer(name));
+        return candidates.map(GoStr::from).filter(exists).collect();
+    }
+    let mut names = names_of(survey, &[kind]);
+    if has_addresses {
+        names.extend(at.all_virtual_ips().map(|address| address.service.service_name.name));
+    }
     names
 }
 

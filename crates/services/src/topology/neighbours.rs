@@ -50,7 +50,8 @@ fn upstreams(survey: &mut Survey<'_>, name: &GoStr, subject: &Subject, default_a
     registered.extend(subject.routed.iter().cloned());
     let intentions = survey.read(|at, watches| intentions::from_source(at, name, Target::Service, watches));
     let decisions = Decisions::by_destination(&intentions, default_allow);
-    let callees = if subject.calls_freely { allowed::callees(survey, Target::Service) } else { BTreeSet::new() };
+    let callees =
+        if subject.calls_freely { allowed::callees(survey, Target::Service, &decisions) } else { BTreeSet::new() };
     let mut side = Side::read(survey, &registered, &allowed::among(callees, name, &decisions), &decisions);
     if !subject.calls_freely {
         side.instances.retain(|one| one.service.as_deref().is_some_and(|it| registered.contains(stands_for(it))));

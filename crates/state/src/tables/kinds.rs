@@ -45,6 +45,17 @@ impl Tables {
         (self.indexes.kind_names(&index_word(kind)), names)
     }
 
+    /// True if [`names_of_kind`](Self::names_of_kind) lists this name in this spelling.
+    pub fn is_name_of_kind(&self, kind: &ServiceKind, name: &GoStr) -> bool {
+        self.spelling_of(kind, name).is_some_and(|listed| listed == *name)
+    }
+
+    /// Watches what [`names_of_kind`](Self::names_of_kind) watches, and returns its index without its names.
+    pub fn watch_names_of_kind(&self, kind: &ServiceKind, watches: &mut WatchSet) -> u64 {
+        watches.add(|| Watch::kind_names(&GoStr::from(kind)));
+        self.indexes.kind_names(&index_word(kind))
+    }
+
     /// Spelling of a name in the list of a kind; `None` if it is not there.
     pub(super) fn spelling_of(&self, kind: &ServiceKind, name: &[u8]) -> Option<GoStr> {
         self.kind_names.0.get(&compose(&[&GoStr::from(kind), name])).map(|row| row.name.clone())

@@ -95,6 +95,20 @@ impl Tables {
         self.virtual_ips.assigned.get(&of_peer(peer, [service])).map(|row| address(row.offset))
     }
 
+    /// True if a service with this name in this spelling has a virtual address, in this cluster or imported from any peer.
+    pub fn has_virtual_ip_in_any_peer(&self, service: &GoStr) -> bool {
+        let assigned = &self.virtual_ips.assigned;
+        let first_of_next_peer = |row: &&Arc<VirtualIp>| {
+            // The two zeros that end the peer's name become the smallest end that sorts behind all of its rows.
+            let mut behind = of_peer(Peer::named(&row.service.peer), []);
+            *behind.last_mut()? = 1;
+            assigned.values_behind(&behind).next()
+        };
+        std::iter::successors(assigned.values().next(), first_of_next_peer)
+            .filter_map(|first| assigned.get(&of_peer(Peer::named(&first.service.peer), [service])))
+            .any(|row| row.service.service_name.name == *service)
+    }
+
     /// The manual addresses of a mesh service.
     pub fn virtual_ips_by_hand(&self, peer: Peer<'_>, service: &[u8]) -> Vec<GoStr> {
         let row = self.virtual_ips.assigned.get(&of_peer(peer, [service]));
@@ -238,7 +252,8 @@ pub(super) fn as_saved(offset: u32) -> IpBytes {
 fn offset(saved: &IpBytes) -> Option<u32> {
     match saved.addr()? {
         IpAddr::V4(address) => Some(address.to_bits()).filter(|offset| *offset < VIRTUAL_IP_OFFSET_END),
-        IpAddr::V6(_) => None,
+        // A dual-stack server of a later version may save it as an IPv6 address.
+        IpAddr::V6(address) => u32::try_from(address.to_bits()).ok().filter(|offset| *offset < VIRTUAL_IP_OFFSET_END),
     }
 }
 

@@ -70,7 +70,7 @@ impl Transaction<'_> {
         if let ConfigEntry::ProxyDefaults(new) = &mut entry {
             Arc::make_mut(&mut new.0).protocol = protocol_in(&new.config);
         }
-        config_graph::check(&self.tables.records, &Proposal::write(&entry))?;
+        config_graph::check(self.tables, &Proposal::write(&entry))?;
         self.config_entry_has_virtual_ip(&entry)?;
         let stored = self.store_record(entry.clone());
         stored.map_err(|_| refused("failed inserting config entry: object missing primary index"))?;
@@ -80,6 +80,8 @@ impl Transaction<'_> {
     /// Updates everything that depends on an entry, after it was stored or removed.
     fn config_entry_changed(&mut self, old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Result<(), WireText> {
         let Some(any) = new.or(old) else { return Ok(()) };
+        self.tables.index_config_entry(old, new);
+        self.tables.recheck_intentions(Some(any));
         if any.kind() == ConfigEntryKind::ServiceDefaults {
             self.settings_of_service_changed(old, any.name());
         }
@@ -90,7 +92,7 @@ impl Transaction<'_> {
     pub(super) fn delete_config_entry(&mut self, like: &ConfigEntry) -> Result<(), WireText> {
         let Ok(key) = like.key() else { return Ok(()) };
         if self.tables.records.config_entries.contains(&key) {
-            config_graph::check(&self.tables.records, &Proposal::removal(like))?;
+            config_graph::check(self.tables, &Proposal::removal(like))?;
         }
         let Some(old) = self.remove_record::<ConfigEntry>(key) else { return Ok(()) };
         self.config_entry_changed(Some(&old), None)?;
@@ -127,7 +129,9 @@ impl Tables {
         }
         let (index, name) = (Record::raft_index(&entry).modify_index, entry.name().clone());
         let is_destination = matches!(&entry, ConfigEntry::ServiceDefaults(entry) if entry.destination.is_some());
-        self.restore_record(entry)?;
+        let replaced = self.records.get::<ConfigEntry>(&entry.key()?).cloned();
+        self.restore_record(entry.clone())?;
+        self.index_config_entry(replaced.as_deref(), Some(&entry));
         if is_destination {
             // Changes noted here are discarded: nothing watches tables during a restore.
             Transaction::new(index, self).add_kind_name(&ServiceKind::Destination, &name);

@@ -10,6 +10,7 @@
 mod affected; // chains, listeners and intentions that a change may break
 mod chain; // walk of one discovery chain
 mod compile; // a walked chain as proxies get it
+mod dependents; // entries by the services that they name
 mod endpoints; // compiled resolvers and targets
 mod exports; // rules for services that peers may call
 mod overrides; // settings of one caller, and their hash
@@ -24,9 +25,11 @@ mod view; // entries before and after a change
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind};
 
 use super::refusal::Verdict;
-use super::{RecordTables, refused};
+use super::refused;
+use crate::Tables;
 use affected::Affected;
 pub use chain::is_http;
+pub(in crate::tables) use dependents::Dependents;
 pub use read::ChainRead;
 pub use splits::SPLITS_BYTES_MAX;
 pub(super) use view::Proposal;
@@ -40,8 +43,8 @@ const GLOBAL: &str = "global";
 const DEFAULT: &str = "default";
 
 /// Checks a change against the tables before it.
-pub(super) fn check(records: &RecordTables, proposal: &Proposal<'_>) -> Verdict {
-    let view = View::after(records, proposal);
+pub(super) fn check(tables: &Tables, proposal: &Proposal<'_>) -> Verdict {
+    let view = View::after(&tables.records, proposal);
     match &proposal.kind {
         ConfigEntryKind::Mesh | ConfigEntryKind::Unknown(_) => Ok(()),
         ConfigEntryKind::ProxyDefaults if proposal.name != GLOBAL => Ok(()),
@@ -52,7 +55,7 @@ pub(super) fn check(records: &RecordTables, proposal: &Proposal<'_>) -> Verdict 
         _ => {
             references::check(view, proposal)?;
             let writes_ingress = matches!(proposal.new, Some(ConfigEntry::IngressGateway(_)));
-            Affected::by(view, proposal).check(view, writes_ingress)
+            Affected::by(view, &tables.dependents, proposal).check(view, writes_ingress)
         }
     }
 }

@@ -164,7 +164,7 @@ impl Tables {
         }
     }
 
-    /// Derives the indexes that the file did not have, once all of it was read.
+    /// Derives the indexes that the file did not have, secondary ones included, once all of it was read.
     pub(crate) fn derive_indexes(&mut self) {
         let indexes = &mut self.indexes;
         for (name, field, derive) in DERIVED {
@@ -173,6 +173,7 @@ impl Tables {
             *field(indexes) = index;
         }
         self.restore_gateway_claims();
+        self.recheck_intentions(None);
     }
 
     /// Sets the indexes that Consul has no record of to the values that a restore derives, so that a snapshot need not hold them.

@@ -5,6 +5,7 @@ use super::*;
 use crate::Snapshot;
 use crate::snapshot::tests::{restored, saved};
 use proconsul_structs::config_entry::*;
+use proconsul_structs::intention::{IntentionPermission, SourceIntention};
 
 fn upsert(entry: ConfigEntry) -> Entry {
     configured(ConfigEntryOp::Upsert, entry)
@@ -105,4 +106,52 @@ fn a_deep_chain_with_countless_paths_needs_little_stack_and_time() {
     let mut world = holding((1..2 * DEPTH).map(link).chain([all_http()]));
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || world.outcome(&upsert(link(0))));
     assert_eq!(thread.unwrap().join().unwrap(), Outcome::Bool(true));
+}
+
+fn with_permissions(name: &str, source: &str) -> ConfigEntry {
+    let permissions = Some(vec![IntentionPermission::default()]);
+    let sources = Some(vec![SourceIntention { name: text(source), permissions, ..Default::default() }]);
+    ServiceIntentions { name: text(name), sources, ..Default::default() }.into()
+}
+
+#[test]
+fn a_write_is_checked_against_the_intentions_of_chains_that_reach_it_from_afar() {
+    let mut world = World::default();
+    for entry in [all_http(), redirects("b", "c"), redirects("a", "b"), with_permissions("a", "x")] {
+        world.done(&upsert(entry));
+    }
+    assert!(world.refused(&upsert(speaks("c", "tcp"))).starts_with("discovery chain \"a\" uses inconsistent"));
+}
+
+#[test]
+fn intentions_that_no_longer_fit_their_service_fail_unrelated_writes_until_they_fit_again() {
+    let mut world = World::default();
+    // The checks see a write only in its own letter case, the tables in any.
+    for entry in [speaks("a", "http"), with_permissions("a", "x"), speaks("A", "tcp")] {
+        world.done(&upsert(entry));
+    }
+    let snapshot = Snapshot { index: world.index, tables: world.tables.clone() };
+    for tables in [restored(&saved(&snapshot)).unwrap().tables, snapshot.tables] {
+        let mut world = World { tables, ..world.clone() };
+        assert!(
+            world.refused(&upsert(speaks("other", "tcp"))).ends_with("incompatible with L7 intentions permissions")
+        );
+        world.done(&upsert(speaks("a", "http")));
+        world.done(&upsert(speaks("other", "tcp")));
+    }
+}
+
+#[test]
+fn intentions_are_found_by_their_current_sources() {
+    let mut world = World::default();
+    let destinations = |world: &World, source: &[u8]| {
+        let (_, entries) = world.tables.intentions_with_source(source, &mut WatchSet::off());
+        entries.iter().map(|entry| entry.name().to_string()).collect::<String>()
+    };
+    world.done(&upsert(all_http()));
+    for (name, source) in [("c", "x"), ("a", "X"), ("b", "x"), ("d", "x"), ("B", "y")] {
+        world.done(&upsert(with_permissions(name, source)));
+    }
+    world.done(&remove(with_permissions("d", "")));
+    assert_eq!([destinations(&world, b"x"), destinations(&world, b"y")], ["ac", "B"]);
 }

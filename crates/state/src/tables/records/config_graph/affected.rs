@@ -6,6 +6,8 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind, IngressListener, ServiceIntentions};
 
 use super::chain::{Chain, is_http};
+use super::dependents::Dependents;
+use super::exports::Exported;
 use super::scope::links;
 use super::view::{Proposal, View};
 use super::{WILDCARD, exports};
@@ -26,20 +28,26 @@ struct Traffic {
 }
 
 impl<'a> Affected<'a> {
-    /// Selects as Consul does: only entries that name the changed one directly, but all intentions.
-    pub(super) fn by(view: View<'a>, proposal: &Proposal<'a>) -> Self {
+    /// Selects as Consul does: only entries that name the changed one directly, but all intentions. Of these it leaves out those that
+    /// are sure to pass, because their stored chain is sound and does not see the changed entry.
+    pub(super) fn by(view: View<'a>, dependents: &'a Dependents, proposal: &Proposal<'a>) -> Self {
         use ConfigEntryKind::{IngressGateway, ProxyDefaults, ServiceIntentions};
         let mut affected = Self::default();
-        let senders = view.stored_chain_entries().chain(view.stored(IngressGateway));
         match proposal.kind {
             IngressGateway | ServiceIntentions => affected.add(proposal.new),
-            ProxyDefaults => affected.add(senders.chain(view.stored(ServiceIntentions))),
+            ProxyDefaults => {
+                let senders = view.stored_chain_entries().chain(view.stored(IngressGateway));
+                affected.add(senders.chain(view.stored(ServiceIntentions)));
+            }
             _ => {
                 affected.chains.insert(proposal.name);
+                let senders = dependents.senders_to(proposal.name).map(|entry| &**entry);
                 affected.add(senders.filter(|entry| links(entry).contains(&proposal.name)));
                 // The service's own intentions come first, so that a refusal names them.
                 affected.add(view.get(&ServiceIntentions, proposal.name));
-                affected.add(view.stored(ServiceIntentions));
+                let mut doubtful = dependents.reaching(proposal.name);
+                doubtful.extend(dependents.unsound());
+                affected.add(doubtful.iter().filter_map(|name| view.get(&ServiceIntentions, name)));
             }
         }
         affected
@@ -63,7 +71,10 @@ impl<'a> Affected<'a> {
 
     /// Checks the chains, then the entries that depend on their protocols.
     pub(super) fn check(&self, view: View<'a>, writes_ingress: bool) -> Verdict {
-        let exported = exports::exported(view);
+        self.check_with(view, &Exported::of(view), writes_ingress)
+    }
+
+    fn check_with(&self, view: View<'a>, exported: &Exported<'_>, writes_ingress: bool) -> Verdict {
         let mut traffic = BTreeMap::new();
         for &service in &self.chains {
             let chain = Chain::of(view, service)?;
@@ -80,6 +91,13 @@ impl<'a> Affected<'a> {
         self.listeners.iter().try_for_each(|listener| check_listener(listener, writes_ingress, &traffic))?;
         self.intentions.iter().try_for_each(|intentions| check_intentions(intentions, &traffic))
     }
+}
+
+/// True if the chain of a `service-intentions` entry passes the checks, and fits the entry's permissions.
+pub(super) fn is_sound<'a>(view: View<'a>, exported: &Exported<'_>, intentions: &'a ConfigEntry) -> bool {
+    let mut affected = Affected::default();
+    affected.add([intentions]);
+    affected.check_with(view, exported, false).is_ok()
 }
 
 /// Checks that a listener's services have its protocol. A stored TCP listener tolerates any, until requests are routed or split.

@@ -14,25 +14,45 @@ use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 use crate::tables::records::refused;
 
 /// Services that are exported to any peer.
-pub(super) fn exported(view: View<'_>) -> BTreeSet<&GoStr> {
-    let Some(entry) = find!(view, ExportedServices, DEFAULT.as_bytes()) else { return BTreeSet::new() };
-    let to_peers =
-        entry.services.iter().flatten().filter(|it| it.consumers.iter().flatten().any(|by| !by.peer.is_empty()));
-    let mut names: BTreeSet<&GoStr> = to_peers.map(|service| &service.name).collect();
-    if names.iter().any(|name| *name == WILDCARD) {
-        names.retain(|name| *name != WILDCARD);
-        // The wildcard stands for all chains. Consul counts the name of a write among them and that of a removal not, whatever
-        // the kind of the entry is.
-        let proposed = view.proposal.map(|proposal| proposal.name);
-        names.extend(view.stored_chain_entries().map(ConfigEntry::name).filter(|name| Some(*name) != proposed));
-        names.extend(view.proposal.and_then(|proposal| proposal.new).map(ConfigEntry::name));
+pub(super) struct Exported<'a> {
+    view: View<'a>,
+    listed: BTreeSet<&'a GoStr>,
+    has_wildcard: bool,
+}
+
+impl<'a> Exported<'a> {
+    pub(super) fn of(view: View<'a>) -> Self {
+        let services = find!(view, ExportedServices, DEFAULT.as_bytes()).and_then(|entry| entry.services.as_ref());
+        let to_peers =
+            services.into_iter().flatten().filter(|it| it.consumers.iter().flatten().any(|by| !by.peer.is_empty()));
+        let mut listed: BTreeSet<&GoStr> = to_peers.map(|service| &service.name).collect();
+        let has_wildcard = listed.remove(&GoStr::from(WILDCARD));
+        Self { view, listed, has_wildcard }
     }
-    names
+
+    /// The wildcard stands for all chains. Consul counts the name of a write among them and that of a removal not, whatever the kind
+    /// of the entry is.
+    pub(super) fn contains(&self, service: &GoStr) -> bool {
+        use ConfigEntryKind::{ServiceResolver, ServiceRouter, ServiceSplitter};
+        let has_entry =
+            |kind: &ConfigEntryKind| self.view.get(kind, service).is_some_and(|entry| entry.name() == service);
+        let is_chain = || match self.view.proposal {
+            Some(proposal) if proposal.name == service => proposal.new.is_some(),
+            _ => [ServiceRouter, ServiceSplitter, ServiceResolver].iter().any(has_entry),
+        };
+        self.listed.contains(service) || (self.has_wildcard && is_chain())
+    }
+
+    fn all(&self) -> BTreeSet<&'a GoStr> {
+        let proposed = self.view.proposal.map(|proposal| proposal.name);
+        let chains = self.view.stored_chain_entries().map(ConfigEntry::name).chain(proposed);
+        chains.filter(|name| self.contains(name)).chain(self.listed.iter().copied()).collect()
+    }
 }
 
 /// Checks a new list of exports.
 pub(super) fn check_all(view: View<'_>) -> Verdict {
-    exported(view).into_iter().try_for_each(|service| check_local(&Scope::of(view, service)))
+    Exported::of(view).all().into_iter().try_for_each(|service| check_local(&Scope::of(view, service)))
 }
 
 /// Checks the new chain of an exported service. Without HTTP a peer verifies the certificate of the target itself, so the chain

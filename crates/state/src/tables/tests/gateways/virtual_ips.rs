@@ -121,6 +121,19 @@ fn outdated_claims_in_a_snapshot_of_consul_are_dropped() {
 }
 
 #[test]
+fn a_name_with_an_address_is_found_in_every_peer() {
+    let imported = |peer: &str, name: &str| {
+        let Entry::Register(request) = native(name) else { unreachable!() };
+        register(RegisterRequest { peer_name: text(peer), ..*request })
+    };
+    let world =
+        after([("", "a"), ("", "z"), ("p", "b"), ("p\0", "c"), ("pp", "d")].map(|(peer, name)| imported(peer, name)));
+    for (name, has) in [("a", true), ("b", true), ("c", true), ("d", true), ("D", false), ("e", false)] {
+        assert_eq!(world.tables.has_virtual_ip_in_any_peer(&text(name)), has, "{name}");
+    }
+}
+
+#[test]
 fn a_cluster_keeps_an_instance_whose_check_spells_its_id_differently() {
     let history = || [instance("web"), register(with_check(node("n"), "c", "WEB", "passing"))];
     let mut world = after([autopilot()].into_iter().chain(history()));
