@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::{
     Stream,
-    wire::{Decoder, Request, encode_reply},
+    wire::{Decoder, encode_reply, extended::Addressed},
 };
 
 /// Longest time in which a peer neither sends the rest of a message nor takes ours.
@@ -32,7 +32,7 @@ impl Connection {
     }
 
     /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
-    pub(crate) async fn request(&mut self) -> io::Result<Option<Request>> {
+    pub(crate) async fn request(&mut self) -> io::Result<Option<Addressed>> {
         if self.decoder.buffer.is_empty() {
             match self.fill().await {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -40,7 +40,7 @@ impl Connection {
             }
         }
         loop {
-            if let Some(request) = self.decoder.request().map_err(invalid)? {
+            if let Some(request) = Addressed::decode(&mut self.decoder).map_err(invalid)? {
                 return Ok(Some(request));
             }
             timeout(STALL_MAX, self.fill()).await??;
@@ -62,9 +62,9 @@ impl Connection {
         Ok(self.decoder.raw(length))
     }
 
-    pub(crate) async fn send(&mut self, request: &Request) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, request: impl Into<Addressed>) -> io::Result<()> {
         self.out.clear();
-        request.encode(&mut self.out).map_err(invalid)?;
+        request.into().encode(&mut self.out).map_err(invalid)?;
         write(&mut self.stream, &self.out).await
     }
 

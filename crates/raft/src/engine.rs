@@ -16,7 +16,7 @@ pub(crate) use self::{
     applier::snapshot_of,
     types::{Id, Payload, Responder, Types, Vote, log_id, membership, position},
 };
-use crate::node::Node;
+use crate::{PROPOSALS_MAX, node::Node};
 
 /// The consensus engine.
 pub(crate) type Engine = openraft::Raft<Types, Adapter>;
@@ -45,6 +45,8 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: node.options.trailing_logs,
+        // Each commit is one command for the state machine, and the engine would wait for room.
+        state_machine_channel_size: Some(PROPOSALS_MAX as u64 * 2),
         max_payload_entries: BATCH_ENTRIES_MAX,
         backoff: format!("{}ms", node.timing.step.as_millis().max(1)),
         ..Config::default()

@@ -42,7 +42,7 @@ pub use error::Error;
 pub use machine::{Image, Output, StateMachine};
 #[cfg(feature = "engine")]
 pub use node::{ENTRY_BYTES_MAX, StartError};
-pub use options::Options;
+pub use options::{Options, TaskWrapper};
 #[cfg(feature = "engine")]
 pub use raft::Raft;
 pub use status::{FollowerProgress, Progress, Role, View};

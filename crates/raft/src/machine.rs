@@ -14,6 +14,24 @@ pub trait StateMachine: Send + Sync + 'static {
     /// An entry cannot be applied; the text names it. The server stops.
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Output>, String>;
 
+    /// As [`apply`](Self::apply), but only the entries for which `awaited` is true have a proposer on this server. The outputs of
+    /// the others are dropped unread, so they need not be kept, nor made.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply).
+    fn apply_awaited(&self, entries: &[Entry], awaited: &[bool]) -> Result<Vec<Output>, String> {
+        let _all_are_kept = awaited;
+        self.apply(entries)
+    }
+
+    /// Runs a job that applies entries. The next job comes only when this one has ended; committed entries wait in the log.
+    ///
+    /// By default the job runs at once, on the server's runtime. A machine whose entries can take long runs it on another
+    /// thread, so that heartbeats, votes and commits do not wait for it.
+    fn schedule(&self, job: Box<dyn FnOnce() + Send>) {
+        job();
+    }
+
     /// Returns the state after the last applied entry. The next entry waits for this call.
     fn image(&self) -> Arc<dyn Image>;
 

@@ -1,4 +1,5 @@
 //! A running server: its state, and the tasks around the engine.
+mod applying; // entries and snapshots on their way into the state machine
 mod elections; // timeouts, pre-votes, steps down
 mod follower; // requests of other servers
 mod leader; // heartbeats, changes of servers, transfers
@@ -7,12 +8,15 @@ mod metrics; // handles of metrics
 mod peer; // requests to another server
 mod proposals; // entries on their way into the log
 mod replica; // a follower's log, as its leader knows it
+mod rollback; // abandoning a restore or recovery that the cluster did not take
 mod snapshot_transfer; // snapshots between servers
 mod snapshots; // snapshots of the own state, and restores
 mod start; // recovery from disk
+mod strangers; // leaders that are not known as voters
 
 use std::{
     io,
+    panic::AssertUnwindSafe,
     pin::pin,
     sync::{
         Arc,
@@ -20,6 +24,7 @@ use std::{
     },
 };
 
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     runtime::Handle,
@@ -28,6 +33,7 @@ use tokio::{
 };
 
 use self::{
+    applying::HeldBack,
     log_io::LogIo,
     metrics::{Metrics, elapsed_ms},
     proposals::Proposal,
@@ -35,14 +41,16 @@ use self::{
 pub(crate) use self::{log_io::Operation, peer::Peer, replica::Replica};
 pub use self::{proposals::ENTRY_BYTES_MAX, start::StartError};
 use crate::{
-    Connect, Entry, Error, Image, Options, Output, Role, StateMachine, View,
+    Connect, Error, Image, Options, Role, StateMachine, View,
     engine::Engine,
     latch::Latch,
     state::State,
-    storage::{Disk, SnapshotMeta, Snapshots},
+    storage::{Disk, Snapshots},
     timing::Timing,
     wire::Header,
 };
+
+const PANICKED: &str = "a task of Raft has panicked; start the server again, and please report the panic in its log";
 
 /// Parts that the tasks of a server share.
 pub(crate) struct Node {
@@ -54,8 +62,8 @@ pub(crate) struct Node {
     connect: Arc<dyn Connect>,
     machine: Arc<dyn StateMachine>,
     runtime: Handle,
-    /// `None` before the start and after the stop.
-    engine: Mutex<Option<Engine>>,
+    /// `None` before the start, during a rollback, and after the stop. The latch ends the task that watches the engine.
+    engine: Mutex<Option<(Engine, Latch)>>,
     state: Mutex<State>,
     /// Wakes all that wait for a condition of the state.
     changed: Notify,
@@ -64,8 +72,12 @@ pub(crate) struct Node {
     started: Instant,
     /// End of the leader's lease in microseconds since the start; 0: it has none. Every read looks at it, without a lock.
     lease_end: AtomicU64,
-    /// Held while the state machine changes, so that an image belongs to one index.
-    applying: Mutex<()>,
+    /// Locked while the state machine changes, so that an image belongs to one index.
+    applying: Arc<AsyncMutex<HeldBack>>,
+    /// The state before the first entry.
+    empty: Arc<dyn Image>,
+    /// Time of the last warning about a stranger.
+    stranger_logged: Mutex<Option<Instant>>,
     /// Held from the decision on a new term or leader until the engine has it.
     ballot: AsyncMutex<()>,
     /// Held by a change of servers, a transfer or a restore.
@@ -99,7 +111,8 @@ impl Node {
         let result = change(&mut state);
         let lease_end = match state.confirmed_at().filter(|_| state.is_serving()) {
             Some(_) if state.is_alone() => u64::MAX,
-            Some(confirmed) => self.micros(confirmed + self.timing.lease),
+            Some(_) => state.tenure.as_ref().and_then(|tenure| tenure.lease_end).map_or(0, |end| self.micros(end)),
+            None if state.is_read_only() => u64::MAX,
             None => 0,
         };
         self.lease_end.store(lease_end, SeqCst);
@@ -152,17 +165,24 @@ impl Node {
     }
 
     fn engine(&self) -> Result<Engine, Error> {
-        self.engine.lock().clone().ok_or(Error::Shutdown)
+        self.engine.lock().as_ref().map(|(engine, _)| engine.clone()).ok_or(Error::Shutdown)
     }
 
-    /// Runs a task until the server stops.
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let (stopped, task) = (self.stopped.clone(), Box::pin(task));
-        self.runtime.spawn(async move { stopped.until(task).await });
+    /// Runs a task until the server stops. A panic in it stops the server, which would otherwise look alive without the task.
+    fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let (node, mut task) = (Arc::clone(self), Box::pin(task) as BoxFuture<'static, ()>);
+        if let Some(wrapper) = &self.options.task_wrapper {
+            task = wrapper.wrap(task);
+        }
+        self.runtime.spawn(async move {
+            if let Some(Err(_)) = node.stopped.until(AssertUnwindSafe(task).catch_unwind()).await {
+                node.stop(Some(PANICKED.to_owned()));
+            }
+        });
     }
 
     /// Runs `work` to its end on the server's own runtime, also if the caller goes.
-    pub(crate) fn detach<T, F>(&self, work: F) -> impl Future<Output = Result<T, Error>> + use<T, F>
+    pub(crate) fn detach<T, F>(self: &Arc<Self>, work: F) -> impl Future<Output = Result<T, Error>> + use<T, F>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
@@ -171,36 +191,6 @@ impl Node {
         let (done, result) = oneshot::channel();
         self.spawn(async move { drop(done.send(work.await)) });
         async move { result.await.unwrap_or(Err(cut_short)) }
-    }
-
-    /// Applies committed entries. One that cannot be applied stops the server.
-    pub(crate) fn apply(&self, entries: &[Entry]) -> io::Result<Vec<Output>> {
-        let Some(last) = entries.last() else { return Ok(Vec::new()) };
-        let (_applying, began) = (self.applying.lock(), Instant::now());
-        if self.stopped.is_set() {
-            return Err(Error::Shutdown.into());
-        }
-        let known = [Entry::COMMAND, Entry::NOOP, Entry::BARRIER, Entry::CONFIGURATION];
-        let applied = match entries.iter().find(|entry| !known.contains(&entry.kind)) {
-            Some(Entry { index, kind, .. }) => Err(format!(
-                "the log entry at index {index} is of Raft's type {kind}, which this version cannot apply; run a version that can"
-            )),
-            None => self.machine.apply(entries),
-        };
-        let outputs = applied.map_err(|reason| self.fail(io::Error::other(reason)))?;
-        self.update(|state| state.set_applied(last.position()));
-        self.metrics.apply_time.record(elapsed_ms(began));
-        Ok(outputs)
-    }
-
-    /// Replaces the state by the content of a snapshot that is on disk.
-    pub(crate) fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
-        let _applying = self.applying.lock();
-        let old = self.machine.image();
-        self.machine.replace(meta.last.index, image);
-        self.update(|state| state.set_installed(meta));
-        // Freeing a large state takes longer than heartbeats may wait.
-        self.disk.offload(Box::new(move || drop(old)));
     }
 
     /// Stops the server for an error after which it cannot vouch for its data.

@@ -1,5 +1,7 @@
 //! Settings of a server.
-use std::{path::PathBuf, time::Duration};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
 
 /// Settings of a server. Defaults are those of Consul with `raft_multiplier = 1`.
 #[derive(Clone, Debug)]
@@ -12,7 +14,7 @@ pub struct Options {
     /// Directory of log, vote and snapshots: `data_dir/raft`.
     pub directory: PathBuf,
     /// Silence of the leader after which a follower may stand for election. Heartbeats go out ten times in it, and a leader
-    /// that no quorum answers for half of it stops leading.
+    /// that no quorum answers for half of it stops leading. Servers of one cluster may differ in it.
     pub heartbeat_timeout: Duration,
     /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.
     pub pre_vote: bool,
@@ -28,6 +30,32 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Seed of the random parts of timeouts.
     pub seed: u64,
+    /// Wraps each task that the server spawns for itself, to instrument or to suspend it. The engine's own tasks are not wrapped.
+    pub task_wrapper: Option<TaskWrapper>,
+}
+
+type Task = BoxFuture<'static, ()>;
+
+/// A function from a task to the task that runs in its place: [`Options::task_wrapper`].
+#[derive(Clone)]
+pub struct TaskWrapper(Arc<dyn Fn(Task) -> Task + Send + Sync>);
+
+impl TaskWrapper {
+    /// Creates a wrapper. The task that it returns must poll the given one to its end.
+    pub fn new(wrap: impl Fn(Task) -> Task + Send + Sync + 'static) -> Self {
+        Self(Arc::new(wrap))
+    }
+
+    /// Returns the task that runs in the place of `task`.
+    pub fn wrap(&self, task: Task) -> Task {
+        self.0(task)
+    }
+}
+
+impl fmt::Debug for TaskWrapper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TaskWrapper")
+    }
 }
 
 impl Options {
@@ -45,6 +73,7 @@ impl Options {
             cache_bytes: 16 << 20,
             segment_bytes: 16 << 20,
             seed: fastrand::u64(..),
+            task_wrapper: None,
         }
     }
 }

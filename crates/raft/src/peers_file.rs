@@ -1,26 +1,30 @@
 //! `peers.json`: an operator's list of the servers that are left after a quorum was lost.
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use crate::{Configuration, Server};
 
 /// Name of the file in Raft's directory.
 pub(crate) const NAME: &str = "peers.json";
 
-/// Go reads keys in any case.
 #[derive(Deserialize)]
 struct Listed {
-    #[serde(alias = "ID", alias = "Id")]
     id: String,
-    #[serde(alias = "Address")]
     address: String,
     #[serde(default)]
     non_voter: bool,
 }
 
-/// Reads the file's content. The error says what is wrong with it.
+/// Reads the file's content as Go does: keys in any letter case, `null` as a missing value, and nothing after the list. The error
+/// says what is wrong with the content.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Configuration, String> {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let listed: Vec<Listed> = serde_json::from_slice(bytes).map_err(|error| {
+    let read = |object: Map<String, Value>| {
+        let given = object.into_iter().filter(|(_, value)| !value.is_null());
+        serde_json::from_value::<Listed>(given.map(|(key, value)| (key.to_lowercase(), value)).collect())
+    };
+    let objects = Vec::<Map<String, Value>>::deserialize(&mut serde_json::Deserializer::from_slice(bytes));
+    let listed: Vec<_> = objects.and_then(|objects| objects.into_iter().map(read).collect()).map_err(|error| {
         format!(r#"{error}; it must be a list like [{{"id": "NODE-ID", "address": "IP:8300", "non_voter": false}}]"#)
     })?;
     let server = |Listed { id, address, non_voter }| Server { id, address, voter: !non_voter };

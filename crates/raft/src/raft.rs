@@ -78,13 +78,14 @@ impl Raft {
         Progress {
             last: state.tail.last(),
             committed: state.committed.index,
-            applied: state.applied,
+            applied: if state.visible.index < state.applied.index { state.visible } else { state.applied },
             snapshot: state.snapshot_position(),
             followers: followers.collect(),
         }
     }
 
-    /// True if this server leads, has applied all that earlier leaders committed, and holds its lease at this moment.
+    /// True if this server leads, has applied all that earlier leaders committed, and holds its lease at this moment. The
+    /// only voter also leads while a full disk keeps it from beginning a term: it serves reads, and refuses commands.
     pub fn leads(&self) -> bool {
         self.0.leads()
     }
@@ -102,7 +103,7 @@ impl Raft {
     /// may be empty, or older than what this server has answered before.
     pub fn has_caught_up(&self) -> bool {
         let state = self.0.state();
-        state.catch_up_to.is_some_and(|index| state.applied.index >= index)
+        state.catch_up_to.is_some_and(|index| state.visible.index >= index)
     }
 
     /// Appends a command. It is queued by this call, so commands keep the order of their calls. The future is ready when the command
@@ -133,6 +134,9 @@ impl Raft {
     /// # Errors
     /// This server does not lead, or stops leading.
     pub async fn confirm(&self) -> Result<(), Error> {
+        if self.0.state().is_read_only() {
+            return Ok(());
+        }
         self.0.confirm_term(self.0.serving_term().await?).await
     }
 
@@ -169,10 +173,10 @@ impl Raft {
     }
 
     /// Replaces the state of the whole cluster by `image`, and waits until a quorum has it. The log goes on above `index`, in a new
-    /// term. This is for recovery from a backup: as in Go, the leader takes the state before it is committed.
+    /// term. Either every server comes to have the image or none does, and no server shows it before that is decided.
     ///
     /// # Errors
-    /// After [`Error::LeadershipLost`] some servers may have the image and others not; after any other nothing has changed.
+    /// After [`Error::LeadershipLost`] the restore may take effect; after any other it does not.
     pub async fn restore(&self, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
         self.0.detach(Arc::clone(&self.0).restore(index, image)).await
     }

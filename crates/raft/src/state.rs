@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use crate::{
     Configuration, Entry, Position, Role, Server, View,
-    storage::{SnapshotMeta, Vote},
+    storage::{SnapshotMeta, Vote, promises::Floor},
     tail::Tail,
     tenure::{Follower, Stamp, Tenure},
     timing::Timing,
@@ -32,7 +32,13 @@ pub(crate) struct State {
     pub(crate) decided: bool,
     pub(crate) tail: Tail,
     pub(crate) committed: Position,
+    /// Last entry that the engine counts as applied.
     pub(crate) applied: Position,
+    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of it while the
+    /// log is received again after a rollback.
+    pub(crate) visible: Position,
+    /// Stands in for the entries that this server acknowledged before a rollback.
+    pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
     pub(crate) snapshot: Option<SnapshotMeta>,
     pub(crate) applied_servers: Servers,
@@ -42,11 +48,15 @@ pub(crate) struct State {
     pub(crate) tenure: Option<Tenure>,
     /// Other server that leads this term, until it falls silent.
     pub(crate) leader: Option<Header>,
+    /// Term of the last leader that this server heard while its disk was full.
+    overheard_term: u64,
     /// Last time at which a leader was heard, or this server was a confirmed one.
     pub(crate) contact: Option<Instant>,
     started: Instant,
     /// End of the lease that the vote's candidate may hold from answers before this server's start.
     inherited_lease: Instant,
+    /// Lease that this server grants to its leader. The disk has it, for the next start.
+    pub(crate) granted_lease: Duration,
     /// Time of the next campaign.
     pub(crate) campaign_at: Instant,
     /// Elections that this server began since it last had a leader.
@@ -56,6 +66,8 @@ pub(crate) struct State {
     pub(crate) reluctant: bool,
     /// First commit index of the whole cluster that this server learnt since its start.
     pub(crate) catch_up_to: Option<u64>,
+    /// Last term whose leader had another history than this server.
+    pub(crate) contradicted_in: Option<u64>,
     /// Error of the write to the log that is being retried.
     pub(crate) disk_error: Option<String>,
     pub(crate) stopped: bool,
@@ -66,7 +78,6 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(own: Header, timing: Timing, seed: u64, vote: Vote, tail: Tail, now: Instant) -> Self {
-        let may_have_followed = !vote.candidate.is_empty() && vote.candidate != own.id;
         Self {
             own,
             timing,
@@ -77,24 +88,44 @@ impl State {
             tail,
             committed: Position::default(),
             applied: Position::default(),
+            visible: Position::default(),
+            floor: Floor::default(),
             snapshot: None,
             applied_servers: Servers::default(),
             unapplied_servers: VecDeque::new(),
             tenure: None,
             leader: None,
+            overheard_term: 0,
             contact: None,
             started: now,
-            inherited_lease: if may_have_followed { now + timing.lease } else { now },
+            inherited_lease: now,
+            granted_lease: Duration::ZERO,
             campaign_at: now,
             elections: 0,
             invited: 0,
             reluctant: false,
             catch_up_to: None,
+            contradicted_in: None,
             disk_error: None,
             stopped: false,
             failure: None,
             view_changed: true,
         }
+    }
+
+    /// Honours the lease that this server may have granted before its start.
+    pub(crate) fn inherit_lease(&mut self, lease: Duration) {
+        if !self.vote.candidate.is_empty() && self.vote.candidate != self.own.id {
+            // A tenth more, for clocks that drift.
+            self.inherited_lease = self.now + self.timing.lease.max(lease) * 11 / 10;
+        }
+        self.granted_lease = self.timing.lease.min(lease);
+    }
+
+    /// Records that the leader's process has ended, and its lease with it.
+    pub(crate) fn leader_ended(&mut self) {
+        self.inherited_lease = self.now;
+        self.forget_leader();
     }
 
     /// Newest configuration in the log. It counts before it is committed.
@@ -115,9 +146,26 @@ impl State {
         self.configuration().voters().map(|server| &server.id).eq([&self.own.id])
     }
 
+    /// True if this server is the only voter, and no change of the servers is under way.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_alone() && self.unapplied_servers.is_empty()
+    }
+
+    /// True if this server serves reads although it cannot begin a term, as its disk is full. It is the only voter, so nothing is
+    /// committed without it, and its state machine has the entries of all earlier terms.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.disk_error.is_some()
+            && self.is_sole_voter()
+            && self.vote.candidate == self.own.id
+            && self.visible == self.applied
+            && self.tail.position(self.applied.index + 1).is_none_or(|next| next.term == self.vote.term)
+            && !self.stopped
+    }
+
     /// True if this server has a vote, or its loss is not committed: it may be the only one whose log can win then.
     pub(crate) fn is_eligible(&self) -> bool {
-        self.configuration().is_voter(&self.own.id) || self.applied_servers.configuration.is_voter(&self.own.id)
+        (self.configuration().is_voter(&self.own.id) || self.applied_servers.configuration.is_voter(&self.own.id))
+            && self.tail.last() >= self.floor.position()
     }
 
     /// The tenure, if this server leads `term`.
@@ -137,16 +185,16 @@ impl State {
 
     /// Sets the next campaign to `after` and a random part of `spread` from now.
     pub(crate) fn campaign_in(&mut self, after: Duration, spread: Duration) {
-        self.campaign_at = self.now + after + self.jitter(spread);
+        self.campaign_at = (self.now + after).max(self.inherited_lease) + self.jitter(spread);
     }
 
     /// Sets the first campaign after a start. A pre-vote harms no living leader, so it need not wait for a timeout.
     pub(crate) fn campaign_soon(&mut self, pre_vote: bool) {
         let wait = if pre_vote { self.timing.step * 2 } else { self.timing.timeout };
         if self.is_alone() {
-            self.campaign_at = self.now;
+            self.campaign_at = self.inherited_lease.max(self.now);
         } else {
-            self.campaign_in(wait.max(self.inherited_lease - self.now), wait);
+            self.campaign_in(wait, wait);
         }
         self.view_changed = true;
     }
@@ -155,8 +203,9 @@ impl State {
     pub(crate) fn set_vote(&mut self, vote: Vote, decided: bool) -> bool {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
-        (self.vote, self.decided, self.leader) = (vote, decided, None);
-        if decided {
+        (self.vote, self.decided, self.leader, self.overheard_term) = (vote, decided, None, 0);
+        // A leader of a later term shows that the lease is over. The lease's own holder still counts on it.
+        if decided && is_new {
             self.inherited_lease = self.now;
         }
         if let Some(confirmed) = self.tenure.take().and_then(|ended| ended.confirmed) {
@@ -176,25 +225,43 @@ impl State {
         if !(self.decided && self.vote.term == term && self.vote.candidate == from.id) {
             return false;
         }
-        if self.leader.as_ref() != Some(from) {
-            (self.leader, self.view_changed) = (Some(from.clone()), true);
+        if self.leader.as_ref() != Some(from) || self.overheard_term > 0 {
+            (self.leader, self.overheard_term, self.view_changed) = (Some(from.clone()), 0, true);
         }
         (self.contact, self.elections) = (Some(self.now), 0);
         self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
         true
     }
 
+    /// Notes the leader of a term that a full disk keeps this server from entering, so that calls can be forwarded to it.
+    pub(crate) fn overheard(&mut self, term: u64, from: &Header) {
+        if self.tenure.is_none() && term >= self.known_term() {
+            self.view_changed |= self.leader.as_ref() != Some(from) || self.overheard_term != term;
+            (self.leader, self.overheard_term) = (Some(from.clone()), term);
+            self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
+        }
+    }
+
+    /// Latest term that this server has entered or overheard.
+    fn known_term(&self) -> u64 {
+        self.vote.term.max(self.overheard_term)
+    }
+
     pub(crate) fn forget_leader(&mut self) {
         self.view_changed |= self.leader.take().is_some();
     }
 
-    /// Records that a follower has answered the request with `stamp` in `term`, and the index that its log matches up to.
-    pub(crate) fn answered(&mut self, term: u64, id: &str, stamp: Stamp, matched: Option<u64>) {
+    /// Records that a follower has answered the request with `stamp` in `term`, the lease that it grants, and the index that
+    /// its log matches up to.
+    pub(crate) fn answered(&mut self, term: u64, id: &str, stamp: Stamp, lease: Duration, matched: Option<u64>) {
         let configuration = Arc::clone(self.configuration());
         let Some(tenure) = self.tenure.as_mut().filter(|_| self.vote.term == term) else { return };
         let Some(follower) = tenure.followers.get_mut(id) else { return };
-        follower.answered = follower.answered.max(Some(stamp));
-        follower.matched = matched.unwrap_or(follower.matched);
+        if follower.answered <= Some(stamp) {
+            (follower.answered, follower.lease) = (Some(stamp), lease.min(self.timing.lease));
+        }
+        // An answer to earlier entries may arrive after a snapshot has brought the follower further.
+        follower.matched = follower.matched.max(matched.unwrap_or_default());
         tenure.count(&self.own.id, &configuration, self.now);
     }
 
@@ -215,14 +282,15 @@ impl State {
     }
 
     /// True if a candidate may have this server's vote, provided that nobody else has it in that term.
-    pub(crate) fn would_vote(&self, request: &VoteRequest) -> bool {
-        let (candidate, last) = (&request.header.id, self.tail.last());
-        // A non-voter with a longer log may have been promoted in the entries that this server lacks.
-        let is_member = match self.configuration().server(candidate) {
-            Some(server) => server.voter || request.last() > last,
-            // A stranger may have been added in them. It may as well be of another cluster, so it is the last resort.
-            None => self.configuration().servers.is_empty() || request.last() > last && self.is_long_without_leader(),
-        };
+    /// `voter_id` is the voter that the candidate takes this server for; empty if it does not say, as Consul's servers do not.
+    pub(crate) fn would_vote(&self, request: &VoteRequest, voter_id: &str) -> bool {
+        let (candidate, last) = (&request.header.id, self.tail.last().max(self.floor.position()));
+        // A candidate may have got its vote in entries that this server lacks, and need this server for a quorum. The evidence is
+        // that its configuration has this server as a voter: another cluster on the same addresses has other ids.
+        let is_vouched = voter_id == self.own.id
+            && request.last() > last
+            && (self.configuration().server(candidate).is_some() || self.is_long_without_leader());
+        let is_member = (voter_id.is_empty() || voter_id == self.own.id) && (self.trusts(candidate) || is_vouched);
         let leader_seen = match (&self.tenure, &self.leader) {
             (Some(tenure), _) => self.confirmed_at().or(Some(tenure.since)),
             (None, Some(leader)) if leader.id != *candidate => self.contact,
@@ -235,6 +303,41 @@ impl State {
             && request.term >= self.vote.term
             && request.last() >= last
             && self.disk_error.is_none()
+    }
+
+    /// True if the server with `id` needs no evidence of belonging to this cluster: it is a voter, or this server has no cluster.
+    /// A non-voter does need it, since autopilot adds whichever server it meets in gossip.
+    pub(crate) fn trusts(&self, id: &str) -> bool {
+        match self.configuration() {
+            known if known.servers.is_empty() => {
+                self.floor.voters.is_empty() || self.floor.voters.iter().any(|it| it == id)
+            }
+            known => known.is_voter(id),
+        }
+    }
+
+    /// True if `other` has a voter that is this server or one of its voters, which no other cluster's configuration has.
+    pub(crate) fn shares_voter(&self, other: &Configuration) -> bool {
+        other.voters().any(|voter| voter.id == self.own.id || self.trusts(&voter.id))
+    }
+
+    /// True if the log begins at a snapshot, and no later entry is known to be committed. The snapshot may then be of a restore
+    /// or a recovery that the cluster has not taken.
+    pub(crate) fn may_roll_back(&self) -> bool {
+        self.committed.index > 0
+            && !self.is_alone()
+            && self.committed == self.snapshot_position()
+            && (self.tail.start() == self.committed || !self.tail.has(self.committed))
+    }
+
+    /// Forgets log and snapshot. The vote stays, and so does the state machine.
+    pub(crate) fn roll_back(&mut self) {
+        (self.tail, self.committed, self.applied, self.snapshot, self.applied_servers) = Default::default();
+        self.unapplied_servers.clear();
+        // The next engine must hear of the leader from the leader.
+        (self.decided, self.leader) = (false, None);
+        self.inherited_lease = self.inherited_lease.max(self.now + self.timing.promise);
+        self.servers_changed();
     }
 
     /// True if a leader that has an entry at `position` cannot have what this server holds as committed.
@@ -287,7 +390,7 @@ impl State {
         }
     }
 
-    /// Records that the state machine holds a snapshot's content now.
+    /// Records that the log goes on from a snapshot.
     pub(crate) fn set_installed(&mut self, meta: SnapshotMeta) {
         self.set_applied(meta.last);
         self.applied_servers = Servers { at: meta.configuration_at, configuration: meta.configuration.clone().into() };
@@ -307,12 +410,14 @@ impl State {
         let (role, leader) = match &self.tenure {
             _ if self.stopped => (Role::Shutdown, None),
             Some(_) => (Role::Leader, Some(&self.own)),
+            None if self.is_read_only() => (Role::Follower, Some(&self.own)),
+            None if self.overheard_term > 0 => (Role::Follower, self.leader.as_ref()),
             None if self.elections > 0 && self.vote.candidate == self.own.id => (Role::Candidate, None),
             None => (Role::Follower, self.leader.as_ref()),
         };
         View {
             role,
-            term: self.vote.term,
+            term: self.known_term(),
             leader: leader.map(|leader| Server { id: leader.id.clone(), address: leader.addr.clone(), voter: true }),
             configuration: Arc::clone(self.configuration()),
             configuration_index: self.servers().at.index,

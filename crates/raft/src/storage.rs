@@ -7,6 +7,8 @@ mod document; // small files with a version and a checksum
 pub(crate) mod error; // damage, and its remedy
 mod frame; // bytes of one append
 mod log; // changes of log and vote
+#[cfg(feature = "engine")]
+pub(crate) mod promises; // the vote floor and the lease
 mod recovery; // the log at a start
 mod segment; // files of entries, and their reader
 mod snapshot_meta; // meta.json

@@ -39,6 +39,11 @@ impl Tail {
         (self.start.index..=self.last.index).contains(&index).then_some(Position { term: first.term, index })
     }
 
+    /// First entry of a later term than `term`.
+    pub(crate) fn first_after_term(&self, term: u64) -> Option<Position> {
+        self.terms.iter().copied().find(|first| first.term > term)
+    }
+
     pub(crate) fn has(&self, position: Position) -> bool {
         self.position(position.index) == Some(position)
     }

@@ -2,6 +2,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::{
@@ -28,6 +29,8 @@ pub(crate) struct Stamp {
 pub(crate) struct Follower {
     /// Newest request that it answered in this term.
     pub(crate) answered: Option<Stamp>,
+    /// Lease that it grants with each answer, at most the leader's own.
+    pub(crate) lease: Duration,
     /// Index up to which its log equals the leader's.
     pub(crate) matched: u64,
     /// Asks its heartbeat task for a heartbeat now.
@@ -50,6 +53,8 @@ pub(crate) struct Tenure {
     pub(crate) lost: Latch,
     /// Newest request that a quorum has answered.
     pub(crate) confirmed: Option<Stamp>,
+    /// End of the time in which a quorum votes for no other server. A server that is the only voter needs none.
+    pub(crate) lease_end: Option<Instant>,
     /// Number of the last request.
     sent: u64,
     /// Reads by the number of the last request before them; one element for all between two requests.
@@ -65,6 +70,7 @@ impl Tenure {
             budget: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
             lost: Latch::default(),
             confirmed: None,
+            lease_end: None,
             sent: 0,
             reads: VecDeque::new(),
         }
@@ -90,9 +96,10 @@ impl Tenure {
     pub(crate) fn count(&mut self, own: &str, configuration: &Configuration, now: Instant) {
         let itself = Stamp { number: self.sent + 1, at: now };
         let answer = |id: &str| if id == own { Some(itself) } else { self.followers.get(id)?.answered };
-        let answers = || configuration.voters().filter_map(|server| answer(&server.id));
-        let quorum = configuration.quorum();
-        self.confirmed = answers().filter(|stamp| answers().filter(|other| other >= stamp).count() >= quorum).max();
+        self.confirmed = reached_by(configuration.quorum(), || configuration.voters().filter_map(|it| answer(&it.id)));
+        let followers = || configuration.voters().filter_map(|server| self.followers.get(&server.id));
+        let lease_ends = || followers().filter_map(|follower| Some(follower.answered?.at + follower.lease));
+        self.lease_end = reached_by(configuration.quorum() - usize::from(configuration.is_voter(own)), lease_ends);
         let confirmed = self.confirmed.map_or(0, |stamp| stamp.number);
         let released = self.reads.partition_point(|(before, _)| *before < confirmed);
         self.reads.drain(..released).for_each(|(_, read)| read.set());
@@ -109,6 +116,11 @@ impl Tenure {
         self.reads.push_back((self.sent, read.clone()));
         read
     }
+}
+
+/// Returns the highest value that at least `count` of the values reach.
+fn reached_by<I: Iterator<Item: Ord + Copy>>(count: usize, values: impl Fn() -> I) -> Option<I::Item> {
+    values().filter(|value| values().filter(|other| other >= value).count() >= count).max()
 }
 
 impl Drop for Tenure {

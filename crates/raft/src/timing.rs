@@ -1,6 +1,13 @@
 //! Times of elections and leases, all derived from the heartbeat timeout.
 use std::time::Duration;
 
+/// Lease that a follower grants if it states none. Consul's servers state none, and with any `raft_multiplier` they vote for no
+/// other candidate within a second of a heartbeat.
+pub(crate) const UNSTATED_LEASE: Duration = Duration::from_millis(500);
+
+/// Heartbeats that go out within one lease.
+pub(crate) const HEARTBEATS_PER_LEASE: u32 = 5;
+
 /// Times that follow from [`Options::heartbeat_timeout`](crate::Options::heartbeat_timeout).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
@@ -8,7 +15,7 @@ pub(crate) struct Timing {
     pub(crate) timeout: Duration,
     /// Time between two heartbeats.
     pub(crate) heartbeat: Duration,
-    /// Time after a heartbeat was sent for which a quorum's answers let the leader serve.
+    /// Time after a heartbeat was sent for which a quorum's answers let the leader serve, unless its followers grant less.
     pub(crate) lease: Duration,
     /// Time after a heartbeat came for which a follower votes for no other. It exceeds the lease by more than clocks drift.
     pub(crate) promise: Duration,

@@ -5,6 +5,8 @@
 //!
 //! Source: hashicorp/raft 1.7.3.
 mod decoder; // messages out of a byte stream
+#[cfg(feature = "engine")]
+pub(crate) mod extended; // keys that only proconsul reads
 mod validate; // checks of a leader's requests
 
 use bytes::Bytes;

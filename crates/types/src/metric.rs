@@ -244,6 +244,8 @@ metrics! {
         "time to receive and install a leader's snapshot";
     RAFT_SNAPSHOT_PERSIST = "raft.snapshot.persist", Histogram, Milliseconds, [],
         "time to write a snapshot to disk";
+    RAFT_SNAPSHOT_ROLLBACKS = "raft.snapshot.rollbacks", Counter, Count, [],
+        "restores and recoveries that this server had and the cluster did not take";
     RAFT_STATE_CANDIDATE = "raft.state.candidate", Counter, Count, [],
         "elections that this server began";
     RAFT_STATE_LEADER = "raft.state.leader", Counter, Count, [],
@@ -252,6 +254,8 @@ metrics! {
         "comparisons of another server's store with this leader's";
     RAFT_STORE_DIFFERING = "raft.store.differing", Gauge, Count, [],
         "servers whose store differed from most others at the last comparison; alert above 0";
+    RAFT_STRANGERS_REFUSED = "raft.strangers.refused", Counter, Count, [],
+        "requests of a leader that showed no entry and no voter of this cluster";
     RAFT_WAL_LOG_APPENDS = "raft.wal.log_appends", Counter, Count, [],
         "groups of entries written to the log, each with one `fdatasync`";
     RAFT_WAL_LOG_ENTRIES_WRITTEN = "raft.wal.log_entries_written", Counter, Count, [],

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::task::yield_now;
 
 use super::{Adapter, Payload, Types, log_id, membership};
-use crate::{Configuration, Image, Position, storage::SnapshotMeta};
+use crate::{Configuration, Image, Output, Position, storage::SnapshotMeta};
 
 /// Most entries that are applied at once. Heartbeats go out between two batches.
 const APPLY_ENTRIES_MAX: usize = 256;
@@ -68,13 +68,17 @@ impl RaftStateMachine<Types> for Adapter {
                 batch.push(Payload::entry(entry));
                 responders.push(responder);
             }
-            let outputs = self.0.apply(&batch)?;
-            for (responder, output) in responders.into_iter().zip(outputs) {
-                if let Some(responder) = responder {
-                    responder.send(Mutex::new(output));
+            let (is_full, awaited) =
+                (batch.len() == APPLY_ENTRIES_MAX, responders.iter().map(Option::is_some).collect());
+            let respond = move |outputs: Vec<Output>| {
+                for (responder, output) in responders.into_iter().zip(outputs) {
+                    if let Some(responder) = responder {
+                        responder.send(Mutex::new(output));
+                    }
                 }
-            }
-            if batch.len() == APPLY_ENTRIES_MAX {
+            };
+            self.0.apply(batch, awaited, respond).await?;
+            if is_full {
                 yield_now().await;
             }
         }
@@ -87,7 +91,7 @@ impl RaftStateMachine<Types> for Adapter {
 
     async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, saved: Saved) -> io::Result<()> {
         let (meta, image) = saved.meta.zip(saved.image).ok_or_else(|| io::Error::other("a snapshot was not read"))?;
-        self.0.install(meta, image);
+        self.0.install(meta, image).await;
         Ok(())
     }
 

@@ -161,7 +161,9 @@ impl Node {
     pub(super) async fn adopt_term(&self, term: u64, told_by: &str) {
         let _ballot = self.ballot.lock().await;
         if self.state().vote.term < term {
-            let _stopped = self.cast_vote(term, told_by, Position { term, index: COUNTER_MAX }).await;
+            // A vote would make a stranger this server's leader without any evidence.
+            let candidate = if self.state().trusts(told_by) { told_by } else { NOBODY };
+            let _stopped = self.cast_vote(term, candidate, Position { term, index: COUNTER_MAX }).await;
         }
     }
 
@@ -180,7 +182,7 @@ impl Node {
             if matches!(probed, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused) {
                 return self.update(|state| {
                     if state.leader.as_ref() == Some(&leader) {
-                        state.forget_leader();
+                        state.leader_ended();
                         state.campaign_in(self.timing.step / 4, self.timing.step);
                     }
                 });

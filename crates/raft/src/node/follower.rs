@@ -10,7 +10,10 @@ use crate::{
     connection::{Connection, STALL_MAX, invalid},
     engine::{Payload, Vote, log_id},
     storage::error::REPLACE,
-    wire::{AppendEntriesRequest, AppendEntriesResponse, Header, Request, VoteRequest, VoteResponse},
+    wire::{
+        AppendEntriesRequest, AppendEntriesResponse, Header, Request, VoteRequest, VoteResponse,
+        extended::{Addressed, LeasedResponse},
+    },
 };
 
 impl Node {
@@ -19,7 +22,7 @@ impl Node {
         let (mut connection, mut sender) = (Connection::new(stream), None);
         let serving = async {
             while let Some(request) = connection.request().await? {
-                sender.get_or_insert_with(|| request.header().clone());
+                sender.get_or_insert_with(|| request.request.header().clone());
                 if let Err(error) = self.answer(request, &mut connection).await {
                     let _gone = connection.reply(&error.to_string(), &self.header).await;
                     return Err(error);
@@ -34,17 +37,27 @@ impl Node {
         served
     }
 
-    async fn answer(&self, request: Request, connection: &mut Connection) -> io::Result<()> {
+    async fn answer(self: &Arc<Self>, request: Addressed, connection: &mut Connection) -> io::Result<()> {
+        let Addressed { request, voter_id } = request;
         request.validate().map_err(invalid)?;
         if request.header().id == self.header.id {
             return Err(invalid("the sender has this server's id: give each server a node id of its own"));
         }
         match request {
             Request::AppendEntries(request) => {
-                connection.reply("", &timeout(STALL_MAX, self.on_append(request)).await??).await
+                let response =
+                    if self.recognizes(request.term, &request.header) || self.has_evidence(&request.entries).await? {
+                        timeout(STALL_MAX, self.on_append(request)).await??
+                    } else {
+                        self.ask_for_evidence(&request)
+                    };
+                let lease_ms = u64::try_from(self.state().granted_lease.as_millis()).unwrap_or_default();
+                connection.reply("", &LeasedResponse { response, lease_ms }).await
             }
-            Request::Vote(request) => connection.reply("", &timeout(STALL_MAX, self.on_vote(request)).await??).await,
-            Request::PreVote(request) => connection.reply("", &self.on_pre_vote(&request)).await,
+            Request::Vote(request) => {
+                connection.reply("", &timeout(STALL_MAX, self.on_vote(request, &voter_id)).await??).await
+            }
+            Request::PreVote(request) => connection.reply("", &self.on_pre_vote(&request, &voter_id)).await,
             Request::InstallSnapshot(request) => {
                 let response = Box::pin(self.on_snapshot(request, connection)).await?;
                 connection.reply("", &response).await
@@ -61,7 +74,7 @@ impl Node {
         if self.update(|state| state.heard(term, leader)) {
             return Ok(true);
         }
-        self.check_disk()?;
+        self.check_disk().inspect_err(|_| self.update(|state| state.overheard(term, leader)))?;
         let _ballot = self.ballot.lock().await;
         match &*self.state() {
             state if state.vote.term > term => return Ok(false),
@@ -74,7 +87,16 @@ impl Node {
         Ok(self.update(|state| state.heard(term, leader)))
     }
 
-    pub(super) async fn on_append(&self, request: AppendEntriesRequest) -> io::Result<AppendEntriesResponse> {
+    /// Answers a leader that is known to be of this cluster.
+    pub(super) async fn on_append(
+        self: &Arc<Self>,
+        request: AppendEntriesRequest,
+    ) -> io::Result<AppendEntriesResponse> {
+        if let Some(abandoned) = self.contradicted(&request).filter(|_| self.state().may_roll_back())
+            && self.follow(request.term, &request.header).await?
+        {
+            self.detach(Arc::clone(self).roll_back(abandoned, request.term)).await?;
+        }
         let (success, lacks_previous) = match self.follow(request.term, &request.header).await? {
             true if !request.is_heartbeat() => {
                 let _storing = self.storing.lock().await;
@@ -103,6 +125,10 @@ impl Node {
         let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
         let outcome = self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?;
+        // Raft's rule for entries holds for snapshots too: only a commit of the leader's own term counts for what is before it.
+        if let Some(commit) = commit.filter(|commit| outcome == Outcome::Success && commit.term == request.term) {
+            self.release_up_to(commit.index).await;
+        }
         if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
             self.state().catch_up_to.get_or_insert(commit.index);
         }
@@ -112,20 +138,28 @@ impl Node {
         Ok(outcome)
     }
 
+    /// Returns the position that this server holds as committed, if the request shows that its sender cannot have it.
+    fn contradicted(&self, request: &AppendEntriesRequest) -> Option<Position> {
+        let state = self.state();
+        let mut positions = request.entries.iter().map(Entry::position).chain([request.previous()]);
+        let is_contradicted = request.term >= state.vote.term && positions.any(|position| state.contradicts(position));
+        is_contradicted.then_some(state.committed)
+    }
+
     /// Refuses a leader that lacks what this server holds as committed. openraft would take the logs for equal.
     fn check_history(&self, request: &AppendEntriesRequest) -> io::Result<()> {
+        let Some(committed) = self.contradicted(request) else { return Ok(()) };
         let mut state = self.state();
-        let mut positions = request.entries.iter().map(Entry::position).chain([request.previous()]);
-        if state.vote.term != request.term || !positions.any(|position| state.contradicts(position)) {
-            return Ok(());
+        if state.may_roll_back() {
+            return Err(io::Error::other("a snapshot has overtaken this request; send it again"));
         }
         let text = format!(
-            "this server's data in {}, up to {}, is of another history than the leader's: of another cluster, or of a restore or recovery \
-             that the others did not take. Stop it. {REPLACE}",
+            "this server's data in {}, up to {committed}, is of another history than the leader's: of another cluster with the \
+             same node ids, or of a recovery that it had no part in. Stop it. {REPLACE}",
             self.options.directory.display(),
-            state.committed
         );
-        if state.catch_up_to.take().is_some() {
+        state.catch_up_to = None;
+        if state.contradicted_in.replace(request.term) != Some(request.term) {
             tracing::error!("{text}");
         }
         Err(invalid(text))
@@ -171,17 +205,17 @@ impl Node {
         state.tail.last().index > 0 || state.vote.term > 1 || state.vote.candidate != NOBODY
     }
 
-    async fn on_vote(&self, request: VoteRequest) -> Result<VoteResponse, Error> {
+    async fn on_vote(&self, request: VoteRequest, voter_id: &str) -> Result<VoteResponse, Error> {
         let _ballot = self.ballot.lock().await;
-        let would = self.state().would_vote(&request);
+        let would = self.state().would_vote(&request, voter_id);
         let granted = would && self.cast_vote(request.term, &request.header.id, request.last()).await?;
         tracing::debug!(candidate = request.header.id, term = request.term, granted, "asked for a vote");
         Ok(VoteResponse { header: self.header.clone(), term: self.state().vote.term, granted })
     }
 
-    fn on_pre_vote(&self, request: &VoteRequest) -> VoteResponse {
+    fn on_pre_vote(&self, request: &VoteRequest, voter_id: &str) -> VoteResponse {
         let mut state = self.state();
-        let granted = state.would_vote(request);
+        let granted = state.would_vote(request, voter_id);
         if granted {
             // Two elections at once would split the vote.
             state.campaign_at = state.campaign_at.max(state.now + self.timing.step / 2);

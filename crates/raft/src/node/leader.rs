@@ -17,6 +17,7 @@ use crate::{
     engine::{Payload, log_id, membership},
     latch::Latch,
     state::State,
+    timing::HEARTBEATS_PER_LEASE,
 };
 
 /// Guard of a leader that serves nothing. Dropping it lets the leader go on, if it still is one.
@@ -46,11 +47,17 @@ impl Node {
 
     /// Sends heartbeats on a connection of their own, where they wait for no entries and no disk.
     async fn beat(self: Arc<Self>, term: u64, id: String, wanted: Arc<Notify>) {
-        let (timing, mut peer) = (self.timing, Peer::new(self, &id));
+        let (timing, mut peer) = (self.timing, Peer::new(Arc::clone(&self), &id));
         loop {
-            let next = Instant::now() + timing.heartbeat;
+            let sent = Instant::now();
             match peer.append(term, Position::default(), Vec::new(), 0).await {
-                Ok(_) => timeout_at(next, wanted.notified()).await.unwrap_or_default(),
+                Ok(_) => {
+                    // A follower with a shorter timeout than this leader's grants a shorter lease, and needs more heartbeats.
+                    let lease = self.state().follower(term, &id).map(|follower| follower.lease);
+                    let interval =
+                        (lease.unwrap_or_default() / HEARTBEATS_PER_LEASE).clamp(timing.step, timing.heartbeat);
+                    timeout_at(sent + interval, wanted.notified()).await.unwrap_or_default();
+                }
                 Err(_) => sleep(timing.step).await,
             }
         }

@@ -112,12 +112,12 @@ impl Node {
     }
 
     fn written(&self, operation: &Operation) {
-        let mut state = self.state();
-        if state.disk_error.take().is_some() {
+        if self.state().disk_error.is_some() {
             tracing::info!("the log is written again");
+            self.update(|state| (state.disk_error, state.view_changed) = (None, true));
         }
         if let Operation::Append { entries, .. } = operation {
-            state.tail.evict(entries.last().map_or(0, |entry| entry.index), self.options.cache_bytes);
+            self.state().tail.evict(entries.last().map_or(0, |entry| entry.index), self.options.cache_bytes);
             self.metrics.groups_written.increment(1);
             self.metrics.entries_written.increment(entries.len() as u64);
         }
@@ -132,16 +132,21 @@ impl Node {
             );
             return Err(io::Error::new(error.kind(), text));
         }
-        let mut state = self.state();
-        if state.disk_error.replace(format!("the disk is full ({error})")).is_none() {
-            tracing::error!(%directory, %error, "the disk is full: this server takes no writes until there is room");
-        }
-        // Other voters commit without this disk. Without them, proposers would wait for as long as it is full.
-        if state.configuration().voters().count() < 3
-            && let Some(tenure) = &mut state.tenure
-        {
-            std::mem::take(&mut tenure.lost).set();
-        }
+        self.update(|state| {
+            if state.disk_error.replace(format!("the disk is full ({error})")).is_none() {
+                tracing::error!(%directory, %error, "the disk is full: this server takes no writes until there is room");
+                state.view_changed = true;
+            }
+            if state.is_read_only() {
+                state.catch_up_to.get_or_insert(state.applied.index);
+            }
+            // Other voters commit without this disk. Without them, proposers would wait for as long as it is full.
+            if state.configuration().voters().count() < 3
+                && let Some(tenure) = &mut state.tenure
+            {
+                std::mem::take(&mut tenure.lost).set();
+            }
+        });
         Ok(())
     }
 

@@ -19,6 +19,8 @@ pub(super) struct Metrics {
     pub(super) groups_written: Counter,
     pub(super) entries_written: Counter,
     pub(super) write_errors: Counter,
+    pub(super) rollbacks: Counter,
+    pub(super) strangers: Counter,
 }
 
 impl Metrics {
@@ -38,6 +40,8 @@ impl Metrics {
             groups_written: counter!(metric::RAFT_WAL_LOG_APPENDS.name),
             entries_written: counter!(metric::RAFT_WAL_LOG_ENTRIES_WRITTEN.name),
             write_errors: counter!(metric::RAFT_WAL_WRITE_ERRORS.name),
+            rollbacks: counter!(metric::RAFT_SNAPSHOT_ROLLBACKS.name),
+            strangers: counter!(metric::RAFT_STRANGERS_REFUSED.name),
         }
     }
 }

@@ -5,11 +5,15 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::Node;
+use super::{Node, strangers::UNRECOGNIZED};
 use crate::{
     Entry, Error, Position,
     connection::{Connection, invalid},
-    wire::{AppendEntriesRequest, AppendEntriesResponse, COUNTER_MAX, Header, Request, VoteRequest, VoteResponse},
+    timing::UNSTATED_LEASE,
+    wire::{
+        AppendEntriesRequest, AppendEntriesResponse, COUNTER_MAX, Header, Request, VoteRequest, VoteResponse,
+        extended::{Addressed, LeasedResponse},
+    },
 };
 
 /// Slowest transfer that is waited for, in bytes a second: as Go's transport, 256 KiB in 10 s.
@@ -31,6 +35,8 @@ pub(super) enum Appended {
     Matched,
     /// It lacks the previous entry, or has compacted it.
     Lacking { last_index: u64 },
+    /// It does not know this leader, and asks for the entry after this index as evidence.
+    Unrecognized { last_index: u64 },
 }
 
 impl Peer {
@@ -65,9 +71,10 @@ impl Peer {
     }
 
     async fn call<T: DeserializeOwned>(&mut self, request: Request, limit: Duration) -> io::Result<T> {
+        let request = Addressed { request, voter_id: self.id.clone() };
         let mut connection = self.take_connection().await?;
         let exchange = async {
-            connection.send(&request).await?;
+            connection.send(request).await?;
             connection.response().await
         };
         let response = timeout(limit, exchange).await??;
@@ -116,10 +123,14 @@ impl Peer {
             leader_commit_index: if entries.is_empty() && commit > covered { 0 } else { commit.min(covered) },
             entries,
         };
-        let response: AppendEntriesResponse = self.call(Request::AppendEntries(request), limit).await?;
+        let LeasedResponse { response, lease_ms } = self.call(Request::AppendEntries(request), limit).await?;
         self.check(term, &response.header, response.term).await?;
+        if response.term == UNRECOGNIZED && !response.success {
+            return Ok(Appended::Unrecognized { last_index: response.last_log });
+        }
+        let lease = if lease_ms == 0 { UNSTATED_LEASE } else { Duration::from_millis(lease_ms) };
         let matched = (response.success && covered > 0).then_some(covered);
-        self.node.update(|state| state.answered(term, &self.id, stamp, matched));
+        self.node.update(|state| state.answered(term, &self.id, stamp, lease, matched));
         match response {
             AppendEntriesResponse { success: true, .. } => Ok(Appended::Matched),
             AppendEntriesResponse { no_retry_backoff: true, last_log, .. } if previous.index > 0 => {
@@ -132,7 +143,20 @@ impl Peer {
     /// Asks for a vote in `term`.
     pub(crate) async fn vote(&mut self, term: u64, last: Position) -> io::Result<bool> {
         let leadership_transfer = self.node.state().invited == term;
-        self.ask(term, Request::Vote(VoteRequest { leadership_transfer, ..self.candidacy(term, last) })).await
+        let request = Request::Vote(VoteRequest { leadership_transfer, ..self.candidacy(term, last) });
+        let granted = self.ask(term, request).await;
+        // Without pre-votes, a server that cannot win still raises its term. If its timeout is the shorter one, a candidate that
+        // waited for a whole timeout after each refusal would never catch up with that term.
+        if granted.is_err() && !self.node.options.pre_vote {
+            let step = self.node.timing.step;
+            self.node.update(|state| {
+                if state.vote.term > term && !state.decided && state.vote.candidate == self.id {
+                    state.campaign_in(step * 2, step * 2);
+                    state.view_changed = true;
+                }
+            });
+        }
+        granted
     }
 
     /// Asks whether a vote in `term` would be granted. Go repeats that term in its answer, so only a later one is adopted.

@@ -10,7 +10,7 @@ use tokio::{
 use super::{Node, elapsed_ms};
 use crate::{
     Entry, Error, Output, PROPOSALS_MAX, PROPOSED_BYTES_MAX, Position,
-    engine::{Engine, Payload, Responder, Types, position},
+    engine::{Payload, Responder, Types, position},
     latch::Latch,
     state::State,
 };
@@ -49,6 +49,9 @@ impl Node {
             return Err(Error::Refused(format!("a log entry has more than {ENTRY_BYTES_MAX} bytes")));
         }
         let state = self.state();
+        if state.is_read_only() {
+            self.check_backlog(&state)?;
+        }
         let tenure = state.tenure.as_ref().filter(|_| self.leads()).ok_or_else(|| not_leading(&state))?;
         self.check_backlog(&state)?;
         let cost = entry.size().max(PROPOSED_BYTES_MAX / PROPOSALS_MAX) as u32;
@@ -78,10 +81,11 @@ impl Node {
 
 /// Hands proposals to the engine in their order. It checks role and term in the step in which it appends, so that a deposed leader
 /// appends nothing under a later term.
-pub(super) async fn run(engine: Engine, mut proposals: mpsc::Receiver<Proposal>) {
+pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>) {
     while let Some(Proposal { term, entry, responder }) = proposals.recv().await {
-        if engine.write(Payload(entry)).with_leader(term).responder(responder).await.is_err() {
-            return;
+        // Without an engine the responder is dropped, which fails the proposal.
+        if let Ok(engine) = node.engine() {
+            let _ended = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
         }
     }
 }

@@ -67,9 +67,13 @@ impl Replica {
         };
         if matched.index < previous.index {
             // A snapshot may have brought it further.
-            if let Appended::Lacking { .. } = peer.append(term, previous, Vec::new(), 0).await? {
-                self.matched = Some(matched);
-                return Ok(false);
+            match peer.append(term, previous, Vec::new(), 0).await? {
+                Appended::Matched => {}
+                Appended::Lacking { .. } => {
+                    self.matched = Some(matched);
+                    return Ok(false);
+                }
+                Appended::Unrecognized { .. } => return Err(unrecognized()),
             }
         } else if entries.last().is_some_and(|last| last.index <= matched.index) {
             self.matched = Some(matched);
@@ -82,6 +86,7 @@ impl Replica {
         match peer.append(term, from, entries, commit).await? {
             Appended::Matched => self.matched = Some(last),
             Appended::Lacking { .. } => return Err(io::Error::other(format!("it no longer has {from}"))),
+            Appended::Unrecognized { .. } => return Err(unrecognized()),
         }
         Ok(true)
     }
@@ -89,7 +94,7 @@ impl Replica {
 
 /// Finds the last entry that the follower's log has in common with this leader's.
 pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<Common> {
-    let (mut index, mut its_last) = (peer.node.state().tail.last().index, 0);
+    let (mut index, mut its_last, mut has_shown_evidence) = (peer.node.state().tail.last().index, 0, false);
     loop {
         let Some(position) = peer.node.state().tail.position(index) else {
             return Ok(Common::Compacted { last_index: its_last });
@@ -97,6 +102,34 @@ pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<Common> {
         match peer.append(term, position, Vec::new(), 0).await? {
             Appended::Matched => return Ok(Common::At(position)),
             Appended::Lacking { last_index } => (index, its_last) = (last_index.min(index - 1), last_index),
+            Appended::Unrecognized { last_index } if !has_shown_evidence => {
+                show_evidence(peer, term, last_index.saturating_add(1)).await?;
+                has_shown_evidence = true;
+            }
+            // The configuration in a snapshot is the last evidence.
+            Appended::Unrecognized { .. } if peer.node.state().tail.start().index > 0 => {
+                return Ok(Common::Compacted { last_index: 0 });
+            }
+            Appended::Unrecognized { .. } => return Err(unrecognized()),
         }
     }
+}
+
+/// Sends a follower that does not know this leader the entry that it `wanted`, and if need be the newest configuration.
+async fn show_evidence(peer: &mut Peer, term: u64, wanted: u64) -> io::Result<()> {
+    let configuration = peer.node.state().servers().at.index;
+    for index in [wanted, configuration] {
+        let Some(previous) = index.checked_sub(1).and_then(|before| peer.node.state().tail.position(before)) else {
+            continue;
+        };
+        let entries = peer.node.read_batch(index..index + 1).await?;
+        if !matches!(peer.append(term, previous, entries, 0).await?, Appended::Unrecognized { .. }) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn unrecognized() -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, "its data is of another cluster, or obsolete; see its log")
 }

@@ -13,7 +13,7 @@ use super::{
     snapshots::read_image,
 };
 use crate::{
-    Configuration, Position,
+    Configuration, Image, Position,
     connection::{Connection, STALL_MAX, invalid},
     engine::{Vote, snapshot_of},
     latch::Latch,
@@ -67,7 +67,7 @@ impl Peer {
         let snapshots = node.snapshots.clone();
         let mut file = node.read_or_replace(move || snapshots.read(&meta)).await?;
         let mut connection = self.take_connection().await?;
-        connection.send(&Request::InstallSnapshot(request)).await?;
+        connection.send(Request::InstallSnapshot(request)).await?;
         let mut piece = Vec::new();
         for length in pieces(size) {
             piece.resize(length, 0);
@@ -101,12 +101,16 @@ impl Node {
         result
     }
 
-    /// Receives a leader's snapshot. It replaces the state only if it holds entries that this server lacks.
+    /// Receives a leader's snapshot. It replaces the log only if it holds entries that this server lacks.
     pub(super) async fn on_snapshot(
-        &self,
+        self: &Arc<Self>,
         request: InstallSnapshotRequest,
         connection: &mut Connection,
     ) -> io::Result<InstallSnapshotResponse> {
+        if !self.recognizes(request.term, &request.header) && !self.snapshot_has_evidence(&request.configuration) {
+            self.warn_of(&request.header);
+            return Err(io::Error::other("the sender shows no entry and no voter of this server's cluster"));
+        }
         let (began, last) = (Instant::now(), request.last());
         let probe = AppendEntriesRequest {
             header: request.header.clone(),
@@ -122,17 +126,11 @@ impl Node {
             let received = superseded.until(self.receive(&request, connection)).await;
             let mut file = received.ok_or_else(|| io::Error::other("another snapshot is being received"))??;
             let machine = Arc::clone(&self.machine);
-            // Read before it is kept, so that no start meets a snapshot that it cannot read; kept before the log is dropped.
-            let keep = move || io::Result::Ok((read_image(&*machine, file.read_back()?)?, file.finish()?));
-            let (image, meta) = offload(&*self.disk, keep).await??;
-            let vote = Vote::new_committed(request.term, request.header.id.as_str().into());
-            let snapshot = snapshot_of(Some(meta), Some(image));
-            // Entries may have overtaken the snapshot on another connection. openraft panics at one that its log has.
-            let storing = self.storing.lock().await;
-            if self.store(probe.clone()).await? == Outcome::Conflict {
-                self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
-            }
-            drop(storing);
+            // Read before it is kept, so that no start meets a snapshot that it cannot read.
+            let read = move || io::Result::Ok((read_image(&*machine, file.read_back()?)?, file));
+            let (image, file) = offload(&*self.disk, read).await??;
+            let (node, probe_again) = (Arc::clone(self), probe.clone());
+            self.detach(async move { Ok(node.adopt(probe_again, file, image).await) }).await??;
             self.metrics.install_time.record(elapsed_ms(began));
             tracing::info!(index = last.index, bytes = request.size, "received the leader's snapshot");
             answer = self.on_append(probe).await?;
@@ -143,6 +141,32 @@ impl Node {
             }
         }
         Ok(InstallSnapshotResponse { header: answer.header, term: answer.term, success: answer.success })
+    }
+
+    /// Replaces the log by a received snapshot, if its sender still leads and the log still lacks the snapshot's last entry.
+    async fn adopt(&self, probe: AppendEntriesRequest, file: SnapshotWriter, image: Arc<dyn Image>) -> io::Result<()> {
+        let (vote, last) = (Vote::new_committed(probe.term, probe.header.id.as_str().into()), probe.previous());
+        // Entries may have overtaken the snapshot on another connection. openraft panics at one that its log has.
+        let _storing = self.storing.lock().await;
+        if self.store(probe.clone()).await? != Outcome::Conflict {
+            return offload(&*self.disk, move || drop(file)).await;
+        }
+        // Entries of a later term than the snapshot's are not the leader's, and would make a start take the snapshot for an orphan.
+        // A request that conflicts with the first of them truncates them.
+        let stale = self.state().tail.first_after_term(last.term);
+        if let Some(stale) = stale {
+            self.store(AppendEntriesRequest { prev_log_entry: stale.index, ..probe }).await?;
+        }
+        // Kept before the log is dropped.
+        let meta = offload(&*self.disk, move || file.finish()).await??;
+        let snapshot = snapshot_of(Some(meta), Some(image));
+        self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+        if self.state().applied.index < last.index {
+            // A later term began while the file was synced.
+            let snapshots = self.snapshots.clone();
+            offload(&*self.disk, move || snapshots.abandon(|position| position == last)).await??;
+        }
+        Ok(())
     }
 
     async fn receive(

@@ -1,5 +1,8 @@
 //! Snapshots of the own state, and restores.
-use std::{io, sync::Arc};
+use std::{
+    io::{self, Write},
+    sync::Arc,
+};
 
 use tokio::time::{Instant, sleep, timeout};
 
@@ -35,8 +38,11 @@ impl Node {
     pub(crate) async fn save_snapshot(&self) -> Result<Position, Error> {
         let (_saving, began) = (self.saving.lock().await, Instant::now());
         let (image, last, servers) = {
-            let _applying = self.applying.lock();
-            let (image, state) = (self.machine.image(), self.state());
+            let held = self.applying.lock().await;
+            let (image, state) = (held.clone().unwrap_or_else(|| self.machine.image()), self.state());
+            if state.visible.index > state.applied.index {
+                return Err(Error::Refused("the log is being fetched again; take the snapshot later".to_owned()));
+            }
             (image, state.applied, state.applied_servers.clone())
         };
         if last.index == 0 {
@@ -65,7 +71,7 @@ impl Node {
         let snapshots = self.snapshots.clone();
         let write = move || {
             let mut file = snapshots.create(last, Configuration::clone(&servers.configuration), servers.at)?;
-            image.write(&mut file).map(|()| file)
+            image.write(&mut file).and_then(|()| file.flush()).map(|()| file)
         };
         offload(&*self.disk, write).await.flatten().map_err(not_written)
     }
@@ -77,7 +83,8 @@ impl Node {
 
     /// Replaces the cluster's state. As in Go, the leader puts a snapshot beyond the end of its log, so that every follower needs it.
     ///
-    /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log.
+    /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log. The
+    /// first entry of that term commits the snapshot; if a server without it is elected instead, it is rolled back.
     pub(crate) async fn restore(self: Arc<Self>, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
         if index > COUNTER_MAX / 2 {
             return Err(Error::Refused(format!("the snapshot's index {index} is too high for a log to go on from")));
@@ -89,12 +96,26 @@ impl Node {
             let state = self.state();
             (Position { term, index: index.max(state.tail.last().index) + 1 }, state.servers().clone())
         };
+        // A leader that has lost its vote could not win the next term.
+        if !servers.configuration.is_voter(&self.header.id) {
+            return Err(Error::NotLeader);
+        }
         let file = self.write_image(Arc::clone(&image), last, servers).await?;
         self.confirm_term(term).await?;
         {
             let _ballot = self.ballot.lock().await;
             self.state().tenure_of(term).ok_or(Error::NotLeader)?;
-            let snapshot = snapshot_of(Some(self.keep(file).await?), Some(image));
+            let meta = match self.keep(file).await {
+                Ok(meta) => meta,
+                Err(error) => {
+                    // The next start may find the snapshot all the same. It abandons one that the log has passed by a later term,
+                    // so no entry may follow in this term.
+                    tracing::error!(%error, "the snapshot of a restore was not kept; stepping down");
+                    let _stopped = self.cast_vote(term + 1, NOBODY, Position { term, index: COUNTER_MAX }).await;
+                    return Err(Error::LeadershipLost);
+                }
+            };
+            let snapshot = snapshot_of(Some(meta), Some(image));
             let installed = engine.install_full_snapshot(Vote::new_committed(term + 1, NOBODY.into()), snapshot);
             installed.await.map_err(|_| Error::LeadershipLost)?;
             self.elect(true).await;
@@ -102,7 +123,9 @@ impl Node {
         let won = self.wait_for(|state| state.tenure.is_some() || state.leader.is_some());
         timeout(self.timing.reluctance, won).await.ok().and_then(Result::ok).ok_or(Error::LeadershipLost)?;
         let settled = self.wait_for(|state| state.tenure.is_none() || state.applied > last).await;
-        if settled.is_ok() && self.state().applied > last { Ok(()) } else { Err(Error::LeadershipLost) }
+        // Under another leader the snapshot may have been rolled back.
+        let is_committed = matches!(&*self.state(), state if state.applied > last && state.tail.has(last));
+        if settled.is_ok() && is_committed { Ok(()) } else { Err(Error::LeadershipLost) }
     }
 }
 

@@ -1,21 +1,29 @@
 //! Recovery of a server from its directory, and the start and end of its tasks.
-use std::{io, path::PathBuf, sync::Arc};
+use std::{io, panic::AssertUnwindSafe, path::PathBuf, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
-use super::{LogIo, Metrics, Node, offload, proposals, snapshots::read_image};
+use super::{LogIo, Metrics, Node, PANICKED, offload, proposals, snapshots::read_image};
 use crate::{
-    Configuration, Connect, Options, PROPOSALS_MAX, StateMachine, View, engine, peers_file,
+    Configuration, Connect, Entry, Options, PROPOSALS_MAX, Position, StateMachine, View, engine,
+    latch::Latch,
+    peers_file,
     state::{Servers, State},
-    storage::{Disk, Log, Recovered, Snapshots, StorageError, error::REPLACE, read_file, remove_durably},
+    storage::{
+        Disk, Log, Recovered, Snapshots, StorageError,
+        error::REPLACE,
+        promises::{self, Floor},
+        read_file, remove_durably,
+    },
     tail::Tail,
-    timing::Timing,
+    timing::{Timing, UNSTATED_LEASE},
     wire::Header,
 };
 
@@ -55,6 +63,9 @@ struct Opened {
     log: Log,
     recovered: Recovered,
     snapshots: Snapshots,
+    floor: Floor,
+    /// Lease that the server may have granted before this start.
+    lease: Duration,
     /// Configuration in `peers.json`.
     peers: Option<Configuration>,
 }
@@ -63,12 +74,19 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
     let directory = &options.directory;
     let (mut log, mut recovered) = Log::open(Arc::clone(disk), directory, options.segment_bytes)?;
     let snapshots = Snapshots::open(Arc::clone(disk), directory)?;
+    let tail = Tail::new(recovered.start, recovered.last, recovered.terms.clone());
+    // A leader of a later term has continued the log without such a snapshot, so the snapshot's restore failed.
+    let is_orphan =
+        |saved: Position| saved.index >= tail.start().index && saved.term < tail.last().term && !tail.has(saved);
+    if snapshots.newest().is_some_and(|meta| is_orphan(meta.last)) {
+        snapshots.abandon(is_orphan)?;
+    }
     let saved = snapshots.newest().map(|meta| meta.last).unwrap_or_default();
     if saved.index < recovered.start.index {
         return Err(StartError::SnapshotMissing { directory: directory.clone(), index: recovered.start.index });
     }
     // The server stopped between keeping a snapshot and dropping the log that it replaces.
-    if !Tail::new(recovered.start, recovered.last, recovered.terms.clone()).has(saved) {
+    if !tail.has(saved) {
         log.reset(saved)?;
         recovered = Recovered { start: saved, last: saved, terms: Vec::new(), committed: 0, ..recovered };
     }
@@ -79,7 +97,9 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
         peers => Ok(peers),
     });
     let peers = peers.transpose().map_err(|reason| StartError::Peers { path, reason })?;
-    Ok(Opened { log, recovered, snapshots, peers })
+    let floor = promises::load_floor(&**disk, directory)?;
+    let lease = promises::load_lease(&**disk, directory)?.unwrap_or(UNSTATED_LEASE);
+    Ok(Opened { log, recovered, snapshots, floor, lease, peers })
 }
 
 impl Node {
@@ -90,12 +110,14 @@ impl Node {
         machine: Arc<dyn StateMachine>,
     ) -> Result<Arc<Self>, StartError> {
         let opening = (Arc::clone(&disk), options.clone());
-        let Opened { mut log, recovered, snapshots, peers } =
+        let Opened { mut log, recovered, snapshots, floor, lease, peers } =
             offload(&*disk, move || open(&opening.0, &opening.1)).await??;
         let Recovered { vote, start, last, terms, committed, .. } = recovered;
         let (header, started) = (Header::new(&options.id, &options.address), Instant::now());
         let timing = Timing::new(options.heartbeat_timeout);
-        let state = State::new(header.clone(), timing, options.seed, vote, Tail::new(start, last, terms), started);
+        let mut state = State::new(header.clone(), timing, options.seed, vote, Tail::new(start, last, terms), started);
+        state.floor = floor;
+        state.inherit_lease(lease);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let node = Arc::new(Self {
             options,
@@ -104,6 +126,8 @@ impl Node {
             header,
             disk,
             connect,
+            empty: machine.image(),
+            stranger_logged: Mutex::default(),
             machine,
             runtime: Handle::current(),
             engine: Mutex::default(),
@@ -112,7 +136,7 @@ impl Node {
             timer: Default::default(),
             started,
             lease_end: Default::default(),
-            applying: Mutex::default(),
+            applying: Arc::default(),
             ballot: Default::default(),
             administration: Default::default(),
             storing: Default::default(),
@@ -130,34 +154,47 @@ impl Node {
         if let Some(peers) = peers {
             log = node.recover(log, peers).await?;
         }
-        let engine = engine::start(&node).await?;
-        *node.engine.lock() = Some(engine.clone());
+        node.start_engine().await?;
         node.update(|state| state.campaign_soon(node.options.pre_vote));
-        node.spawn(proposals::run(engine.clone(), proposed));
+        node.spawn(proposals::run(Arc::clone(&node), proposed));
         node.spawn(Arc::clone(&node).run_timer());
         node.spawn(Arc::clone(&node).run_snapshots());
-        node.spawn(Arc::clone(&node).watch_engine(engine));
+        node.spawn(Arc::clone(&node).change_lease(lease));
         tokio::spawn(Arc::clone(&node).run_to_end(log));
         Ok(node)
     }
 
     /// Builds the state from the newest snapshot and the entries up to `committed`, and finds the configurations after them.
-    async fn replay(&self, committed: u64) -> io::Result<()> {
+    async fn replay(self: &Arc<Self>, committed: u64) -> io::Result<()> {
         if let Some(meta) = self.snapshots.newest() {
             let (snapshots, machine) = (self.snapshots.clone(), Arc::clone(&self.machine));
             let read = move || io::Result::Ok((read_image(&*machine, snapshots.read(&meta)?)?, meta));
             let (image, meta) = offload(&*self.disk, read).await??;
-            self.install(meta, image);
+            self.install(meta, image).await;
+            self.release_up_to(u64::MAX).await;
         }
         let mut unread = self.update(|state| state.applied.index + 1..state.tail.last().index + 1);
-        while let Some(batch) = self.next_batch(&mut unread).await? {
+        while let Some(mut batch) = self.next_batch(&mut unread).await? {
             self.update(|state| batch.iter().for_each(|entry| state.note_configuration(entry)));
-            self.apply(&batch[..batch.partition_point(|entry| entry.index <= committed)])?;
+            batch.retain(|entry| entry.index <= committed);
+            self.apply_unawaited(batch).await?;
+        }
+        // No other server can be elected without the only voter's entries, so all of them are as good as committed.
+        if self.state().is_sole_voter() {
+            let mut rest = self.update(|state| state.applied.index + 1..state.tail.last().index + 1);
+            while let Some(batch) = self.next_batch(&mut rest).await? {
+                self.apply_unawaited(batch).await?;
+            }
         }
         let state = self.state();
         let (snapshot, applied, last) = (state.snapshot_position().index, state.applied.index, state.tail.last().index);
         tracing::info!(snapshot, applied, last, term = state.vote.term, "opened the log");
         Ok(())
+    }
+
+    async fn apply_unawaited(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
+        let awaited = vec![false; entries.len()];
+        self.apply(entries, awaited, drop).await
     }
 
     /// Replaces the log by a snapshot with the operator's configuration. `peers.json` goes last, so that a crash repeats this.
@@ -170,9 +207,54 @@ impl Node {
         self.update(|state| {
             state.set_installed(meta);
             state.tail.purge(last);
+            // The operator has given up the entries that the listed servers lack.
+            state.floor = Floor::default();
         });
-        let (disk, path) = (Arc::clone(&self.disk), self.options.directory.join(peers_file::NAME));
-        offload(&*self.disk, move || log.reset(last).and_then(|()| remove_durably(&*disk, &path)).map(|()| log)).await?
+        let (disk, directory) = (Arc::clone(&self.disk), self.options.directory.clone());
+        let finish = move || {
+            log.reset(last)?;
+            promises::remove_floor(&*disk, &directory)?;
+            remove_durably(&*disk, &directory.join(peers_file::NAME)).map(|()| log)
+        };
+        offload(&*self.disk, finish).await?
+    }
+
+    /// Stores the lease that follows from a changed heartbeat timeout. A longer one is granted only once it is on disk, and a
+    /// shorter one is stored only once the `former` has run out.
+    async fn change_lease(self: Arc<Self>, former: Duration) {
+        let lease = self.timing.lease;
+        if lease < former {
+            sleep(former.saturating_mul(2)).await;
+        }
+        let mut stored = former;
+        while stored != lease {
+            let (disk, directory) = (Arc::clone(&self.disk), self.options.directory.clone());
+            match offload(&*self.disk, move || promises::save_lease(&*disk, &directory, lease)).await {
+                Ok(Ok(())) => stored = lease,
+                // The log's writer reports a disk that is full or fails.
+                _ => sleep(self.timing.timeout).await,
+            }
+        }
+        self.state().granted_lease = lease;
+    }
+
+    /// Starts an engine on the state as it is.
+    pub(super) async fn start_engine(self: &Arc<Self>) -> io::Result<()> {
+        let (engine, dismissed) = (engine::start(self).await?, Latch::default());
+        let watching = Arc::clone(self).watch_engine(engine.clone());
+        *self.engine.lock() = Some((engine, dismissed.clone()));
+        self.spawn(async move { dismissed.until(watching).await.unwrap_or_default() });
+        Ok(())
+    }
+
+    /// Ends the engine, if one runs.
+    pub(super) async fn end_engine(&self) {
+        let running = self.engine.lock().take();
+        if let Some((engine, dismissed)) = running {
+            dismissed.set();
+            // A panic of its task is in the log already.
+            let _ended = engine.shutdown().await;
+        }
     }
 
     /// Stops the server if the engine ends by itself.
@@ -185,12 +267,10 @@ impl Node {
 
     /// Writes the log until the server stops, then ends the engine.
     async fn run_to_end(self: Arc<Self>, log: Log) {
-        self.stop(self.run_writer(log).await.err().map(|error| error.to_string()));
-        let engine = self.engine.lock().take();
-        if let Some(engine) = engine {
-            // A panic of its task is in the log already.
-            let _ended = engine.shutdown().await;
-        }
+        let written = AssertUnwindSafe(self.run_writer(log)).catch_unwind().await;
+        self.stop(written.unwrap_or_else(|_| Err(io::Error::other(PANICKED))).err().map(|error| error.to_string()));
+        self.end_engine().await;
+        drop(self.applying.lock().await);
         self.ended.set();
     }
 }

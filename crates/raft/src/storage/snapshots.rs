@@ -23,6 +23,9 @@ use crate::{Configuration, Position};
 pub(super) const SNAPSHOTS: &str = "snapshots";
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
+/// Ending of the snapshot that was set aside last. No start reads it.
+#[cfg(feature = "engine")]
+const ABANDONED: &str = ".abandoned";
 /// Number of snapshots that are kept.
 const RETAINED: usize = 2;
 /// Size of reads and writes of the state.
@@ -80,14 +83,7 @@ impl Snapshots {
         }
         let mut finished: Vec<_> = names.iter().filter_map(|name| Name::parse(name)).collect();
         finished.sort_unstable();
-        let describe = |name: &Name| {
-            let path = directory.join(name.to_string()).join(META);
-            match disk::read(&*disk, &path).at(&path)? {
-                Some(bytes) => SnapshotMeta::decode(&bytes, &path),
-                None => Err(StorageError::Missing(path)),
-            }
-        };
-        let newest = Mutex::new(finished.last().map(describe).transpose()?);
+        let newest = Mutex::new(describe_newest(&*disk, &directory, &finished)?);
         let next_number = finished.iter().map(|name| name.number).max().unwrap_or(0).saturating_add(1).into();
         Ok(Self(Arc::new(Store { disk, directory, next_number, finished: Mutex::new(finished), newest })))
     }
@@ -133,6 +129,41 @@ impl Snapshots {
             size if size == meta.size => Ok(SnapshotReader::new(file.into(), path, meta)),
             size => Err(StorageError::damaged(&path, format!("it has {size} bytes instead of {}", meta.size)).into()),
         }
+    }
+}
+
+#[cfg(feature = "engine")]
+impl Snapshots {
+    /// Sets aside the snapshots whose position is `abandoned`, because the cluster did not take them. The newest of them stays on
+    /// disk for an operator, in place of any earlier one. A snapshot that cannot be renamed is judged again by the next start.
+    pub(crate) fn abandon(&self, abandoned: impl Fn(Position) -> bool) -> Result<(), StorageError> {
+        let Store { disk, directory, finished, newest, .. } = &*self.0;
+        let mut finished = finished.lock();
+        for name in finished.extract_if(.., |name| abandoned(name.last)) {
+            let listed = disk.list(directory).unwrap_or_default();
+            for earlier in listed.iter().filter(|earlier| earlier.ends_with(ABANDONED)) {
+                disk::discard(&**disk, &directory.join(earlier));
+            }
+            let path = directory.join(format!("{name}{ABANDONED}"));
+            match disk::rename_durably(&**disk, &directory.join(name.to_string()), &path) {
+                Ok(()) => tracing::warn!(path = %path.display(), "set aside a snapshot that the cluster did not take"),
+                Err(error) => {
+                    tracing::warn!(%name, %error, "cannot set aside a snapshot that the cluster did not take")
+                }
+            }
+        }
+        let remaining = describe_newest(&**disk, directory, &finished)?;
+        *newest.lock() = remaining;
+        Ok(())
+    }
+}
+
+fn describe_newest(disk: &dyn Disk, directory: &Path, finished: &[Name]) -> Result<Option<SnapshotMeta>, StorageError> {
+    let Some(name) = finished.last() else { return Ok(None) };
+    let path = directory.join(name.to_string()).join(META);
+    match disk::read(disk, &path).at(&path)? {
+        Some(bytes) => SnapshotMeta::decode(&bytes, &path).map(Some),
+        None => Err(StorageError::Missing(path)),
     }
 }
 

@@ -68,7 +68,7 @@ impl Decoder {
         self.buffer.split_to(most.min(self.buffer.len())).freeze()
     }
 
-    fn value_after<T: DeserializeOwned>(&mut self, skip: usize) -> Result<Option<T>, WireError> {
+    pub(super) fn value_after<T: DeserializeOwned>(&mut self, skip: usize) -> Result<Option<T>, WireError> {
         let fresh = self.buffer.get(skip + self.scanned..).unwrap_or_default();
         if fresh.is_empty() {
             return Ok(None);

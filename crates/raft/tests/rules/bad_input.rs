@@ -140,6 +140,7 @@ async fn a_sender_that_stalls_holds_nobody_up_and_is_closed() {
     sleep(TICK).await;
     leader.send(&snapshot(9, b"whole", |_| ())).await;
     sleep(TICK).await;
+    lab.accept(append(2, (2, 9), Vec::new(), 9)).await;
     assert_eq!(lab.state(), ["whole"]);
     assert!(leader.response::<InstallSnapshotResponse>().await.success);
 

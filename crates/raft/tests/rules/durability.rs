@@ -9,8 +9,8 @@ use tokio::time::sleep;
 
 use crate::{
     lab::{Lab, TICK, soon, until},
-    link::{append, commands, encoded, founders, heartbeat, log, snapshot},
-    machine::UNKNOWN,
+    link::{append, commands, encoded, founders, heartbeat, log, noop, snapshot},
+    machine::{PANICS, UNKNOWN},
     peer::Script,
 };
 
@@ -95,6 +95,9 @@ async fn a_newer_snapshot_is_installed_from_the_current_leader_only() {
         link.send(&snapshot(9, b"newer", |request| request.term = term)).await;
         let response: InstallSnapshotResponse = link.response().await;
         assert_eq!((response.success, response.term), (success, 3));
+        if success {
+            lab.accept(append(3, (2, 9), vec![noop(3, 10)], 10)).await;
+        }
         assert_eq!(lab.state(), [state]);
     }
     lab.restart().await.unwrap();
@@ -121,4 +124,13 @@ async fn an_entry_that_cannot_be_applied_stops_the_server_with_its_name() {
             lab.restart().await.unwrap();
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_panics_stops_the_server() {
+    let lab = Lab::leader().await;
+    lab.write(PANICS).await;
+    soon(lab.raft.snapshot()).await.unwrap_err();
+    until(|| lab.raft.view().failure.is_some_and(|failure| failure.contains("panicked"))).await;
+    assert!(!lab.raft.leads());
 }

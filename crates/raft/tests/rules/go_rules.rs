@@ -186,16 +186,6 @@ async fn only_a_voter_of_the_configuration_gets_a_vote() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_with_a_longer_log_gets_a_vote_when_no_leader_comes() {
-    let lab = Lab::follower(log(3), 3).await;
-    for (last, granted) in [(4, false), (3, false), (4, true)] {
-        sleep(TIMEOUT * 4).await;
-        let response: VoteResponse = lab.dial().0.call(Request::Vote(candidacy("stranger", 7, last))).await;
-        assert_eq!(response.granted, granted);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_restarted_leader_does_not_resume_its_term() {
     let mut lab = Lab::leader().await;
     soon(lab.raft.shutdown()).await;

@@ -32,13 +32,16 @@ pub(crate) struct Lab {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) directory: TempDir,
+    /// Heartbeat timeout of the next start.
+    pub(crate) timeout: Duration,
     machine: Arc<Machine>,
 }
 
 impl Lab {
     pub(crate) async fn empty() -> Self {
         let (directory, peers, machine) = (tempfile::tempdir().unwrap(), Arc::new(Peers::new()), Arc::default());
-        Self { raft: start(directory.path(), &peers, &machine).await.unwrap(), peers, directory, machine }
+        let raft = start(directory.path(), TIMEOUT, &peers, &machine).await.unwrap();
+        Self { raft, peers, directory, timeout: TIMEOUT, machine }
     }
 
     /// A follower of `a` in the term of the last entry. No peer grants it a vote.
@@ -76,7 +79,7 @@ impl Lab {
     pub(crate) async fn restart(&mut self) -> Result<(), StartError> {
         soon(self.raft.shutdown()).await;
         self.machine = Arc::default();
-        self.raft = start(self.directory.path(), &self.peers, &self.machine).await?;
+        self.raft = start(self.directory.path(), self.timeout, &self.peers, &self.machine).await?;
         Ok(())
     }
 
@@ -88,9 +91,13 @@ impl Lab {
 
     /// Sends a request that must succeed, and lets the server apply what it commits.
     pub(crate) async fn accept(&self, request: AppendEntriesRequest) {
-        let response: AppendEntriesResponse = self.dial().0.call(Request::AppendEntries(request)).await;
+        let response = self.offer(request).await;
         assert!(response.success, "{response:?}");
         sleep(TICK).await;
+    }
+
+    pub(crate) async fn offer(&self, request: AppendEntriesRequest) -> AppendEntriesResponse {
+        self.dial().0.call(Request::AppendEntries(request)).await
     }
 
     /// Commits a command, and returns its index.
@@ -118,9 +125,14 @@ impl Lab {
     }
 }
 
-async fn start(directory: &Path, peers: &Arc<Peers>, machine: &Arc<Machine>) -> Result<Raft, StartError> {
+async fn start(
+    directory: &Path,
+    timeout: Duration,
+    peers: &Arc<Peers>,
+    machine: &Arc<Machine>,
+) -> Result<Raft, StartError> {
     let mut options = Options::new(OURS, OURS, directory);
-    (options.heartbeat_timeout, options.trailing_logs, options.segment_bytes, options.seed) = (TIMEOUT, 2, 64 << 10, 1);
+    (options.heartbeat_timeout, options.trailing_logs, options.segment_bytes, options.seed) = (timeout, 2, 64 << 10, 1);
     Raft::start(options, Arc::new(FileSystem), peers.clone(), machine.clone()).await
 }
 

@@ -74,6 +74,11 @@ pub(crate) fn commands(term: u64, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(|index| Entry { index, term, data: format!("{term}/{index}").into(), ..Entry::default() }).collect()
 }
 
+/// A leader's first entry.
+pub(crate) fn noop(term: u64, index: u64) -> Entry {
+    Entry { index, term, kind: Entry::NOOP, ..Entry::default() }
+}
+
 /// The founders' configuration in term 1, then commands of term 2 up to `last`.
 pub(crate) fn log(last: u64) -> Vec<Entry> {
     let first = Entry { index: 1, term: 1, kind: Entry::CONFIGURATION, data: founders().encode(), ..Entry::default() };

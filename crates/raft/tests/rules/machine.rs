@@ -7,6 +7,9 @@ use proconsul_raft::{Entry, Image, Output, StateMachine};
 /// Command that the machine cannot apply.
 pub(crate) const UNKNOWN: &str = "FutureRequestType";
 
+/// Command after which the machine panics when it is asked for an image.
+pub(crate) const PANICS: &str = "panics";
+
 #[derive(Default)]
 pub(crate) struct Machine(pub(crate) Mutex<Vec<String>>);
 
@@ -24,6 +27,7 @@ impl StateMachine for Machine {
     }
 
     fn image(&self) -> Arc<dyn Image> {
+        assert!(!self.0.lock().iter().any(|command| command == PANICS), "a bug in the state machine");
         Arc::new(Lines(self.0.lock().join("\n")))
     }
 

@@ -8,3 +8,5 @@ mod machine; // a list of commands
 mod peer; // a follower that behaves as Go's
 mod peers_file; // recovery by peers.json
 mod reads; // leases, confirmations, catching up
+mod restores; // restores that the cluster takes, and that it does not
+mod strangers; // candidates and leaders that are not known as voters

@@ -1,11 +1,11 @@
 //! Recovery from a lost quorum by `peers.json`.
 use std::{fs, path::PathBuf};
 
-use proconsul_raft::{Entry, Server, StartError};
+use proconsul_raft::{Configuration, Entry, Server, StartError, wire::InstallSnapshotResponse};
 
 use crate::{
     lab::{Lab, OURS, until},
-    link::{founders, log, voter},
+    link::{append, founders, log, noop, snapshot, voter},
 };
 
 const SURVIVORS: &str = r#"[{"id": "ours", "address": "ours"}, {"id": "c", "address": "c", "non_voter": true}]"#;
@@ -65,4 +65,38 @@ async fn a_server_without_data_is_not_recovered() {
     let mut lab = Lab::empty().await;
     put(&lab, SURVIVORS);
     assert!(matches!(lab.restart().await, Err(StartError::Peers { reason, .. }) if reason.contains("no data")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_with_a_longer_tail_of_an_older_term_follows_the_leader() {
+    let mut lab = Lab::follower(log(9), 3).await;
+    put(&lab, r#"[{"id": "ours", "address": "ours"}, {"id": "a", "address": "a"}]"#);
+    lab.restart().await.unwrap();
+    // The other survivor's log ended at index 5 of term 3.
+    assert!(!lab.offer(append(4, (3, 5), vec![noop(4, 6)], 0)).await.success);
+    let (mut link, survivors) = (lab.dial().0, Configuration { servers: vec![voter(OURS), voter("a")] });
+    link.send(&snapshot(5, b"recovered", |it| {
+        (it.term, it.last_log_term, it.configuration) = (4, 3, survivors.encode())
+    }))
+    .await;
+    assert!(link.response::<InstallSnapshotResponse>().await.success);
+    lab.accept(append(4, (3, 5), vec![noop(4, 6)], 6)).await;
+    assert_eq!(lab.state(), ["recovered"]);
+    assert!(
+        lab.directory.path().join("snapshots/2-9-2.abandoned/state.bin").exists(),
+        "its tail is kept for the operator"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_file_is_read_as_people_write_it() {
+    for content in [
+        "[{\"id\": \"ours\", \"address\": \"ours\"}]\nEOF\n",
+        "\u{feff}[\r\n{\"ID\": \"ours\", \"ADDRESS\": \"ours\", \"Non_Voter\": null, \"note\": 1}\r\n]\r\n",
+    ] {
+        let mut lab = Lab::follower(log(3), 3).await;
+        put(&lab, content);
+        lab.restart().await.unwrap();
+        assert_eq!(lab.raft.view().configuration.servers, [voter(OURS)]);
+    }
 }

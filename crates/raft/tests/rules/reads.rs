@@ -129,8 +129,39 @@ async fn a_follower_keeps_to_the_lease_across_a_restart() {
     lab.restart().await.unwrap();
     for granted in [false, true] {
         assert_eq!(lab.dial().0.call::<VoteResponse>(Request::Vote(candidacy("b", 3, 3))).await.granted, granted);
-        sleep(TIMEOUT / 2).await;
+        sleep(TIMEOUT * 3 / 5).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_to_the_longer_lease_of_its_former_timeout() {
+    let mut lab = Lab::follower(log(3), 3).await;
+    for timeout in [TIMEOUT * 5, TIMEOUT] {
+        lab.timeout = timeout;
+        lab.restart().await.unwrap();
+        sleep(TICK).await;
+        lab.accept(heartbeat(2)).await;
+    }
+    for granted in [false, true] {
+        sleep(TIMEOUT * 2).await;
+        assert_eq!(lab.dial().0.call::<VoteResponse>(Request::Vote(candidacy("b", 3, 3))).await.granted, granted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_a_long_timeout_counts_on_consuls_servers_for_half_a_second() {
+    let mut lab = Lab::follower(log(3), 3).await;
+    lab.timeout = TIMEOUT * 5;
+    lab.restart().await.unwrap();
+    lab.elect().await;
+    for _ in 0..20 {
+        sleep(TIMEOUT / 4).await;
+        assert!(lab.raft.leads(), "its heartbeats come in time for the short lease");
+    }
+    lab.script(&Script::Pause);
+    sleep(TIMEOUT / 2).await;
+    assert!(!lab.raft.leads());
+    assert_eq!(lab.raft.view().role, Role::Leader);
 }
 
 #[tokio::test(start_paused = true)]

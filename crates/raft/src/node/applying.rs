@@ -1,0 +1,118 @@
+//! Entries and snapshots on their way into the state machine, which only ever shows committed states, in their order.
+//!
+//! A restore's snapshot travels like any other, but it is not committed until an entry after it is. So the content of a received
+//! snapshot is held back until the leader has shown that it is committed, and readers see the earlier state meanwhile.
+use std::{io, sync::Arc};
+
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{Node, elapsed_ms};
+use crate::{Entry, Error, Image, Output, Position, state::State, storage::SnapshotMeta};
+
+/// Content of the snapshot that is held back, if there is one.
+pub(super) type HeldBack = Option<Arc<dyn Image>>;
+
+impl Node {
+    /// Applies committed entries where the state machine schedules it, and calls `respond` there with their outputs. An entry that
+    /// cannot be applied stops the server.
+    pub(crate) async fn apply(
+        self: &Arc<Self>,
+        entries: Vec<Entry>,
+        awaited: Vec<bool>,
+        respond: impl FnOnce(Vec<Output>) + Send + 'static,
+    ) -> io::Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let (mut held, node) = (Arc::clone(&self.applying).lock_owned().await, Arc::clone(self));
+        let (done, result) = oneshot::channel();
+        self.machine.schedule(Box::new(move || {
+            let _runtime = node.runtime.enter();
+            let outputs = node.apply_now(&mut held, &entries, &awaited);
+            drop(held);
+            drop(done.send(outputs.map(respond)));
+        }));
+        let lost = "the state machine did not finish applying entries; start the server again";
+        result.await.unwrap_or_else(|_| Err(self.fail(io::Error::other(lost))))
+    }
+
+    fn apply_now(&self, held: &mut HeldBack, entries: &[Entry], awaited: &[bool]) -> io::Result<Vec<Output>> {
+        let (Some(last), began) = (entries.last(), Instant::now()) else { return Ok(Vec::new()) };
+        if self.stopped.is_set() {
+            return Err(Error::Shutdown.into());
+        }
+        self.release(held);
+        // After a rollback the leader sends entries again that the state machine has.
+        let visible = self.state().visible;
+        let (repeated, new) = entries.split_at(entries.partition_point(|entry| entry.index <= visible.index));
+        let known = [Entry::COMMAND, Entry::NOOP, Entry::BARRIER, Entry::CONFIGURATION];
+        let applied = match new.iter().find(|entry| !known.contains(&entry.kind)) {
+            Some(Entry { index, kind, .. }) => Err(format!(
+                "the log entry at index {index} is of Raft's type {kind}, which this version cannot apply; run a version that can"
+            )),
+            None if new.is_empty() => Ok(Vec::new()),
+            None => self.machine.apply_awaited(new, &awaited[repeated.len()..]),
+        };
+        let mut outputs = applied.map_err(|reason| self.fail(io::Error::other(reason)))?;
+        outputs.splice(..0, repeated.iter().map(|_| Box::new(()) as Output));
+        self.update(|state| {
+            state.visible = new.last().map_or(visible, Entry::position);
+            state.set_applied(last.position());
+        });
+        self.metrics.apply_time.record(elapsed_ms(began));
+        Ok(outputs)
+    }
+
+    /// Lets the log go on from a snapshot that is on disk, and holds its content back.
+    pub(crate) async fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
+        let mut held = self.applying.lock().await;
+        let is_new = meta.last.index > self.state().visible.index;
+        self.free(std::mem::replace(&mut held, is_new.then_some(image)));
+        self.update(|state| state.set_installed(meta));
+    }
+
+    /// Gives the state machine the snapshot that is held back, if it ends at or before the committed `index`.
+    pub(super) async fn release_up_to(&self, index: u64) {
+        // Looked at first, so that a follower's appends do not wait for entries that are being applied.
+        let is_due =
+            || matches!(&*self.state(), state if (state.visible.index + 1..=index).contains(&state.applied.index));
+        if is_due() {
+            let mut held = self.applying.lock().await;
+            if is_due() {
+                self.release(&mut held);
+            }
+        }
+    }
+
+    fn release(&self, held: &mut HeldBack) {
+        if let Some(image) = held.take() {
+            let last = self.state().applied;
+            self.replace(last, image);
+        }
+    }
+
+    /// Forgets log and snapshot. A start gives the state machine a snapshot that may not be committed, so it is emptied unless
+    /// the server has caught up since; until then nobody reads it.
+    pub(super) async fn forget(&self) {
+        let mut held = self.applying.lock().await;
+        self.free(held.take());
+        self.update(State::roll_back);
+        if self.state().catch_up_to.is_none() {
+            self.replace(Position::default(), Arc::clone(&self.empty));
+        }
+    }
+
+    fn replace(&self, last: Position, image: Arc<dyn Image>) {
+        let old = self.machine.image();
+        self.machine.replace(last.index, image);
+        self.update(|state| state.visible = last);
+        self.free(Some(old));
+    }
+
+    /// Frees a state on another thread: a large one takes longer than heartbeats may wait.
+    fn free(&self, image: Option<Arc<dyn Image>>) {
+        if image.is_some() {
+            self.disk.offload(Box::new(move || drop(image)));
+        }
+    }
+}

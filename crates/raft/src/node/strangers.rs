@@ -1,0 +1,84 @@
+//! Leaders that this server does not know as voters.
+//!
+//! Such a leader was added while this server was away, or it leads another cluster on the same addresses. Terms and indexes cannot
+//! tell the two apart, so the stranger is not followed until a request has evidence: an entry that is identical to one in this
+//! server's log, to the nanosecond of its proposal, or a configuration that shares a voter with this server's. Until then its
+//! requests change nothing. Each refusal asks it to go back in its log, which makes Consul's leaders send the evidence too.
+use std::{io, time::Duration};
+
+use super::Node;
+use crate::{
+    Configuration, Entry,
+    storage::error::REPLACE,
+    wire::{AppendEntriesRequest, AppendEntriesResponse, Header},
+};
+
+/// Term in the response to a stranger. No leader is in it, so the stranger neither steps down nor counts the response for its lease.
+pub(super) const UNRECOGNIZED: u64 = 0;
+
+/// Shortest time between two warnings about strangers.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// True if the sender of a request in `term` is a voter, or the server that this one follows or has voted for in that term.
+    pub(super) fn recognizes(&self, term: u64, sender: &Header) -> bool {
+        let state = self.state();
+        state.trusts(&sender.id) || state.vote.term == term && state.vote.candidate == sender.id
+    }
+
+    /// True if one of a stranger's entries shows that it is of this cluster.
+    pub(super) async fn has_evidence(&self, entries: &[Entry]) -> io::Result<bool> {
+        let candidate = {
+            let state = self.state();
+            if entries.iter().filter_map(Entry::configuration).any(|theirs| state.shares_voter(&theirs)) {
+                return Ok(true);
+            }
+            // A first configuration has no time, and is judged by its voters alone.
+            entries
+                .iter()
+                .find(|entry| entry.index > state.tail.start().index.max(1) && state.tail.has(entry.position()))
+        };
+        let Some(theirs) = candidate else { return Ok(false) };
+        Ok(self.read_batch(theirs.index..theirs.index + 1).await?.first() == Some(theirs))
+    }
+
+    /// True if the configuration in a stranger's snapshot shows that it is of this cluster.
+    pub(super) fn snapshot_has_evidence(&self, configuration: &[u8]) -> bool {
+        Configuration::decode(configuration).is_ok_and(|theirs| self.state().shares_voter(&theirs))
+    }
+
+    /// Asks a stranger for the last entry that is known to be committed here, or else for its log from the start.
+    pub(super) fn ask_for_evidence(&self, request: &AppendEntriesRequest) -> AppendEntriesResponse {
+        let (start, committed) = {
+            let state = self.state();
+            (state.tail.start().index, state.committed.index)
+        };
+        let is_untried = committed > start && (request.prev_log_entry >= committed || request.entries.is_empty());
+        if !is_untried && !request.entries.is_empty() && request.prev_log_entry <= committed {
+            self.warn_of(&request.header);
+        }
+        AppendEntriesResponse {
+            header: self.header.clone(),
+            term: UNRECOGNIZED,
+            last_log: if is_untried { committed - 1 } else { 0 },
+            success: false,
+            no_retry_backoff: true,
+        }
+    }
+
+    /// Counts and logs a stranger whose evidence does not hold.
+    pub(super) fn warn_of(&self, stranger: &Header) {
+        self.metrics.strangers.increment(1);
+        let now = self.state().now;
+        let mut logged = self.stranger_logged.lock();
+        if logged.is_none_or(|at| now >= at + WARNING_INTERVAL) {
+            *logged = Some(now);
+            tracing::warn!(
+                id = stranger.id,
+                address = stranger.addr,
+                "refusing a leader that shows no entry and no voter of this cluster. If it is of another cluster, stop it. If every \
+                 voter was replaced while this server was away, this server's data is obsolete. {REPLACE}"
+            );
+        }
+    }
+}
