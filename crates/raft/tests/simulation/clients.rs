@@ -1,5 +1,8 @@
 //! Writes and reads. Each is a task of its own, so that calls overlap and none waits for a server that hangs.
-use std::sync::Arc;
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use proconsul_raft::Error;
@@ -10,7 +13,7 @@ use tokio::{
 
 use crate::{
     Mutant,
-    cluster::{Cluster, Process, TIMEOUT},
+    cluster::{Cluster, Process},
     coverage::count,
 };
 
@@ -67,13 +70,15 @@ async fn read(cluster: Arc<Cluster>, Process { raft, machine, life, .. }: Proces
 /// Reads that ask no other server. Their age has a bound.
 fn read_locally(cluster: &Cluster, Process { raft, machine, started, .. }: &Process) {
     let (keys, mut oracle) = (*machine.keys.lock(), cluster.oracle());
+    machine.was_read.fetch_or(raft.has_caught_up(), Relaxed);
     if raft.leads() {
         // An order to campaign that arrives after its transfer was given up can bring a new leader within the old one's lease.
-        let seen = oracle.seen_at(Instant::now() - TIMEOUT / 2);
+        let age_max = if oracle.has_transfer { cluster.timeout_max() / 2 } else { Duration::ZERO };
+        let seen = oracle.seen_at(Instant::now() - age_max);
         oracle.read("default read", raft.id(), seen, keys);
     } else if raft.has_caught_up() {
         // It may have caught up with a deposed leader that has not stepped down yet.
-        let seen = oracle.seen_at(*started - TIMEOUT * 2);
+        let seen = oracle.seen_at(*started - cluster.timeout_max() * 2);
         oracle.read("stale read", raft.id(), seen, keys);
     }
 }

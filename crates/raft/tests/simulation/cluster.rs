@@ -3,7 +3,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use fastrand::Rng;
 use parking_lot::{Mutex, MutexGuard};
-use proconsul_raft::{Configuration, Options, Raft, Role, Server, storage};
+use proconsul_raft::{Configuration, Options, Raft, Role, Server, TaskWrapper};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -12,11 +12,12 @@ use crate::{
     disk::Drive,
     life::Life,
     machine::Machine,
+    mutants,
     network::{Interface, Network},
     oracle::Oracle,
 };
 
-/// The heartbeat timeout.
+/// The heartbeat timeout with a multiplier of 1.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Cluster {
@@ -27,8 +28,10 @@ pub(crate) struct Cluster {
     /// Ends when the faults do.
     pub(crate) storm: Life,
     pub(crate) run: Life,
-    oracle: Arc<Mutex<Oracle>>,
-    options: Options,
+    pub(crate) oracle: Arc<Mutex<Oracle>>,
+    pub(crate) options: Options,
+    /// Each start draws its `raft_multiplier` from these.
+    multipliers: &'static [u32],
     rng: Mutex<Rng>,
 }
 
@@ -39,7 +42,17 @@ pub(crate) struct Host {
     pub(crate) life: Life,
     /// The disk was made to fail, so the process may stop by itself.
     pub(crate) may_fail: bool,
+    /// Length of a second by its clock, in milliseconds. Drift is simulated by scaling its timeouts, and the leases that it is told.
+    pub(crate) second_ms: u32,
     process: Option<Process>,
+}
+
+impl Host {
+    /// Puts an empty server with a new id at this host's address.
+    pub(crate) fn replace(&mut self, seed: u64) {
+        self.life.end();
+        (self.id, self.drive) = (format!("{}'", self.id), Drive::new(seed));
+    }
 }
 
 #[derive(Clone)]
@@ -64,11 +77,16 @@ impl Cluster {
         options.segment_bytes = [400, 1500, 5000][rng.usize(..3)];
         let founders = [3, 3, 5][rng.usize(..3)];
         count(&format!("cluster of {founders}"));
+        let is_unequal = rng.u8(..5) == 0 || mutant == Some(Mutant::EqualMultipliers);
+        let (multipliers, drift_ms) = (if is_unequal { &[1, 1, 3, 5][..] } else { &[1] }, [0, 0, 40][rng.usize(..3)]);
+        count(if is_unequal { "multipliers unequal" } else { "multipliers equal" });
+        count(if drift_ms > 0 { "clocks drift" } else { "clocks agree" });
         let host = |host| Host {
             id: format!("s{host}"),
             drive: Drive::new(rng.u64(..)),
             life: Life::default(),
             may_fail: false,
+            second_ms: rng.u32(1000 - drift_ms..=1000 + drift_ms),
             process: None,
         };
         let hosts = (0..=founders).map(host).map(Mutex::new).collect();
@@ -82,12 +100,18 @@ impl Cluster {
             run: Life::default(),
             oracle,
             options,
+            multipliers,
             rng,
         })
     }
 
     pub(crate) fn oracle(&self) -> MutexGuard<'_, Oracle> {
         self.oracle.lock()
+    }
+
+    /// The longest heartbeat timeout that a server may have.
+    pub(crate) fn timeout_max(&self) -> Duration {
+        TIMEOUT * *self.multipliers.iter().max().unwrap() * 105 / 100
     }
 
     pub(crate) fn below(&self, end: usize) -> usize {
@@ -148,6 +172,7 @@ impl Cluster {
             }
             life.end();
             let ending = self.one_of(&["kill", "power cut", "power cut"]);
+            let ending = if self.mutant == Some(Mutant::LyingDisk) { "power cut" } else { ending };
             count(ending);
             self.oracle().note(format!("host {host} is down: {ending}"));
             if ending == "power cut" {
@@ -175,18 +200,20 @@ impl Cluster {
         let (mut options, started, disk) = (self.options.clone(), Instant::now(), drive.mount(life));
         Server { id: options.id, address: options.address, .. } = self.server(host, true);
         options.seed = self.rng.lock().u64(..);
-        if self.mutant == Some(Mutant::ForgottenVote) {
-            let _failed = forget_vote(&disk, &options);
-        }
-        let forgetful = self.mutant == Some(Mutant::IncompleteSnapshot);
-        let machine = Arc::new(Machine { keys: Mutex::default(), oracle: self.oracle.clone(), forgetful });
+        options.heartbeat_timeout = TIMEOUT * self.one_of(self.multipliers) * self.hosts[host].lock().second_ms / 1000;
+        let pauses = life.clone();
+        options.task_wrapper = Some(TaskWrapper::new(move |task| Box::pin(pauses.clone().pausable(task))));
+        let _failed = mutants::before_start(self, &disk, &mut options, founders);
+        let mutant = self.mutant.filter(|mutant| *mutant != Mutant::OwnLimit || host == 0);
+        let (machine, timeout) = (Arc::new(Machine::new(self.oracle.clone(), mutant)), options.heartbeat_timeout);
         let interface = Arc::new(Interface { cluster: self.clone(), host, life: life.clone() });
         let raft = match Raft::start(options, disk, interface, machine.clone()).await {
             Ok(raft) => raft,
             Err(error) if error.to_string().contains(&std::io::ErrorKind::StorageFull.to_string()) => return Ok(()),
             Err(error) => return Err(error.to_string()),
         };
-        self.oracle().note(format!("{} has started: {:?}", raft.id(), raft.progress()));
+        machine.started();
+        self.oracle().note(format!("{} has started with a timeout of {timeout:?}: {:?}", raft.id(), raft.progress()));
         self.hosts[host].lock().process = Some(Process { raft: raft.clone(), machine, life: life.clone(), started });
         let watching = async {
             if founders.is_voter(raft.id()) && !raft.has_state() {
@@ -204,9 +231,4 @@ impl Cluster {
         };
         life.during(watching).await.unwrap_or(Ok(()))
     }
-}
-
-fn forget_vote(disk: &Arc<dyn storage::Disk>, options: &Options) -> std::io::Result<()> {
-    let (mut log, recovered) = storage::Log::open(disk.clone(), &options.directory, options.segment_bytes)?;
-    log.save_vote(&storage::Vote { term: recovered.last.term, candidate: String::new() })
 }

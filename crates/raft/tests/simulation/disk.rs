@@ -35,6 +35,8 @@ pub(crate) struct Faults {
     pub(crate) delay_ms_max: u64,
     /// Mutant: syncs of written data do nothing for paths with this text.
     pub(crate) lies_about: Option<&'static str>,
+    /// Mutant: there is no room for paths with this text.
+    pub(crate) refuses: Option<&'static str>,
 }
 
 #[derive(Clone, Default)]
@@ -124,14 +126,27 @@ impl Drive {
         Arc::new(Mount { drive: self.clone(), life: life.clone() })
     }
 
+    pub(crate) fn has(&self, path: &str) -> bool {
+        self.0.lock().find(path.as_ref()).is_ok()
+    }
+
     pub(crate) fn faults(&self) -> MappedMutexGuard<'_, Faults> {
         MutexGuard::map(self.0.lock(), |state| &mut state.faults)
     }
 
+    /// Makes all changes durable, as the kernel does after a while.
+    pub(crate) fn write_back(&self) {
+        for inode in &mut self.0.lock().inodes {
+            (inode.durable, inode.unsynced) = (inode.cached.clone(), Vec::new());
+        }
+    }
+
     /// Keeps a random part of the unsynced changes: of names each by itself, of writes each sector by itself.
     pub(crate) fn cut_power(&self) {
-        let State { inodes, rng, .. } = &mut *self.0.lock();
+        let State { inodes, rng, faults } = &mut *self.0.lock();
         let (percent_kept, sector) = ([0, 50, 50, 90][rng.usize(..4)], [13, 64, 512][rng.usize(..3)]);
+        // Half of what a lying disk has lost would be found as damage, before any state could differ.
+        let percent_kept = if faults.lies_about.is_some() { 0 } else { percent_kept };
         for inode in inodes {
             for change in inode.unsynced.drain(..) {
                 let mut parts = match change {
@@ -183,7 +198,8 @@ impl Mount {
             Some((left, trap)) => faults.trap = Some((left - 1, trap)),
             None => {}
         }
-        if faults.full && !["sync", "remove"].contains(&operation) {
+        let is_full = faults.full || faults.refuses.is_some_and(|text| path.contains(text));
+        if is_full && !["sync", "remove"].contains(&operation) {
             count("disk full");
             return Err(ErrorKind::StorageFull.into());
         }

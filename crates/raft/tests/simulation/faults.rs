@@ -8,7 +8,8 @@ use crate::{
     Mutant,
     cluster::{Cluster, Process},
     coverage::count,
-    disk::{Drive, Faults, Trap},
+    disk::{Faults, Trap},
+    foreign, recovery,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +22,15 @@ enum Fault {
     FullDisk,
     SlowDisk,
     FailingDisk,
+    /// An entry takes long to apply.
+    CostlyEntry,
     Partition,
+    /// The process stands still, as after SIGSTOP.
+    Pause,
+    /// A server of another cluster runs, and has this cluster's addresses.
+    Foreign,
+    /// The leader ends, or loses its links, at some moment of a restore.
+    BrokenRestore,
     Operator(Act),
 }
 
@@ -35,6 +44,7 @@ enum Act {
     Replace,
     Transfer,
     Snapshot,
+    Restore,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,15 +71,28 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         SlowDisk,
         SlowDisk,
         FailingDisk,
+        CostlyEntry,
         Partition,
         Partition,
         Partition,
+        Pause,
+        Pause,
+        Foreign,
+        BrokenRestore,
+        BrokenRestore,
     ];
-    let acts = [AddVoter, AddVoter, AddNonVoter, Demote, Remove, Replace, Transfer, Transfer, Snapshot].map(Operator);
+    let acts =
+        [AddVoter, AddVoter, AddNonVoter, Demote, Remove, Replace, Transfer, Transfer, Snapshot, Restore].map(Operator);
     let kinds: Vec<_> =
         (0..3 + cluster.below(8)).map(|at| cluster.one_of(if at % 2 == 0 { &faults[..] } else { &acts })).collect();
-    // Only a power cut of a quorum exposes lying disks.
-    let kinds = if cluster.mutant == Some(Mutant::LyingDisk) { vec![CrashAll] } else { kinds };
+    // These mutants show under certain faults only.
+    let kinds = match cluster.mutant {
+        Some(Mutant::LyingDisk | Mutant::ChangedId) => vec![CrashAll],
+        Some(Mutant::OrphanSnapshot) => vec![BrokenRestore, CrashAll],
+        Some(Mutant::TrustedStranger) => vec![Foreign],
+        Some(Mutant::EqualMultipliers | Mutant::NoRollback) => vec![Partition],
+        _ => kinds,
+    };
     let (mut pending, changing) = (JoinSet::new(), Arc::new(RwLock::new(())));
     cluster.network.lock().delay_ms_max = cluster.one_of(&[1, 5, 40]);
     cluster.network.lock().mishaps_percent = cluster.one_of(&[0, 0, 1, 3]);
@@ -89,7 +112,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     cluster.oracle().note("the faults end");
     cluster.network.lock().change(|network| (network.cut, network.mishaps_percent) = Default::default());
     for host in &cluster.hosts {
-        *host.lock().drive.faults() = Faults { delay_ms_max: 2, ..Faults::default() };
+        let refuses = (cluster.mutant == Some(Mutant::NoRollback)).then_some("floor");
+        *host.lock().drive.faults() = Faults { delay_ms_max: 2, refuses, ..Faults::default() };
     }
     pending.join_all().await;
 }
@@ -99,8 +123,9 @@ async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<R
     let a_while = cluster.storm.during(sleep(cluster.millis(100..cluster.one_of(&[800, 3500]))));
     let set_trap = |trap| {
         let mut faults = drive.faults();
-        faults.trap_path = cluster.one_of(&["", ".seg", "manifest", "vote", "snapshots"]);
-        faults.trap = Some((cluster.below(if faults.trap_path == "vote" { 4 } else { 14 }) as u32, trap));
+        faults.trap_path = cluster.one_of(&["", ".seg", "manifest", "vote", "snapshots", "floor"]);
+        faults.trap =
+            Some((cluster.below(if ["vote", "floor"].contains(&faults.trap_path) { 4 } else { 14 }) as u32, trap));
     };
     match fault {
         _ if cluster.storm.has_ended() => {}
@@ -128,11 +153,33 @@ async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<R
             drive.faults().delay_ms_max = 2;
         }
         Fault::Partition => {
-            let links = links_to_cut(&cluster, host);
-            cluster.network.lock().cut.extend(&links);
+            partition(&cluster, host, a_while).await;
+        }
+        Fault::CostlyEntry => {
+            let delay = cluster.millis(0..cluster.one_of(&[50, 4000]));
+            cluster.process(host).inspect(|process| *process.machine.next_delay.lock() = Some(delay));
+        }
+        Fault::Pause => {
+            let life = cluster.hosts[host].lock().life.clone();
+            life.pause();
+            count("pause");
             a_while.await;
-            cluster.oracle().note(format!("healed: {links:?}"));
-            cluster.network.lock().change(|network| network.cut.retain(|link| !links.contains(link)));
+            cluster.oracle().note(format!("host {host} continues"));
+            life.resume();
+        }
+        Fault::Foreign => {
+            let is_like_consul = cluster.chance(50);
+            cluster.network.lock().foreign_is_like_consul = is_like_consul;
+            foreign::run(&cluster, a_while).await.unwrap();
+        }
+        Fault::BrokenRestore => {
+            let leader = cluster.leader();
+            let Some(process) = cluster.process(leader) else { return };
+            let breaking = async {
+                sleep(cluster.millis(0..cluster.one_of(&[20, 60, 400]))).await;
+                if cluster.chance(50) { process.life.end() } else { partition(&cluster, leader, a_while).await }
+            };
+            tokio::join!(process.life.during(operate(&cluster, &process, Act::Restore, leader, &changing)), breaking);
         }
         Fault::Operator(act) => {
             if let Some(process) = cluster.process(if matches!(act, Act::Snapshot) { host } else { cluster.leader() }) {
@@ -140,6 +187,14 @@ async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<R
             }
         }
     }
+}
+
+async fn partition(cluster: &Cluster, host: usize, end: impl Future) {
+    let links = links_to_cut(cluster, host);
+    cluster.network.lock().cut.extend(&links);
+    end.await;
+    cluster.oracle().note(format!("healed: {links:?}"));
+    cluster.network.lock().change(|network| network.cut.retain(|link| !links.contains(link)));
 }
 
 fn links_to_cut(cluster: &Cluster, host: usize) -> Vec<(usize, usize)> {
@@ -181,14 +236,15 @@ async fn operate(cluster: &Cluster, Process { raft, .. }: &Process, act: Act, mu
         Act::Remove | Act::Replace => raft.change(Change::Remove(id.clone())).await,
         Act::Transfer => raft.transfer(Some(id.as_str()).filter(|id| *id != raft.id())).await,
         Act::Snapshot => raft.snapshot().await.map(drop),
+        Act::Restore => recovery::restore(cluster, raft).await,
     };
     cluster.oracle().note(format!("{act:?} of {id} at {}: {result:?}", raft.id()));
-    if result.is_ok() && (matches!(act, Act::Transfer | Act::Snapshot) || raft.view().configuration != before) {
+    if result.is_ok()
+        && (matches!(act, Act::Transfer | Act::Snapshot | Act::Restore) || raft.view().configuration != before)
+    {
         count(&format!("operator {act:?}"));
         if matches!(act, Act::Replace) {
-            let mut host = cluster.hosts[host].lock();
-            host.life.end();
-            (host.id, host.drive) = (format!("{id}'"), Drive::new(cluster.below(1000) as u64));
+            cluster.hosts[host].lock().replace(cluster.below(1000) as u64);
         }
     }
 }

@@ -1,15 +1,19 @@
 //! Clusters of real servers on a virtual network, disk and clock, with faults that follow from a seed.
 //!
 //! `SIM_SEEDS` and `SIM_FROM` choose the runs, as `cargo xtask sim raft` does. `SIM_LOG=debug` prints the servers' logs.
+mod bad_days; // a full disk or a costly entry, and nothing else
 mod clients; // writes and reads
 mod cluster; // hosts and processes
 mod coverage; // counts of faults
 mod disk; // the virtual disk
 mod faults; // faults and an operator's acts
-mod life; // the end of a process
+mod foreign; // another cluster on the same addresses
+mod life; // the end of a process, and its pauses
 mod machine; // the replicated state
+mod mutants; // deliberate bugs
 mod network; // the virtual network
 mod oracle; // the promises
+mod recovery; // restores and peers.json
 mod run; // one run
 mod storage; // log, vote and snapshots by themselves
 
@@ -17,6 +21,7 @@ use std::{env, sync::mpsc, thread, time::Duration};
 
 use crate::{
     coverage::{COVERED, Counts},
+    mutants::Mutant,
     run::run,
 };
 
@@ -26,16 +31,6 @@ const SEEDS: u64 = 1000;
 const RUN_TIME_MAX: Duration = Duration::from_secs(120);
 /// Number of failed runs after which no more are made.
 const FAILURES_MAX: usize = 20;
-
-/// A deliberate bug, which the checks must find.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Mutant {
-    LyingDisk,
-    ForgottenVote,
-    IncompleteSnapshot,
-    UnconfirmedRead,
-    DoubtAsRefusal,
-}
 
 #[test]
 fn clusters_survive_faults() {
@@ -90,6 +85,12 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::IncompleteSnapshot, "states differ"),
         (Mutant::UnconfirmedRead, "old consistent read"),
         (Mutant::DoubtAsRefusal, "refused write shows"),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes"),
+        (Mutant::TrustedStranger, "another cluster"),
+        (Mutant::OwnLimit, "states differ"),
+        (Mutant::ChangedId, "no progress"),
+        (Mutant::NoRollback, "no progress"),
+        (Mutant::EqualMultipliers, "old default read"),
     ] {
         let found = (0..SEEDS)
             .find(|seed| run(*seed, Some(mutant)).violation.is_some_and(|found| found.starts_with(violation)));

@@ -20,7 +20,13 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-use crate::{cluster::Cluster, coverage::count, life::Life};
+use crate::{
+    Mutant,
+    cluster::{Cluster, Process},
+    coverage::count,
+    foreign,
+    life::Life,
+};
 
 /// Conditions between the hosts.
 #[derive(Default)]
@@ -34,6 +40,8 @@ pub(crate) struct Network {
     pub(crate) mishaps_percent: u64,
     /// Some replies are the last act of their process.
     pub(crate) replies_kill: bool,
+    /// The foreign server does not say whose vote it asks for, and does not look at who answers.
+    pub(crate) foreign_is_like_consul: bool,
     /// Readers that wait for the end of a partition.
     held: Vec<Waker>,
 }
@@ -62,6 +70,9 @@ impl Connect for Interface {
         Box::pin(async move {
             let (cluster, host) = (&self.cluster, address.parse().map_err(io::Error::other)?);
             sleep(cluster.millis(1..4)).await;
+            if host == foreign::HOST {
+                return Err(ErrorKind::ConnectionRefused.into());
+            }
             while ![(self.host, host), (host, self.host)]
                 .iter()
                 .all(|&(from, to)| cluster.network.lock().passes(from, to))
@@ -77,10 +88,11 @@ impl Connect for Interface {
                 pipes: Arc::clone(&pipes),
                 timer: Box::pin(sleep(Duration::ZERO)),
             };
-            let accepted = socket(Self { cluster: cluster.clone(), host, life: process.life }, self.host, ACCEPTOR);
+            let life = process.life.clone();
+            let accepted = socket(Self { cluster: cluster.clone(), host, life: life.clone() }, self.host, ACCEPTOR);
             let cluster = cluster.clone();
             tokio::spawn(async move {
-                if let Err(error) = process.raft.serve(accepted).await {
+                if let Err(error) = life.pausable(process.raft.serve(accepted)).await {
                     cluster
                         .oracle()
                         .require(error.kind() != ErrorKind::InvalidData, || format!("protocol broken: {error}"));
@@ -128,16 +140,44 @@ impl Socket {
         }
     }
 
+    /// Returns a message as its receiver understands it: with a lease that it measures by its own clock, and from Consul without
+    /// the keys that proconsul adds.
+    fn translate(&self, bytes: &[u8]) -> Vec<u8> {
+        let (cluster, mut bytes) = (&self.own.cluster, bytes.to_vec());
+        let find = |bytes: &[u8], key: &[u8]| bytes.windows(key.len()).position(|window| window == key);
+        if self.own.host == foreign::HOST {
+            if let Some(at) = find(&bytes, b"VoterID").filter(|_| cluster.network.lock().foreign_is_like_consul) {
+                bytes[at..][..7].copy_from_slice(b"Unknown");
+            }
+        } else if self.peer == foreign::HOST {
+            if let Some(at) = find(&bytes, b"\xa2ID").filter(|_| cluster.network.lock().foreign_is_like_consul) {
+                bytes[at + 1..][..2].copy_from_slice(b"No");
+            }
+        } else if self.side == ACCEPTOR {
+            let [own, peer] = [self.own.host, self.peer].map(|host| cluster.hosts[host].lock().second_ms);
+            let is_ignored = cluster.mutant == Some(Mutant::EqualMultipliers);
+            if let Some(at) = (own != peer || is_ignored).then(|| find(&bytes, b"LeaseMs\xcd")).flatten() {
+                let lease = bytes[at + 8..].first_chunk_mut().unwrap();
+                let scaled = u32::from(u16::from_be_bytes(*lease)) * peer / own;
+                *lease = if is_ignored { u16::MAX } else { scaled as u16 }.to_be_bytes();
+            }
+        }
+        bytes
+    }
+
     /// Shows votes to the oracle. True for the content of a snapshot.
     fn inspect(&self, bytes: &[u8]) -> bool {
         let requests = &mut self.pipes.lock()[DIALLER];
         let mut decoder = Decoder::default();
         match (self.side, requests.request.take()) {
             (DIALLER, Some(Request::InstallSnapshot(_))) => return true,
+            (DIALLER, _) if bytes[0] == 3 => self.own.cluster.oracle().has_transfer = true,
             (DIALLER, _) if matches!(bytes[0], 1 | 2) => {
                 decoder.push(bytes);
                 requests.request = decoder.request().unwrap();
-                if let Some(Request::Vote(request)) = &requests.request {
+                if let Some(Request::Vote(request)) =
+                    requests.request.as_ref().filter(|_| self.own.host != foreign::HOST)
+                {
                     self.own.cluster.oracle().voted(request.term, &request.header.id, &request.header.id);
                 }
             }
@@ -145,6 +185,8 @@ impl Socket {
                 decoder.push(bytes);
                 decoder.value::<String>().unwrap();
                 if let Some(response) = decoder.value::<VoteResponse>().unwrap().filter(|response| response.granted) {
+                    let is_own = self.peer != foreign::HOST;
+                    self.own.cluster.oracle().require(is_own, || format!("another cluster gets a vote: {request:?}"));
                     self.own.cluster.oracle().voted(request.term, &response.header.id, &request.header.id);
                     self.maybe_crash(50, "crash after a vote");
                 }
@@ -160,6 +202,15 @@ impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Self { own, peer, side, pipes, timer } = self.get_mut();
         if own.life.has_ended() {
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
+        ready!(own.life.poll_running(context));
+        // A server that has never had a cluster joins the first that reaches it, so the foreign one is kept from it.
+        let is_new = |process: Process| process.raft.view().configuration.servers.is_empty();
+        if *peer == foreign::HOST
+            && own.cluster.process(own.host).is_none_or(is_new)
+            && !own.cluster.hosts[own.host].lock().drive.has("/raft/floor")
+        {
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
         let pipe = &mut pipes.lock()[1 - *side];
@@ -186,11 +237,12 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if self.own.life.has_ended() {
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
-        let (cluster, is_snapshot) = (&self.own.cluster, self.inspect(bytes));
+        ready!(self.own.life.poll_running(context));
+        let (cluster, is_snapshot, bytes) = (&self.own.cluster, self.inspect(bytes), &self.translate(bytes)[..]);
         let (network, pipe) = (cluster.network.lock(), &mut self.pipes.lock()[self.side]);
         let percent = network.mishaps_percent * if is_snapshot { 15 } else { 1 };
         let delay = cluster.millis(if cluster.chance(percent) { 0..3000 } else { 0..network.delay_ms_max + 1 });

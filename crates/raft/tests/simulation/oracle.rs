@@ -4,11 +4,12 @@
 //! time, and that each read saw a state of that order from between its call and its return.
 use std::collections::{BTreeMap, BTreeSet};
 
-use proconsul_raft::{Entry, Position, Role, View};
+use proconsul_raft::{Entry, Error, Position, Role, View};
 use tokio::time::Instant;
 
 use crate::{
     coverage::count,
+    foreign,
     machine::{KEYS, Keys, write_of},
 };
 
@@ -27,11 +28,29 @@ pub(crate) struct Oracle {
     states: BTreeMap<u64, Keys>,
     /// Position of each write that was applied.
     writes: BTreeMap<usize, Position>,
+    last_applied: Position,
     refused: BTreeSet<usize>,
     /// Highest index that clients have seen in an answer, by the time of the answer.
     answered: Vec<(Instant, u64)>,
-    /// State that an operator restores.
-    pub(crate) backup: Option<Keys>,
+    /// Restores by their number, which is the digest of their state.
+    restores: Vec<Restore>,
+    /// `peers.json` has begun a new history.
+    pub(crate) is_recovering: bool,
+    /// A leader has asked another server to take over, which is elected within that leader's lease.
+    pub(crate) has_transfer: bool,
+}
+
+#[derive(Default)]
+struct Restore {
+    /// Last entry before it, once its leader has stopped taking writes.
+    after: Option<Position>,
+    /// Index of its state, once a server has shown that.
+    shown_at: Option<u64>,
+    is_refused: bool,
+}
+
+fn backup(number: usize) -> Keys {
+    Keys { index: 0, digest: number as u32 + 1, values: [usize::MAX - 100 - number; KEYS] }
 }
 
 impl Oracle {
@@ -48,8 +67,75 @@ impl Oracle {
             writes: BTreeMap::new(),
             refused: BTreeSet::new(),
             answered: Vec::new(),
-            backup: None,
+            last_applied: Position::default(),
+            restores: Vec::new(),
+            is_recovering: false,
+            has_transfer: false,
         }
+    }
+
+    /// An oracle for a server whose history nobody looks at.
+    pub(crate) fn unchecked() -> Self {
+        Self { violation: Some(String::new()), ..Self::new() }
+    }
+
+    /// Forgets the history: the survivors' logs decide which writes are left.
+    pub(crate) fn recovery_begins(&mut self, survivors: &[usize]) {
+        self.note(format!("peers.json for {survivors:?}"));
+        let (history, violation) = (std::mem::take(&mut self.history), self.violation.take());
+        *self = Self { began: self.began, history, violation, is_recovering: true, ..Self::new() };
+    }
+
+    pub(crate) fn new_backup(&mut self) -> Keys {
+        self.restores.push(Restore::default());
+        backup(self.restores.len() - 1)
+    }
+
+    pub(crate) fn restore_begins(&mut self, keys: Keys) {
+        if let Some(restore) = self.restores.get_mut(keys.digest as usize - 1) {
+            restore.after.get_or_insert(self.last_applied);
+        }
+    }
+
+    /// Checks the result of the restore of a snapshot that was saved at `index`.
+    pub(crate) fn restore_ends(&mut self, keys: Keys, index: u64, result: &Result<(), Error>) {
+        let restore = &mut self.restores[keys.digest as usize - 1];
+        restore.is_refused = !matches!(result, Ok(()) | Err(Error::LeadershipLost));
+        let (shown_at, is_refused) = (restore.shown_at, restore.is_refused);
+        self.require(!is_refused || shown_at.is_none(), || format!("refused restore shows: {keys:?}"));
+        if result.is_ok() {
+            self.require(shown_at > Some(index), || {
+                format!("the restore of {keys:?} from {index} shows at {shown_at:?}")
+            });
+            self.answer(shown_at.unwrap_or_default());
+        } else if !is_refused {
+            count("restore in doubt");
+        }
+    }
+
+    /// Position and state of a restore that was begun, and that no server has shown.
+    pub(crate) fn failed_restore(&self) -> Option<(Position, Keys)> {
+        self.restores.iter().enumerate().filter(|(_, it)| it.shown_at.is_none()).find_map(|(number, restore)| {
+            restore.after.map(|after| (Position { index: after.index + 1, ..after }, backup(number)))
+        })
+    }
+
+    /// Checks a state that a server shows, or applies entries to. The first server to show a restore's state has committed it.
+    pub(crate) fn shown(&mut self, keys: Keys) {
+        let content = Keys { index: 0, ..keys };
+        let number = (0..self.restores.len()).find(|number| backup(*number) == content);
+        if let Some(restore) = number.map(|number| &mut self.restores[number]).filter(|it| it.shown_at.is_none()) {
+            restore.shown_at = Some(keys.index);
+            let (after, is_refused, last) = (restore.after, restore.is_refused, self.last_applied);
+            self.require(after == Some(last), || {
+                format!("a restore destroys later writes: up to {last}, after {after:?}")
+            });
+            self.require(!is_refused, || format!("refused restore shows: {keys:?}"));
+            self.states.insert(keys.index, keys);
+        } else if self.is_recovering && self.states.len() == 1 && keys.index > 0 {
+            self.states.insert(keys.index, keys);
+        }
+        self.require_known(keys);
     }
 
     pub(crate) fn note(&mut self, event: impl AsRef<str>) {
@@ -76,6 +162,8 @@ impl Oracle {
             "{id}: {role:?} in term {term}, leader {leader}, voters {} since {configuration_index}",
             voters.join(" ")
         ));
+        let is_foreign = view.leader.as_ref().is_some_and(|leader| leader.address == foreign::HOST.to_string());
+        self.require(!is_foreign, || format!("another cluster leads {id}"));
         if view.leader.is_some() {
             let other = self.leaders.insert(*term, leader.to_owned());
             if other.is_none() && *role == Role::Leader {
@@ -105,6 +193,10 @@ impl Oracle {
     }
 
     pub(crate) fn applied(&mut self, entry: &Entry, keys: Keys) {
+        let skipped = |it: &Restore| Some(it.after?.index + 1..=it.shown_at?);
+        let is_skipped = self.restores.iter().filter_map(skipped).any(|indexes| indexes.contains(&entry.index));
+        self.require(!is_skipped, || format!("a restore has not reached every server: {entry:?} is applied"));
+        self.last_applied = self.last_applied.max(entry.position());
         self.states.entry(keys.index).or_insert(keys);
         self.require_known(keys);
         self.logged(std::slice::from_ref(entry));
@@ -112,15 +204,6 @@ impl Oracle {
             let first = *self.writes.entry(write).or_insert(entry.position());
             self.require(first == entry.position(), || format!("write {write} is applied twice"));
         }
-    }
-
-    pub(crate) fn replaced(&mut self, old: Keys, new: Keys) {
-        count(if old.index == 0 { "snapshot loaded" } else { "snapshot installed over a state" });
-        if self.backup.take_if(|backup| backup.digest == new.digest).is_some() {
-            self.states.entry(new.index).or_insert(new);
-        }
-        self.require(new.index >= old.index, || format!("state went back from {} to {}", old.index, new.index));
-        self.require_known(new);
     }
 
     /// Highest index that any client had seen at a time.
@@ -147,7 +230,7 @@ impl Oracle {
     /// Checks that a read has the writes up to index `seen`.
     pub(crate) fn read(&mut self, kind: &str, id: &str, seen: u64, keys: Keys) {
         count(kind);
-        self.require_known(keys);
+        self.shown(keys);
         let is_current = keys.index >= seen || self.states[&seen].values == keys.values;
         self.require(is_current, || {
             format!("old {kind}: {id} answers from index {}, after {seen} was seen", keys.index)

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_raft::Change;
+use proconsul_raft::{Change, Server};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -16,12 +16,11 @@ use crate::{
     Mutant, SEEDS, clients,
     cluster::{Cluster, Process, TIMEOUT},
     coverage::{self, Counts, count},
-    faults,
-    machine::{KEYS, Keys},
+    faults, recovery,
 };
 
 /// Virtual time for each step after the faults.
-const PATIENCE: Duration = Duration::from_secs(40);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 thread_local! {
     /// First panic of this thread's run. tokio keeps those of tasks to itself.
@@ -50,16 +49,20 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
         let hosts: JoinSet<_> = cluster.all().map(|host| cluster.clone().supervise(host)).collect();
         let load = (tokio::spawn(faults::run(cluster.clone())), tokio::spawn(clients::run(cluster.clone())));
         // The runs of `cargo test` are not optimized, so most of them are short.
-        let storms_ms: &[u64] = if seed < SEEDS { &[1500, 2000, 2500, 6000] } else { &[4000, 8000, 20_000] };
+        let is_short = seed < SEEDS && !matches!(mutant, Some(Mutant::OrphanSnapshot | Mutant::EqualMultipliers));
+        let storms_ms: &[u64] = if is_short { &[1500, 2000, 2500, 6000] } else { &[4000, 8000, 20_000] };
         sleep(cluster.millis(1000..cluster.one_of(storms_ms))).await;
         cluster.storm.end();
         expect(&cluster, "an answer to every call", async { (load.0.await, load.1.await) }).await;
         expect(&cluster, "a write that reaches every member", converge(&cluster)).await;
-        if cluster.chance(15) {
-            expect(&cluster, "the return of every host", gather(&cluster)).await;
+        if cluster.hosts.iter().any(|host| host.lock().drive.has("/raft/floor")) {
+            count("restore rolled back");
         }
-        if cluster.chance(2) {
-            expect(&cluster, "a restore", restore(&cluster)).await;
+        if cluster.chance(15) || mutant == Some(Mutant::NoRollback) {
+            expect(&cluster, "the return of every host", gather(&cluster)).await;
+            if cluster.chance(30) {
+                expect(&cluster, "a recovery by peers.json", recovery::recover(&cluster)).await;
+            }
         }
         cluster.oracle().count_dropped();
         let counts = coverage::take();
@@ -87,7 +90,7 @@ async fn expect(cluster: &Cluster, step: &str, future: impl Future) {
 }
 
 /// Repeats a request at the leader until it succeeds.
-async fn insist<T, E>(cluster: &Cluster, request: impl AsyncFn(&Process) -> Result<T, E>) -> (Process, T) {
+pub(crate) async fn insist<T, E>(cluster: &Cluster, request: impl AsyncFn(&Process) -> Result<T, E>) -> (Process, T) {
     loop {
         if let Some(leader) = cluster.process(cluster.leader())
             && let Ok(answer) = request(&leader).await
@@ -99,7 +102,7 @@ async fn insist<T, E>(cluster: &Cluster, request: impl AsyncFn(&Process) -> Resu
 }
 
 /// Waits until every member has applied a new entry, and with it every write that was acknowledged.
-async fn converge(cluster: &Arc<Cluster>) {
+pub(crate) async fn converge(cluster: &Arc<Cluster>) {
     let (leader, barrier) = insist(cluster, async |leader| leader.raft.barrier().await).await;
     let seen = cluster.oracle().seen_at(Instant::now());
     cluster
@@ -108,9 +111,19 @@ async fn converge(cluster: &Arc<Cluster>) {
     for server in &leader.raft.view().configuration.servers {
         let is_current =
             |process: &Process| process.raft.has_caught_up() && process.machine.keys.lock().index >= barrier.index;
+        let (host, began) = (server.address.parse().unwrap(), Instant::now());
+        // Such a server cannot tell its cluster from a foreign one, and asks the operator to replace it.
+        let is_obsolete = |process: Process| {
+            let shares_voter = |known: &Server| leader.raft.view().configuration.is_voter(&known.id);
+            let known = process.raft.view().configuration;
+            !server.voter && !known.servers.is_empty() && !known.voters().any(shares_voter)
+        };
         loop {
-            match cluster.process(server.address.parse().unwrap()).filter(is_current) {
+            match cluster.process(host).filter(is_current) {
                 Some(process) => break clients::read_log(cluster.clone(), process).await,
+                None if began.elapsed() > PATIENCE / 4 && cluster.process(host).is_some_and(is_obsolete) => {
+                    break count("non-voter knows none of the voters");
+                }
                 None => sleep(TIMEOUT / 20).await,
             }
         }
@@ -122,18 +135,4 @@ async fn gather(cluster: &Arc<Cluster>) {
         insist(cluster, async |leader| leader.raft.change(Change::Add(cluster.server(host, true))).await).await;
     }
     converge(cluster).await;
-}
-
-/// A restore is not safe against faults, as in Go, so it waits until the last late message has arrived.
-async fn restore(cluster: &Arc<Cluster>) {
-    sleep(TIMEOUT * 4).await;
-    let (backup, index) = (Keys { index: 0, digest: 1, values: [usize::MAX; KEYS] }, cluster.one_of(&[1, 5000]));
-    cluster.oracle().backup = Some(backup);
-    let (leader, ()) = insist(cluster, async |leader| leader.raft.restore(index, Arc::new(backup)).await).await;
-    converge(cluster).await;
-    let keys = *leader.machine.keys.lock();
-    cluster
-        .oracle()
-        .require(keys.values == backup.values && keys.index > index, || format!("the restore left {keys:?}"));
-    count("operator Restore");
 }
