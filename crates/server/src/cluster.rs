@@ -1,5 +1,6 @@
 //! A server that keeps its data and replicates it.
 mod acl_mismatch; // servers that disagree on `acl.enabled`
+mod apply_thread; // the state machine apart from Raft
 mod chunks; // large entries in pieces
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting

@@ -8,7 +8,7 @@ use proconsul_netrpc::Fault;
 use proconsul_raft::{Error, Output, Raft};
 use proconsul_router::ErrorChain;
 use proconsul_services::{Appended, Confirmation, Leadership, LeadershipFacts, Log};
-use proconsul_state::{Entry, Outcome, Snapshot};
+use proconsul_state::{Entry, Outcome, Snapshot, Store};
 use proconsul_types::{WireText, metric};
 use tokio::time::Instant;
 
@@ -24,17 +24,23 @@ const WHOLE_BYTES_MAX: usize = 8 << 20;
 /// The replicated log.
 pub(crate) struct RaftLog {
     pub(super) raft: Raft,
+    store: Arc<Store>,
     confirmation_time: Histogram,
 }
 
 impl RaftLog {
-    pub(super) fn new(raft: Raft) -> Self {
-        Self { raft, confirmation_time: metrics::histogram!(metric::RPC_CONSISTENT_READ.name) }
+    pub(super) fn new(raft: Raft, store: Arc<Store>) -> Self {
+        Self { raft, store, confirmation_time: metrics::histogram!(metric::RPC_CONSISTENT_READ.name) }
     }
 }
 
 impl Log for RaftLog {
     fn append(&self, entry: Entry) -> Appended {
+        if entry.may_assign_virtual_ip() {
+            // Consul's servers assign no virtual IP before these flags. Proposals keep their order, and dropping one does not
+            // withdraw it.
+            self.store.snapshot().missing_virtual_ip_flags().into_iter().for_each(|flag| drop(self.append(flag)));
+        }
         let command = match encode(&entry) {
             Ok(command) => command,
             Err(fault) => return Appended::Done(Err(fault)),

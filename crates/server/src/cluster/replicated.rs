@@ -16,6 +16,7 @@ use tracing::Instrument;
 
 use super::{
     Bootstrap, ClusterConfig,
+    apply_thread::OnApplyThread,
     lane::Lane,
     log::RaftLog,
     machine::StoreMachine,
@@ -51,13 +52,14 @@ impl Replicated {
         let (machine, addresses) = (Arc::new(StoreMachine::new(Arc::clone(store))), Arc::default());
         let tcp = TcpConnect::new(datacenter, Some(tls.clone()));
         let transport = Arc::new(Transport { tcp, datacenter: datacenter.into(), addresses: Arc::clone(&addresses) });
-        let starting = Raft::start(options(config, &own), Arc::new(FileSystem), transport, Arc::clone(&machine) as _);
+        let applier = Arc::new(OnApplyThread::start(Arc::clone(&machine)).map_err(failed)?);
+        let starting = Raft::start(options(config, &own), Arc::new(FileSystem), transport, applier);
         let started = lane.handle.spawn(starting).await.map_err(|panic| failed(panic.into()))?;
         let raft = started.map_err(|source| StartError::Raft { source })?;
         if config.bootstrap == Bootstrap::Alone && !raft.has_state() {
             raft.bootstrap(Configuration { servers: vec![own] }).await.map_err(|error| failed(error.into()))?;
         }
-        Ok(Self { log: Arc::new(RaftLog::new(raft)), machine, addresses, lane, accepts })
+        Ok(Self { log: Arc::new(RaftLog::new(raft, Arc::clone(store))), machine, addresses, lane, accepts })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
