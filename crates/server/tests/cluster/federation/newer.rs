@@ -1,11 +1,12 @@
 //! Fields of newer Consul on their way through a follower, to the primary datacenter, and back by replication.
 use proconsul_msgpack::{GoStr, to_vec};
+use proconsul_mux::driver::dial::Via;
 use proconsul_server::{Bootstrap, GossipConfig, PortAt, Server};
 use proconsul_structs::Token;
 use serde_json::{Value, json};
 
 use crate::{
-    port::{Via, single, until},
+    port::{single, until},
     support::{Cluster, Setup, call},
 };
 
