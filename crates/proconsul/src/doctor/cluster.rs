@@ -227,7 +227,7 @@ async fn has_acls(remote: &Remote, address: &str) -> Option<bool> {
         return Some(true);
     };
     match error.downcast_ref()? {
-        CallError::Answered(text) if text.to_string() == WireText::ACL_DISABLED.as_str() => Some(false),
+        CallError::Answered(text) if *text == WireText::ACL_DISABLED.as_str() => Some(false),
         // Any other error, such as that of a rate limit, may have come before the server looked at its ACLs.
         CallError::Answered(text) => {
             ["ACL", "Permission denied"].iter().any(|word| text.to_string().contains(word)).then_some(true)
