@@ -1,5 +1,5 @@
 //! Structures of the wire protocol, decoded by their type and by their shape.
-use proconsul_msgpack::Shape;
+use proconsul_msgpack::{Shape, find_unknown};
 use proconsul_structs::{
     json::{Form, Json},
     registry::{self, TypeRow},
@@ -24,7 +24,10 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
     // A shape accepts any bytes as a protobuf message.
     let message = matches!(shape(), Shape::Proto(_));
     assert!(message || typed.is_ok() == by_shape.is_ok(), "{name}: {typed:?}\n{by_shape:?}");
+    // A leader looks for unknown fields in any request, and must be able to for each that it has decoded.
+    let searched = find_unknown(shape(), body, |_| ());
     let Ok(written) = typed else { return };
+    assert!(searched.is_ok(), "{name}: {searched:?}");
     let again = recode(&written).unwrap_or_else(|error| panic!("{name}: what was written is not read: {error}"));
     assert!(again == written, "{name} changes\n{}\n{}", written.escape_ascii(), again.escape_ascii());
     for form in [Form::Wire, Form::Cli] {
