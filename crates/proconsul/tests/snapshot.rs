@@ -46,15 +46,8 @@ fn what_is_restored_is_saved_again() {
     let mode = fs::metadata(&saved).expect("it is there").permissions().mode();
     assert_eq!(mode & 0o777, 0o600, "it has secrets in it");
     let inspected = |file: &Path| parsed(&out(&run(&["snapshot", "inspect", "--json", &file.display().to_string()])));
-    let mut stats = inspected(Path::new(RICH))["Stats"].take();
-    for row in stats.as_array_mut().expect("a list") {
-        if row["Name"] == "PreparedQuery" {
-            // It has two fields that Consul 1.21.4 does not have; they are passed over when it is restored.
-            assert_eq!((row["Sum"].as_u64(), row["Count"].as_u64()), (Some(349), Some(1)));
-            row["Sum"] = 316.into();
-        }
-    }
-    assert_eq!(inspected(&saved)["Stats"], stats);
+    // Its prepared query has two fields that Consul 1.21.4 does not have, which are kept too.
+    assert_eq!(inspected(&saved)["Stats"], inspected(Path::new(RICH))["Stats"]);
 
     let other = Running::dev();
     let address = other.address.to_string();

@@ -174,6 +174,10 @@ impl Oracle {
     }
 
     pub(crate) fn voted(&mut self, term: u64, voter: &str, candidate: &str) {
+        // A server that follows the winner of a term stores that as its vote, and may repeat it after a restart. It elects nobody.
+        if self.leaders.get(&term).is_some_and(|leader| leader == candidate) {
+            return;
+        }
         let other = self.votes.insert((term, voter.to_owned()), candidate.to_owned());
         self.require(other.is_none_or(|other| other == candidate), || format!("two votes of {voter} in term {term}"));
     }

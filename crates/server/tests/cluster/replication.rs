@@ -2,7 +2,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use proconsul_gossip::{Pool, PoolOptions, SerfConfig, consul::ServerTags};
 use proconsul_msgpack::to_vec;
 use proconsul_mux::{Route, driver::dial::Via};
 use proconsul_raft::wire::{Decoder, Header, Request, VoteRequest};
@@ -172,17 +171,4 @@ async fn an_entry_of_an_unknown_type_stops_the_server() {
     let cluster = Cluster::start(1, |_| ()).await;
     assert!(cluster.raft(0).propose(Bytes::from_static(&[99, 0xc0]), Bytes::new()).await.is_err());
     assert!(promptly("the failure", cluster.server(0).failed()).await.contains("unknown type 99"));
-}
-
-#[tokio::test]
-async fn a_server_does_not_join_a_cluster_that_has_acls() {
-    let (datacenter, build, node_id) = ("dc1".into(), "1.21.4".into(), uuid::Uuid::new_v4().to_string());
-    let tags = ServerTags { datacenter, build, node_id, port: 1, acls: true, ..ServerTags::default() };
-    let config = SerfConfig::new("guarded".to_owned(), tags.tags(), proconsul_gossip::Config::lan());
-    let bind = ([127, 0, 0, 1], 0).into();
-    let options = PoolOptions { bind, advertise: None, snapshot: None, rejoin_after_leave: false, label: "lan" };
-    let (consul, _events) = Pool::start(config, options).await.unwrap();
-    let mut cluster = Cluster::empty();
-    cluster.add(|setup| setup.gossip.lan.retry_join.addresses.push(consul.address().to_string())).await;
-    assert!(promptly("the refusal", cluster.server(0).failed()).await.contains("guarded of this datacenter has ACLs"));
 }

@@ -46,7 +46,12 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
             continue;
         }
         if let Ok(bytes) = json.to_wire(shape(), &value) {
-            assert!(bytes == written, "{name}\n{text}\n{}\n{}", written.escape_ascii(), bytes.escape_ascii());
+            // JSON leaves out the unknown fields that an inner structure has left to its carrier.
+            let mut has_unknown = false;
+            assert!(find_unknown(shape(), &written, |_| has_unknown = true).is_ok(), "{name}\n{text}");
+            let is_same =
+                bytes == written || has_unknown && json.from_wire(shape(), &bytes).is_ok_and(|it| it == value);
+            assert!(is_same, "{name}\n{text}\n{}\n{}", written.escape_ascii(), bytes.escape_ascii());
             continue;
         }
         // Fields of a newer peer are shown in JSON, and encoded only with `keep_unknown`. The bytes may differ then, but not their meaning.

@@ -78,7 +78,7 @@ pub(super) fn txn(steps: impl IntoIterator<Item = Value>) -> Request {
 
 /// Step on a node, check or session, or on a service of the node `n1`.
 pub(super) fn step(kind: &str, verb: &str, record: Value) -> Value {
-    let mut step = json!({"Verb": verb, "Node": "n1"});
+    let mut step = if kind == "Service" { json!({"Verb": verb, "Node": "n1"}) } else { json!({"Verb": verb}) };
     step[kind] = record;
     json!({kind: step})
 }

@@ -501,7 +501,9 @@ proptest! {
                 }
             }
             if applied.changes.is_empty() && !matches!(step, Step::Reap { .. }) {
-                prop_assert_eq!(&world.tables, &same_tables, "{:?} changed something in silence", step);
+                // As in Consul, an unchanged registration may link its service to a gateway's `*`.
+                let [after, before] = [&world.tables, &same_tables].map(Tables::without_gateway_claims);
+                prop_assert_eq!(after, before, "{:?} changed something in silence", step);
             }
             prop_assert_eq!(timeless(&world.tables.with_gateways_derived()), timeless(&world.tables), "after {:?}", step);
         }

@@ -195,3 +195,13 @@ impl Transaction<'_> {
         }
     }
 }
+
+#[cfg(test)]
+impl Tables {
+    /// The tables without the claims, which no read shows.
+    pub(crate) fn without_gateway_claims(&self) -> Self {
+        let mut tables = self.clone();
+        tables.virtual_ips.claims = GatewayClaims::default();
+        tables
+    }
+}
