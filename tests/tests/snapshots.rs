@@ -220,7 +220,7 @@ fn a_state_that_is_not_whole_or_not_one_is_refused() {
     assert!(broken > 10 * whole, "{broken} were refused, {whole} not");
     // A record that is four gigabytes long, if it is believed, of a file of a few bytes.
     let header = b"\x81\xa9LastIndex\x07";
-    for record in [&b"\x02\x81\xa3Key\xdb\xff\xff\xff\xff"[..], b"\x00\x81\xa6Checks\xdd\xff\xff\xff\xff", b"\x2c\xc0"]
+    for record in [&b"\x02\x81\xa3Key\xdb\xff\xff\xff\xff"[..], b"\x00\x81\xa6Checks\xdd\xff\xff\xff\xff", b"\x64\xc0"]
     {
         assert!(read_snapshot(&packed(&[header, record].concat())[..]).is_err());
     }
