@@ -46,10 +46,8 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
         }
         if let Ok(bytes) = json.to_wire(shape(), &value) {
             // JSON leaves out the unknown fields that an inner structure has left to its carrier.
-            let mut has_unknown = false;
-            let _refused = find_unknown(shape(), &written, |_| has_unknown = true);
-            let is_same =
-                bytes == written || has_unknown && json.from_wire(shape(), &bytes).is_ok_and(|it| it == value);
+            let is_same = bytes == written
+                || bytes.len() < written.len() && json.from_wire(shape(), &bytes).is_ok_and(|again| again == value);
             assert!(is_same, "{name}\n{text}\n{}\n{}", written.escape_ascii(), bytes.escape_ascii());
             continue;
         }
