@@ -1,0 +1,1 @@
+"""Fault tests of whole servers: `cargo xtask faults SCENARIO`. Start at `faults.table`."""

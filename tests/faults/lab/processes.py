@@ -1,0 +1,93 @@
+"""What a run owns and gives back at its end: child processes, ports and a temporary directory."""
+
+import ctypes
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO, TypeAlias
+
+Stream: TypeAlias = int | IO[bytes] | None
+
+_PR_SET_PDEATHSIG = 1
+_children: list[subprocess.Popen[bytes]] = []
+_reservations: list[socket.socket] = []
+_directory: Path | None = None
+
+
+def work_dir() -> Path:
+    """The temporary directory of this run."""
+    global _directory
+    if _directory is None:
+        _directory = Path(tempfile.mkdtemp(prefix="faults."))
+    return _directory
+
+
+def spawn(
+    command: Sequence[object],
+    *,
+    stdin: Stream = subprocess.DEVNULL,
+    stdout: Stream = None,
+    stderr: Stream = None,
+    cwd: Path | None = None,
+    env: Mapping[str, str] | None = None,
+) -> subprocess.Popen[bytes]:
+    """Starts a child. `clean_up` kills it, and so does the kernel when the calling thread ends.
+
+    `env` is added to this process's environment, from which Consul's variables are removed.
+    """
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL", "PROCONSUL"))}
+    prctl = ctypes.CDLL(None).prctl
+    child = subprocess.Popen(
+        [str(word) for word in command],
+        stdin=stdin,
+        stdout=stdout,
+        stderr=stderr,
+        cwd=cwd,
+        env={**inherited, **(env or {})},
+        preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),
+    )
+    _children.append(child)
+    return child
+
+
+def free_ports(count: int) -> list[int]:
+    """Loopback ports that the operating system picks, free for both TCP and UDP.
+
+    Each stays bound, without listening, until the run ends. A server can still listen on it (SO_REUSEADDR), but no
+    outgoing connection takes it while that server is down.
+    """
+    ports: list[int] = []
+    while len(ports) < count:
+        tcp = socket.socket()
+        _reservations.append(tcp)
+        tcp.bind(("127.0.0.1", 0))
+        tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            try:
+                udp.bind(tcp.getsockname())
+            except OSError:
+                continue
+        ports.append(tcp.getsockname()[1])
+    return ports
+
+
+def clean_up(keep: bool) -> None:
+    """Kills all children, and removes the temporary directory unless it is to be kept."""
+    global _directory
+    for child in _children:
+        child.kill()
+    while _children:
+        _children.pop().wait()
+    while _reservations:
+        _reservations.pop().close()
+    if _directory and keep:
+        print(f"logs and data are kept in {_directory}", file=sys.stderr)
+    elif _directory:
+        shutil.rmtree(_directory, ignore_errors=True)
+    _directory = None
