@@ -3,9 +3,11 @@
 import os
 import shutil
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
+
+from faults.options import UsageError
 
 
 @dataclass(frozen=True)
@@ -13,6 +15,12 @@ class Need:
     name: str
     is_met: Callable[[], bool]
     remedy: str
+
+
+def require(scenario: str, needs: Iterable[Need]) -> None:
+    """Raises `UsageError` with the remedy for each need that is not met."""
+    if missing := [f"\n  {need.name}: {need.remedy}" for need in needs if not need.is_met()]:
+        raise UsageError(f"{scenario} needs what this machine lacks:{''.join(missing)}")
 
 
 def _program(name: str, package: str) -> Need:
@@ -33,7 +41,7 @@ STRACE = _program("strace", "strace")
 MKFS = _program("mkfs.ext4", "e2fsprogs")
 ROOT = Need(
     "root",
-    lambda: os.geteuid() == 0 and _succeeds("unshare", "--net", "--pid", "--fork", "--mount-proc", "true"),
+    lambda: os.geteuid() == 0 and _succeeds("unshare", "--net", "--mount", "true"),
     "run it as root, with --binary; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN for the namespaces",
 )
 LOOP = Need(
@@ -42,7 +50,10 @@ LOOP = Need(
     "load the kernel module (modprobe loop), or give the container /dev/loop-control and /dev/loop*",
 )
 TMPFS = Need(
-    "user namespaces",
-    lambda: _succeeds("unshare", "--map-root-user", "--mount", "mount", "-t", "tmpfs", "none", "/"),
+    "a mount namespace",
+    lambda: any(
+        _succeeds("unshare", *user, "--mount", "mount", "-t", "tmpfs", "none", "/")
+        for user in ([], ["--map-root-user"])
+    ),
     "allow `unshare --map-root-user --mount`, in which a small tmpfs is mounted, or run it as root",
 )

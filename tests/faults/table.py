@@ -1,24 +1,136 @@
 """The table of scenarios."""
 
+import enum
+import importlib
+from collections.abc import Callable
 from dataclasses import dataclass
+from types import ModuleType
 
-from faults.needs import Need
+from faults.needs import GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, Need
+from faults.options import Options
+
+
+class ConsulRole(enum.Enum):
+    """What a scenario does with `--consul`. The values are the option's help."""
+
+    COMPARISON = "run the scenario on this Consul too, for comparison"
+    PEER = "use this Consul as a peer of the server under test"
+    NONE = "not for this scenario"
 
 
 @dataclass(frozen=True)
 class Scenario:
     name: str
-    module: str
-    """Below `faults`. It has `main(options) -> int`, and `add_arguments(parser)` if it has options of its own."""
+    entry: str
+    """A module below `faults` with `main(options) -> int`, or `module:function`.
+
+    The module may also have `add_arguments(parser)`, and `validate(options)`, which raises `UsageError`.
+    """
     duration: str
     """With the default options, on two cores."""
     about: str
     needs: tuple[Need, ...] = ()
+    consul: ConsulRole = ConsulRole.COMPARISON
+
+    def module(self) -> ModuleType:
+        return importlib.import_module(f"faults.{self.entry.partition(':')[0]}")
+
+    def main(self) -> Callable[[Options], int]:
+        function: Callable[[Options], int] = getattr(self.module(), self.entry.partition(":")[2] or "main")
+        return function
 
 
+_CLUSTER = (ROOT, GO, IP)
+_PEER, _NONE = ConsulRole.PEER, ConsulRole.NONE
+
+# fmt: off
 SCENARIOS: dict[str, list[Scenario]] = {
+    "A cluster under load, whose history is checked for lost writes and linearizability": [
+        Scenario("kill", "cluster.kill", "2 min",
+                 "SIGKILL of the leader, a follower, two servers, or all", _CLUSTER),
+        Scenario("power", "cluster.power", "2 min",
+                 "as kill, and unsynced data is lost too", (*_CLUSTER, LOOP, MKFS)),
+        Scenario("pause", "cluster.pause", "2 min",
+                 "SIGSTOP for 1 to 12 s, while requests keep arriving", _CLUSTER),
+        Scenario("partition", "cluster.partition", "2 min",
+                 "network partitions of five shapes", (*_CLUSTER, NFT)),
+        Scenario("replace", "cluster.replace", "1 min",
+                 "each server is replaced in turn", _CLUSTER),
+        Scenario("flood", "cluster.flood", "2 min",
+                 "4,000 callers read without pause; writes stay fast", _CLUSTER),
+        Scenario("restart", "cluster.restart", "2 min",
+                 "a follower, then all servers, restart with 300,000 keys", _CLUSTER),
+    ],
+    "No acknowledged write is lost": [
+        Scenario("restore", "consensus.restore", "30 s",
+                 "the leader dies while its followers load a restored snapshot"),
+        Scenario("restore-leader-killed", "consensus.restore_leader_killed", "30 s",
+                 "a leader that died during a restore rejoins"),
+        Scenario("stranger", "consensus.stranger", "1 min",
+                 "a server of a former cluster campaigns on the same addresses", consul=_PEER),
+        Scenario("mixed", "consensus.mixed", "30 s",
+                 "one log gives one state on proconsul and Consul", consul=_PEER),
+        Scenario("newer", "consensus.newer", "5 s",
+                 "fields of newer versions of Consul are kept", consul=_NONE),
+        Scenario("node-id-by-mistake", "operations.identity:by_mistake", "20 s",
+                 "a wrong node_id is set for one start"),
+        Scenario("node-id-without-dashes", "operations.identity:without_dashes", "5 s",
+                 "the file node-id holds a machine id"),
+        Scenario("acl-on-one-by-one", "operations.acl_rollout", "30 s",
+                 "the first server with ACLs enabled becomes the leader"),
+    ],
+    "No permission is bypassed": [
+        Scenario("rights", "permissions.writes", "10 s",
+                 "writes that name one record and would change another"),
+        Scenario("admin-open-reads", "permissions.admin:open_reads", "5 s",
+                 "the admin port, read without a token"),
+        Scenario("admin-token-in-output", "permissions.admin:token_in_output", "5 s",
+                 "nothing in the log unlocks the gossip key", consul=_NONE),
+    ],
     "No call hurts the others": [
-        Scenario("costly", "costly", "10 min", "the most costly request of each method: memory, elections, pings"),
+        Scenario("costly", "costly", "10 min",
+                 "the most costly request of each method: memory, elections, pings", consul=_NONE),
+        Scenario("anonymous-filter", "load.anonymous_filter", "5 s",
+                 "a filter of many regular expressions, without a token"),
+        Scenario("txn-costs-election", "load.txn_costs_election", "20 s",
+                 "a transaction that takes seconds to apply"),
+        Scenario("anonymous-txn-costs-election", "load.anonymous_txn_costs_election", "20 s",
+                 "transactions of get-tree operations, without a token"),
+        Scenario("heavy-reads-stall", "load.heavy_reads_stall", "20 s",
+                 "a ping and a watch beside a costly read on every core"),
+        Scenario("parked-starve", "load.parked_starve", "1 min",
+                 "2,000 blocking queries of transparent proxies, while intentions change"),
+        Scenario("scans", "load.scans", "1 min",
+                 "constant work costs the same at ten times the size"),
+        Scenario("memory-returns", "load.memory_returns", "7 min",
+                 "memory is returned after 400 MB of keys are deleted"),
+        Scenario("growth", "load.growth", "10 min",
+                 "the cost of some 50 operations, at 1,000 and 10,000 nodes"),
+    ],
+    "Bad days": [
+        Scenario("full-disk-member", "operations.full_disk:member", "20 s",
+                 "a server with a full disk forwards to the new leader", (TMPFS,)),
+        Scenario("full-disk-restart", "operations.full_disk:restart", "5 s",
+                 "a single server restarts on a full disk and serves reads", (TMPFS,)),
+        Scenario("log-reader-gone", "operations.output:reader_gone", "10 s",
+                 "the log's pipe is closed, then the leader dies"),
+        Scenario("log-reader-gone-sighup", "operations.output:reader_gone_sighup", "10 s",
+                 "the log's pipe is closed, then SIGHUP"),
+        Scenario("log-reader-stalled", "operations.output:reader_stalled", "10 s",
+                 "the log's pipe is full, then the leader dies"),
+        Scenario("sigusr2", "operations.process:sigusr2", "5 s",
+                 "SIGUSR2 does not terminate the server"),
+        Scenario("long-data-dir", "operations.process:long_data_dir", "5 s",
+                 "a data_dir longer than a Unix socket's address"),
+        Scenario("peers-with-a-last-line", "operations.recovery:peers_json", "5 s",
+                 "a peers.json with text after the list"),
+        Scenario("name-reserved", "operations.recovery:name_reserved", "10 s",
+                 "a restored catalog reserves the server's name; the log says so"),
+        Scenario("heredoc-entry", "operations.commands:heredoc_entry", "5 s",
+                 "config write keeps $${...} and heredocs as HCL 1 does"),
+        Scenario("token-file-variable", "operations.commands:token_file_variable", "5 s",
+                 "commands read CONSUL_HTTP_TOKEN_FILE"),
     ],
 }
 """The scenarios, by the heading under which they are listed."""
+# fmt: on

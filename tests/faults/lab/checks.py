@@ -13,6 +13,10 @@ class Failure(Exception):
     """The scenario did not reach the point at which it can be judged. That counts as a failed run."""
 
 
+class _TimeIsUp(Failure):
+    """Distinguishes the end of a wait from a `Failure` that its condition raises."""
+
+
 def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 30, pause: float = 0.05) -> T:
     """Returns the first true result of `condition`, or raises `Failure`. A failed call counts as false."""
     deadline, last_error = time.monotonic() + seconds, ""
@@ -23,7 +27,7 @@ def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 30, 
         except CALL_ERRORS as error:
             last_error = f" (last error: {error})"
         if time.monotonic() >= deadline:
-            raise Failure(f"not within {seconds:g} s: {what}{last_error}")
+            raise _TimeIsUp(f"not within {seconds:g} s: {what}{last_error}")
         time.sleep(pause)
 
 
@@ -31,7 +35,7 @@ def until(condition: Callable[[], T | None], seconds: float = 30, pause: float =
     """Returns the first true result of `condition`, or None when the time is up. A failed call counts as false."""
     try:
         return wait_for("a condition", condition, seconds, pause)
-    except Failure:
+    except _TimeIsUp:
         return None
 
 

@@ -28,6 +28,18 @@ def work_dir() -> Path:
     return _directory
 
 
+def environment(more: Mapping[str, str]) -> dict[str, str]:
+    """This process's environment with `more`, and without the variables that would point a child at another cluster."""
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL", "PROCONSUL"))}
+    return {**inherited, "CHECKPOINT_DISABLE": "1", **more}
+
+
+def run(*command: object, stdin: str = "", cwd: Path | None = None) -> str:
+    """Runs a command that must succeed, and returns its standard output."""
+    words = [str(word) for word in command]
+    return subprocess.run(words, input=stdin, stdout=subprocess.PIPE, text=True, cwd=cwd, check=True).stdout
+
+
 def spawn(
     command: Sequence[object],
     *,
@@ -39,9 +51,8 @@ def spawn(
 ) -> subprocess.Popen[bytes]:
     """Starts a child. `clean_up` kills it, and so does the kernel when the calling thread ends.
 
-    `env` is added to this process's environment, from which Consul's variables are removed.
+    `env` holds variables to add; see `environment`.
     """
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL", "PROCONSUL"))}
     prctl = ctypes.CDLL(None).prctl
     child = subprocess.Popen(
         [str(word) for word in command],
@@ -49,7 +60,7 @@ def spawn(
         stdout=stdout,
         stderr=stderr,
         cwd=cwd,
-        env={**inherited, **(env or {})},
+        env=environment(env or {}),
         preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),
     )
     _children.append(child)

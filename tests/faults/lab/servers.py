@@ -1,5 +1,6 @@
 """Server processes on the loopback, and clusters of them."""
 
+import contextlib
 import functools
 import json
 import signal
@@ -10,11 +11,12 @@ import tempfile
 import time
 import uuid
 from collections.abc import Sequence
+from http.client import HTTPConnection
 from pathlib import Path
 
 from faults.lab.checks import Failure, until, wait_for
 from faults.lab.msgpack import Json, dec, enc
-from faults.lab.processes import Stream, free_ports, spawn, work_dir
+from faults.lab.processes import Stream, environment, free_ports, spawn, work_dir
 from faults.lab.rpc import CALL_ERRORS, ROOT, Address, Conn, Refused, kv
 
 ACL = {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": ROOT, "agent": ROOT}}
@@ -27,7 +29,8 @@ _SAVE, _RESTORE = 0, 1
 @functools.cache
 def is_consul(binary: Path | str) -> bool:
     """Whether the binary is HashiCorp's Consul."""
-    return subprocess.run([binary, "version"], capture_output=True, check=False).stdout.startswith(b"Consul v")
+    version = subprocess.run([binary, "version"], capture_output=True, env=environment({}), check=False)
+    return version.stdout.startswith(b"Consul v")
 
 
 class Server:
@@ -121,6 +124,23 @@ class Server:
         with self.conn(timeout=timeout) as conn:
             return conn.call(method, args, token)
 
+    def cli(self, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        """Runs a command of the server's own binary against it. Consul's commands need `admin=True`."""
+        if self.consul:
+            variables["CONSUL_HTTP_ADDR"] = f"127.0.0.1:{self.ports['http']}"
+        else:
+            words += ("--server", self.raft_address)
+        env = environment(variables)
+        return subprocess.run([self.binary, *words], capture_output=True, text=True, env=env, timeout=60, check=False)
+
+    def http(self, method: str, path: str, body: str | None = None, **headers: str) -> tuple[int, bytes]:
+        """The status and body of a request to the port that `admin=True` opens. `_` in a header's name means `-`."""
+        port = self.ports["http" if self.consul else "admin"]
+        with contextlib.closing(HTTPConnection("127.0.0.1", port, timeout=60)) as conn:
+            conn.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
+            response = conn.getresponse()
+            return response.status, response.read()
+
     def ready(self, seconds: float = 90) -> "Server":
         """Waits until a write through this server succeeds."""
         if not until(lambda: not self.running or self.put("ready"), seconds) or not self.running:
@@ -156,6 +176,12 @@ class Server:
 
     def voters(self) -> int:
         return sum(server["Voter"] for server in self.call("Operator.RaftGetConfiguration")["Servers"])
+
+    def node_id(self) -> str:
+        return (self.data / "node-id").read_text().strip()
+
+    def status(self) -> str:
+        return f"{self.name} is running" if self.running else f"{self.name} exited with {self.p.returncode}"
 
     def log(self) -> str:
         return (self.dir / "log").read_bytes().decode(errors="replace")
@@ -200,11 +226,11 @@ class Server:
             return conn.f.read()
 
 
-def bootstrap(servers: Sequence[Server]) -> Server:
+def bootstrap(servers: Sequence[Server], output: Stream = None) -> Server:
     """Starts the servers as one new cluster, waits until all are voters, and returns the leader."""
     for server in servers:
         server.conf.update(bootstrap_expect=len(servers), retry_join=[other.serf for other in servers])
-        server.start()
+        server.start(output)
     servers[0].ready()
     wait_for("all servers are voters", lambda: servers[0].voters() == len(servers), 60)
     return leader(servers)

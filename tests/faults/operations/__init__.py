@@ -1,0 +1,1 @@
+"""Ordinary accidents and mistakes of operating a server."""

@@ -1,0 +1,1 @@
+"""Ways in which a caller could bypass the ACLs."""
