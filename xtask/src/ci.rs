@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    fuzz, interop, licences,
+    faults, fuzz, interop, licences,
     run::{command, succeed},
     tidy,
 };
@@ -34,6 +34,8 @@ const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
+    // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.
+    ours("faults", "cargo xtask faults --check", faults::check),
     // Without the advisories: their database is on a git host, which a build machine may not reach.
     ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])),
     run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings"),

@@ -6,6 +6,7 @@ mod ci; // the steps of the build machine
 mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
 mod cross; // tests across crates
+mod faults; // fault tests of whole servers
 mod fuzz; // the fuzz targets and their seeds
 mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
@@ -39,6 +40,7 @@ const COMMANDS: &[Command] = &[
     command("released", "public APIs beside those of a released version", released::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
+    command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),
     command("ci", "all that the build machine checks, step by step", ci::main),
 ];
 
