@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::limits::{EXPRESSION_BYTES_MAX, NESTING_MAX, REGEX_BYTES_MAX};
+use crate::limits::{EXPRESSION_BYTES_MAX, FILTER_REGEX_BYTES_MAX, NESTING_MAX, REGEX_BYTES_MAX};
 
 /// Prefix that Consul puts before the text of a [`FilterError`] in an answer to a peer.
 pub const CREATE_PREFIX: &str = "Failed to create boolean expression evaluator: ";
@@ -58,13 +58,27 @@ pub enum FilterError {
     /// Parentheses and `not` nested deeper than [`NESTING_MAX`].
     #[error("expression nests deeper than {NESTING_MAX} levels")]
     TooDeep,
-    /// A regular expression that Go accepts and this crate does not: it compiles to more than [`REGEX_BYTES_MAX`], or nests
-    /// groups deeper than the `regex` crate allows.
-    #[error("regular expression {pattern} is too big: over {REGEX_BYTES_MAX} bytes compiled, or too deep")]
+    /// A regular expression that Go accepts and this crate does not: it compiles to more than [`REGEX_BYTES_MAX`].
+    #[error(
+        "regular expression {pattern} is too big: over {REGEX_BYTES_MAX} bytes compiled; use smaller repetition counts"
+    )]
     RegexTooBig {
         /// Quoted as Go's `%q` does.
         pattern: String,
     },
+    /// The regular expressions together compile to more than [`FILTER_REGEX_BYTES_MAX`].
+    #[error(
+        "the regular expressions of this filter compile to more than {FILTER_REGEX_BYTES_MAX} bytes together; \
+         use fewer of them, or smaller repetition counts"
+    )]
+    RegexesTooBig,
+}
+
+impl FilterError {
+    /// True if the expression exceeds a limit of this crate, so that go-bexpr may accept it.
+    pub fn exceeds_limit(&self) -> bool {
+        matches!(self, Self::TooLong { .. } | Self::TooDeep | Self::RegexTooBig { .. } | Self::RegexesTooBig)
+    }
 }
 
 /// Error of evaluating a filter on one item.
@@ -82,5 +96,13 @@ pub enum EvalError {
     Kind {
         /// Quoted as Go's `%q` does.
         selector: String,
+    },
+    /// The [`Evaluation`](crate::Evaluation) has used up its steps.
+    #[error(
+        "evaluating the filter takes more than {limit} steps; use fewer or simpler clauses, or apply it to less data"
+    )]
+    TooCostly {
+        /// Steps that the evaluation was allowed.
+        limit: u64,
     },
 }

@@ -4,15 +4,22 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use crate::budget::{Evaluation, Exhausted};
 use crate::error::{EvalError, FilterError};
-use crate::goregex::{self, GoRegex};
+use crate::goregex::{self, Matcher, Tree};
 use crate::gotext;
-use crate::limits::EXPRESSION_BYTES_MAX;
+use crate::limits::{EXPRESSION_BYTES_MAX, FILTER_REGEX_BYTES_MAX};
 use crate::number::{self, Literal};
 use crate::peg;
 use crate::program::{Clause, Code, Program};
 use crate::schema::{Operator, Step};
 use crate::value::{Own, Selectable, Value};
+
+/// Steps for visiting one value: a field, an entry of a map, or an element of a list.
+const VISIT_STEPS: usize = 2;
+
+/// Steps for parsing one byte of an expression.
+const PARSE_STEPS: usize = 128;
 
 /// An expression compiled for items of type `T`. Cheap to clone.
 pub struct Filter<T: ?Sized, S: 'static = Own> {
@@ -38,7 +45,31 @@ enum Predicate {
     Empty,
     Equals(Literal),
     Contains(Literal),
-    Matches(GoRegex),
+    Matches(Box<Matcher>),
+    /// A pattern for which the filter has no room. It is compiled for each search.
+    MatchesUncompiled(Box<Tree>),
+}
+
+/// Compiled size that the remaining regular expressions of a filter may have.
+struct RegexRoom {
+    bytes: usize,
+    /// True if a pattern without room is an error.
+    is_strict: bool,
+}
+
+impl RegexRoom {
+    fn new(is_strict: bool) -> Self {
+        Self { bytes: FILTER_REGEX_BYTES_MAX, is_strict }
+    }
+
+    /// Takes room for a pattern. Returns false if there is none.
+    fn take(&mut self, pattern: &Tree) -> Result<bool, FilterError> {
+        let Some(left) = self.bytes.checked_sub(pattern.compiled_bytes()) else {
+            return if self.is_strict { Err(FilterError::RegexesTooBig) } else { Ok(false) };
+        };
+        self.bytes = left;
+        Ok(true)
+    }
 }
 
 /// Checks the syntax of an expression, without a type. Consul does so for a filter that it only stores.
@@ -47,6 +78,24 @@ enum Predicate {
 /// [`FilterError::Syntax`], [`FilterError::TooLong`] or [`FilterError::TooDeep`].
 pub fn check_syntax(text: impl AsRef<[u8]>) -> Result<(), FilterError> {
     parse(text.as_ref()).map(|_| ())
+}
+
+/// Checks the syntax of an expression and every limit of [`Filter::compile`], without a type, and compiles nothing. A malformed
+/// regular expression passes, as it does in [`check_syntax`].
+///
+/// # Errors
+/// [`FilterError::Syntax`], or an error that [exceeds a limit](FilterError::exceeds_limit).
+pub fn check_limits(text: impl AsRef<[u8]>) -> Result<(), FilterError> {
+    let mut room = RegexRoom::new(true);
+    for Clause { operator, value, .. } in parse(text.as_ref())?.clauses {
+        let (Operator::Matches | Operator::NotMatches, Some(pattern)) = (operator, value) else { continue };
+        match goregex::parse_clause(&pattern) {
+            Ok(pattern) => _ = room.take(&pattern)?,
+            Err(error) if error.exceeds_limit() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 fn parse(text: &[u8]) -> Result<Program, FilterError> {
@@ -63,9 +112,29 @@ impl<T: Selectable<S> + ?Sized, S: 'static> Filter<T, S> {
     /// # Errors
     /// [`FilterError`]; its text is go-bexpr's.
     pub fn compile(text: impl AsRef<[u8]>) -> Result<Self, FilterError> {
+        Self::compile_in(text.as_ref(), &mut RegexRoom::new(true))
+    }
+
+    /// Compiles an expression that was accepted and stored earlier, and must go on working. Regular expressions beyond
+    /// [`FILTER_REGEX_BYTES_MAX`] are no error: each is compiled when it is needed, and dropped again.
+    ///
+    /// The work is counted in `evaluation`. If that exhausts it, its next use fails.
+    ///
+    /// # Errors
+    /// Those of [`Self::compile`], except [`FilterError::RegexesTooBig`].
+    pub fn compile_stored(text: impl AsRef<[u8]>, evaluation: &mut Evaluation) -> Result<Self, FilterError> {
+        let mut room = RegexRoom::new(false);
+        let filter = Self::compile_in(text.as_ref(), &mut room);
+        evaluation.count(text.as_ref().len().saturating_mul(PARSE_STEPS));
+        evaluation.count_bytes(FILTER_REGEX_BYTES_MAX - room.bytes);
+        filter
+    }
+
+    fn compile_in(text: &[u8], room: &mut RegexRoom) -> Result<Self, FilterError> {
         const { assert!(T::KIND.is_filterable(), "only structs with fields, and maps, can be filtered") };
-        let program = parse(text.as_ref())?;
-        let tests = program.clauses.into_iter().map(Test::bind::<T, S>).collect::<Result<_, _>>()?;
+        let program = parse(text)?;
+        let tests =
+            program.clauses.into_iter().map(|clause| Test::bind::<T, S>(clause, room)).collect::<Result<_, _>>()?;
         Ok(Self { bound: Arc::new(Bound { code: program.code, tests }), of: PhantomData })
     }
 
@@ -80,31 +149,44 @@ impl<T: Selectable<S> + ?Sized, S: 'static> Filter<T, S> {
     /// Returns true if the item matches the expression.
     ///
     /// # Errors
-    /// [`EvalError`], for an item with a value missing where a selector leads through.
+    /// [`EvalError`], for an item with a value missing where a selector leads through, or one that takes more steps than
+    /// an [`Evaluation`] has.
     pub fn matches(&self, item: &T) -> Result<bool, EvalError> {
+        self.matches_in(item, &mut Evaluation::new())
+    }
+
+    /// Like [`Self::matches`], as a part of an evaluation over many items or filters, which share its steps and buffers.
+    ///
+    /// # Errors
+    /// Those of [`Self::matches`].
+    pub fn matches_in(&self, item: &T, evaluation: &mut Evaluation) -> Result<bool, EvalError> {
         let Bound { code, tests } = &*self.bound;
         let mut truth = false;
         let mut at = 0;
         while let Some(step) = code.get(at) {
             at += 1;
             match *step {
-                Code::Match(index) => truth = tests[index].matches(item.value())?,
+                Code::Match(index) => truth = tests[index].matches(item.value(), evaluation)?,
                 Code::Not => truth = !truth,
                 Code::SkipIf { when, to } if truth == when => at = to,
                 Code::SkipIf { .. } => {}
             }
         }
+        evaluation.spend(at)?;
         Ok(truth)
     }
 
-    /// Keeps the items that match, in their order.
+    /// Keeps the items that match, in their order, in one [`Evaluation`].
     ///
     /// # Errors
     /// The first [`EvalError`]; what is left in `items` then is of no use.
     pub fn retain<I: std::borrow::Borrow<T>>(&self, items: &mut Vec<I>) -> Result<(), EvalError> {
-        let mut failed = None;
+        let (mut failed, mut evaluation) = (None, Evaluation::new());
         items.retain(|item| {
-            failed.is_none() && self.matches(item.borrow()).unwrap_or_else(|error| failed.replace(error).is_some())
+            failed.is_none()
+                && self
+                    .matches_in(item.borrow(), &mut evaluation)
+                    .unwrap_or_else(|error| failed.replace(error).is_some())
         });
         failed.map_or(Ok(()), Err)
     }
@@ -128,7 +210,7 @@ fn show(selector: &[Vec<u8>]) -> String {
 }
 
 impl Test {
-    fn bind<T: Selectable<S> + ?Sized, S: 'static>(clause: Clause) -> Result<Self, FilterError> {
+    fn bind<T: Selectable<S> + ?Sized, S: 'static>(clause: Clause, room: &mut RegexRoom) -> Result<Self, FilterError> {
         let Clause { selector, operator, value } = clause;
         let mut kind = T::KIND;
         let mut path = Vec::with_capacity(selector.len());
@@ -150,7 +232,7 @@ impl Test {
                     selector: show(&selector),
                     why,
                 })?;
-                Predicate::new(operator, literal, &raw)?
+                Predicate::new(operator, literal, &raw, room)?
             }
         };
         Ok(Self { selector, path, operator, predicate })
@@ -161,23 +243,30 @@ impl Test {
         matches!(self.operator, NotEqual | NotIn | IsNotEmpty | NotMatches)
     }
 
-    fn matches<S: 'static>(&self, value: Value<'_, S>) -> Result<bool, EvalError> {
-        self.walk(value, &self.path)
+    fn matches<S: 'static>(&self, value: Value<'_, S>, evaluation: &mut Evaluation) -> Result<bool, EvalError> {
+        self.walk(value, &self.path, evaluation)
     }
 
-    fn walk<S: 'static>(&self, value: Value<'_, S>, path: &[Step]) -> Result<bool, EvalError> {
+    fn walk<S: 'static>(
+        &self,
+        value: Value<'_, S>,
+        path: &[Step],
+        evaluation: &mut Evaluation,
+    ) -> Result<bool, EvalError> {
+        evaluation.spend(VISIT_STEPS)?;
         let Some((step, rest)) = path.split_first() else {
-            return Ok(self.predicate.of(value).ok_or_else(|| self.eval_error(&value))? != self.is_negated());
+            let truth = self.predicate.of(value, evaluation)?;
+            return Ok(truth.ok_or_else(|| self.eval_error(&value))? != self.is_negated());
         };
         match (value, step) {
-            (Value::Struct(item), Step::Field(index)) => self.walk(item.field(*index), rest),
+            (Value::Struct(item), Step::Field(index)) => self.walk(item.field(*index), rest, evaluation),
             (Value::Map(map), Step::Key(key)) => match key.as_deref().map_or(Value::Absent, |key| map.entry(key)) {
                 Value::Absent => Ok(self.matches_missing_key()),
-                value => self.walk(value, rest),
+                value => self.walk(value, rest, evaluation),
             },
             (Value::List(list), _) => {
                 for index in 0..list.count() {
-                    if self.walk(list.element(index), path)? {
+                    if self.walk(list.element(index), path, evaluation)? {
                         return Ok(true);
                     }
                 }
@@ -202,31 +291,46 @@ impl Test {
 }
 
 impl Predicate {
-    fn new(operator: Operator, literal: Literal, raw: &[u8]) -> Result<Self, FilterError> {
+    fn new(operator: Operator, literal: Literal, raw: &[u8], room: &mut RegexRoom) -> Result<Self, FilterError> {
         Ok(match operator {
-            Operator::Matches | Operator::NotMatches => Self::Matches(goregex::compile(raw)?),
+            Operator::Matches | Operator::NotMatches => {
+                let pattern = goregex::parse_clause(raw)?;
+                if room.take(&pattern)? {
+                    Self::Matches(Box::new(Matcher::new(&pattern)))
+                } else {
+                    Self::MatchesUncompiled(Box::new(pattern))
+                }
+            }
             Operator::In | Operator::NotIn => Self::Contains(literal),
             _ => Self::Equals(literal),
         })
     }
 
     /// Evaluates the predicate; `None` if it does not apply to such a value.
-    fn of<S: 'static>(&self, value: Value<'_, S>) -> Option<bool> {
-        match (self, value) {
+    fn of<S: 'static>(&self, value: Value<'_, S>, evaluation: &mut Evaluation) -> Result<Option<bool>, Exhausted> {
+        if let Self::Equals(Literal::Str(literal)) | Self::Contains(Literal::Str(literal)) = self {
+            evaluation.count_bytes(literal.len());
+        }
+        Ok(match (self, value) {
             (Self::Empty, Value::Map(map)) => Some(map.is_empty()),
             (Self::Empty, Value::List(list)) => Some(list.count() == 0),
             (Self::Equals(literal), value) => equal(literal, value),
-            (Self::Matches(pattern), Value::Str(text)) => Some(pattern.is_match(text)),
-            (Self::Contains(Literal::Str(part)), Value::Str(text)) => Some(contains(text.as_bytes(), part)),
+            (Self::Matches(pattern), Value::Str(text)) => Some(pattern.is_match(text, evaluation)?),
+            (Self::MatchesUncompiled(pattern), Value::Str(text)) => {
+                evaluation.count_bytes(pattern.compiled_bytes());
+                Some(Matcher::new(pattern).is_match(text, evaluation)?)
+            }
+            (Self::Contains(Literal::Str(part)), Value::Str(text)) => Some(contains(text, part, evaluation)?),
             (Self::Contains(Literal::Str(key)), Value::Map(map)) => {
                 Some(std::str::from_utf8(key).is_ok_and(|key| map.has(key)))
             }
             (Self::Contains(literal), Value::List(list)) => {
+                evaluation.spend(list.count().saturating_mul(VISIT_STEPS))?;
                 let mut answers = (0..list.count()).map(|index| equal(literal, list.element(index)));
                 answers.try_fold(false, |found, answer| Some(found || answer?))
             }
             _ => None,
-        }
+        })
     }
 }
 
@@ -241,10 +345,12 @@ fn equal<S: 'static>(literal: &Literal, value: Value<'_, S>) -> Option<bool> {
     }
 }
 
-fn contains(text: &[u8], part: &[u8]) -> bool {
-    match std::str::from_utf8(part) {
-        Ok(part) => std::str::from_utf8(text).is_ok_and(|text| text.contains(part)),
-        // A part that begins or ends inside a character can still be in a valid text.
-        Err(_) => text.windows(part.len()).any(|window| window == part),
+fn contains(text: &str, part: &[u8], evaluation: &mut Evaluation) -> Result<bool, Exhausted> {
+    if let Ok(part) = std::str::from_utf8(part) {
+        evaluation.count_bytes(text.len());
+        return Ok(text.contains(part));
     }
+    // A part that begins or ends inside a character can still be in a valid text. This search compares at every position.
+    evaluation.spend(text.len().saturating_mul(1 + part.len() / 64))?;
+    Ok(text.as_bytes().windows(part.len()).any(|window| window == part))
 }

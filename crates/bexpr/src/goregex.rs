@@ -1,20 +1,31 @@
-//! Go's regular expressions: Go's syntax and errors, executed by the `regex` crate.
+//! Go's regular expressions: Go's syntax, errors and results.
 //!
-//! Both are descendants of RE2 and find the same things once the syntax is settled: what `\d` and `\s` are, which flags
-//! exist, where a bracket opens a nested class. So a pattern is read by Go's rules, which also gives Go's errors, and
-//! written again in the few constructs whose meaning needs no context. Groups keep their numbers and lose their names.
+//! A pattern is parsed by Go's rules, compiled to instructions over whole characters, and run by a Pike VM. The `regex` crate
+//! would search long texts faster, but a peer chooses the pattern, and that crate's cost has no useful bound: it compiles to
+//! automata over bytes, in which `\pL{40}` takes 2 MB and 15 ms, gives each pattern caches that grow while it searches, and
+//! cannot be stopped. Here that pattern is 41 instructions of 8 bytes, all patterns share one set of buffers, and a search
+//! counts its steps. Groups keep their numbers and lose their names.
 
-mod class;
-mod parse;
+mod charset; // sets of characters, and letter case
+mod class; // syntax of character classes
+mod parse; // syntax of everything else
 mod scripts;
+mod search; // the Pike VM
+mod tree; // parsed patterns, and their translation to instructions
 
+use std::sync::Arc;
+
+use crate::budget::Evaluation;
 use crate::error::FilterError;
 use crate::gotext;
 use crate::limits::{REGEX_BYTES_MAX, REGEX_GROUPS_MAX};
 
+pub(crate) use search::{Buffers, Matcher};
+pub(crate) use tree::Tree;
+
 /// Compiled regular expression in Go's syntax.
 #[derive(Clone, Debug)]
-pub struct GoRegex(regex::Regex);
+pub struct GoRegex(Arc<Matcher>);
 
 /// Reason why a pattern does not compile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +44,7 @@ impl GoRegex {
     /// # Errors
     /// The pattern is malformed or too large.
     pub fn new(pattern: &[u8]) -> Result<Self, GoRegexError> {
-        Self::build(pattern, REGEX_GROUPS_MAX)
+        parse_bounded(pattern, REGEX_GROUPS_MAX).map(|tree| Self(Arc::new(Matcher::new(&tree))))
     }
 
     /// Tells whether Go accepts a pattern, without compiling it.
@@ -41,35 +52,38 @@ impl GoRegex {
     /// # Errors
     /// [`GoRegexError::Syntax`] only.
     pub fn check(pattern: &[u8]) -> Result<(), GoRegexError> {
-        parse::translate(pattern, 0).map(drop).map_err(|error| GoRegexError::Syntax(error.to_string()))
+        parse::parse(pattern, 0).map(drop).map_err(|error| GoRegexError::Syntax(error.to_string()))
     }
 
-    /// Compiles a pattern of which only the first groups capture.
-    fn build(pattern: &[u8], groups: usize) -> Result<Self, GoRegexError> {
-        let translated = parse::translate(pattern, groups).map_err(|error| GoRegexError::Syntax(error.to_string()))?;
-        let built = regex::RegexBuilder::new(&translated).size_limit(REGEX_BYTES_MAX).build();
-        built.map(Self).map_err(|_| GoRegexError::TooBig)
+    /// Size of the instructions, in bytes. At worst, a search takes time in proportion to this size times the text's length.
+    pub fn compiled_bytes(&self) -> usize {
+        self.0.compiled_bytes()
     }
 
     /// Returns true if the pattern matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.0.is_match(text, &mut Evaluation::unlimited()) == Ok(true)
     }
 
     /// Returns the first match, then up to [`REGEX_GROUPS_MAX`] groups; nothing without a match.
     /// A group that took no part is empty.
     pub fn submatches<'a>(&self, text: &'a str) -> Vec<&'a str> {
-        let Some(groups) = self.0.captures(text) else { return Vec::new() };
-        groups.iter().map(|group| group.map_or("", |group| group.as_str())).collect()
+        self.0.submatches(text, &mut Evaluation::unlimited()).unwrap_or_default()
     }
 }
 
-/// Compiles a pattern in Go's syntax.
+/// Parses a pattern of which only the first `groups` capture, and checks the size that it would compile to.
+fn parse_bounded(pattern: &[u8], groups: usize) -> Result<Tree, GoRegexError> {
+    let tree = parse::parse(pattern, groups).map_err(|error| GoRegexError::Syntax(error.to_string()))?;
+    if tree.compiled_bytes() > REGEX_BYTES_MAX { Err(GoRegexError::TooBig) } else { Ok(tree) }
+}
+
+/// Parses the pattern of a `matches` clause.
 ///
 /// # Errors
 /// [`FilterError::Regex`] with Go's text, or [`FilterError::RegexTooBig`].
-pub(crate) fn compile(pattern: &[u8]) -> Result<GoRegex, FilterError> {
-    GoRegex::build(pattern, 0).map_err(|error| match error {
+pub(crate) fn parse_clause(pattern: &[u8]) -> Result<Tree, FilterError> {
+    parse_bounded(pattern, 0).map_err(|error| match error {
         GoRegexError::Syntax(why) => FilterError::Regex { pattern: gotext::quote(pattern), why },
         GoRegexError::TooBig => FilterError::RegexTooBig { pattern: gotext::quote(pattern) },
     })

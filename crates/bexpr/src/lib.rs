@@ -10,6 +10,7 @@
 //!
 #![doc = include_str!("../README.md")]
 
+mod budget;
 mod error;
 mod filter;
 mod goregex;
@@ -22,10 +23,14 @@ mod program;
 mod schema;
 mod value;
 
+pub use budget::Evaluation;
 pub use error::{CREATE_PREFIX, EvalError, FilterError};
-pub use filter::{Filter, check_syntax};
+pub use filter::{Filter, check_limits, check_syntax};
 pub use goregex::{GoRegex, GoRegexError};
-pub use limits::{EXPRESSION_BYTES_MAX, NESTING_MAX, REGEX_BYTES_MAX, REGEX_GROUPS_MAX, SYNTAX_ERRORS_MAX};
+pub use limits::{
+    EVALUATION_STEPS_MAX, EXPRESSION_BYTES_MAX, FILTER_REGEX_BYTES_MAX, NESTING_MAX, REGEX_BYTES_MAX, REGEX_GROUPS_MAX,
+    SYNTAX_ERRORS_MAX,
+};
 pub use number::{go_bool, go_uint};
 pub use schema::{Field, Kind, Operator};
 #[doc(hidden)]

@@ -1,14 +1,17 @@
 //! Filter expressions of queries.
 pub(crate) mod mesh; // fields of config entries and intentions
 
-use proconsul_bexpr::{Filter, Selectable};
+use std::cell::RefCell;
+
+use proconsul_bexpr::{Evaluation, Filter, Selectable};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{HasQueryOptions, List, Method, filter::Consul};
 use proconsul_types::WireText;
 
-/// Filter expression of a query, over rows of `T`.
-pub(crate) struct RowFilter<T>(Option<Filter<T, Consul>>);
+/// Filter expression of a query, over rows of `T`. It lives for one evaluation of the query, whose rows share one budget of
+/// steps. A parked query holds only the text.
+pub(crate) struct RowFilter<T>(Option<(Filter<T, Consul>, RefCell<Evaluation>)>);
 
 impl<T: Selectable<Consul>> RowFilter<T> {
     /// Parses a query's `Filter`. An empty one keeps everything.
@@ -17,14 +20,14 @@ impl<T: Selectable<Consul>> RowFilter<T> {
     /// The expression is invalid, or a selector, an operator or a value in it. The text is Consul's.
     pub(crate) fn new(expression: &GoStr) -> Result<Self, Fault> {
         Filter::for_query(expression.as_bytes())
-            .map(Self)
+            .map(|filter| Self(filter.map(|filter| (filter, RefCell::default()))))
             .map_err(|error| WireText::bad_filter(&error.to_string()).into())
     }
 
     /// Keeps the items whose rows match. Without an expression the list stays as it is. With one it is never nil, as in Consul.
     ///
     /// # Errors
-    /// A row cannot be evaluated: the expression leads through a missing value.
+    /// A row cannot be evaluated: the expression leads through a missing value, or the budget is used up.
     pub(crate) fn keep<I>(&self, items: List<I>, row: impl Fn(&I) -> &T) -> Result<List<I>, Fault> {
         if self.0.is_none() {
             return Ok(items);
@@ -43,8 +46,8 @@ impl<T: Selectable<Consul>> RowFilter<T> {
     /// # Errors
     /// The row cannot be evaluated.
     pub(crate) fn matches(&self, row: &T) -> Result<bool, Fault> {
-        let Some(filter) = &self.0 else { return Ok(true) };
-        filter.matches(row).map_err(|error| Fault::answer(error.to_string()))
+        let Some((filter, evaluation)) = &self.0 else { return Ok(true) };
+        filter.matches_in(row, &mut evaluation.borrow_mut()).map_err(|error| Fault::answer(error.to_string()))
     }
 }
 

@@ -1,18 +1,33 @@
 //! Character classes: brackets, `\d` and the like, `[:alpha:]`, `\pL`.
 
+use std::sync::OnceLock;
+
+use regex_syntax::hir::{Class, HirKind};
+
+use super::charset::{CharSet, NamedClass, Range};
 use super::parse::{Error, check_utf8, escape, next_char};
 use super::scripts::SCRIPTS;
 
-/// A class that no character is in.
-pub(super) const NOTHING: &str = "[a&&b]";
+const DIGIT: &[Range] = &[('0', '9')];
+const SPACE: &[Range] = &[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')];
+const WORD: &[Range] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
 
-/// A class that every character is in.
-const ANYTHING: &str = r"[\x{0}-\x{10ffff}]";
-
-/// Names of Go's POSIX classes; the `regex` crate has the same ones with the same members.
-const POSIX: &[&str] = &[
-    "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word",
-    "xdigit",
+/// POSIX classes.
+const POSIX: &[(&str, &[Range])] = &[
+    ("alnum", &[('0', '9'), ('A', 'Z'), ('a', 'z')]),
+    ("alpha", &[('A', 'Z'), ('a', 'z')]),
+    ("ascii", &[('\0', '\x7f')]),
+    ("blank", &[('\t', '\t'), (' ', ' ')]),
+    ("cntrl", &[('\0', '\x1f'), ('\x7f', '\x7f')]),
+    ("digit", DIGIT),
+    ("graph", &[('!', '~')]),
+    ("lower", &[('a', 'z')]),
+    ("print", &[(' ', '~')]),
+    ("punct", &[('!', '/'), (':', '@'), ('[', '`'), ('{', '~')]),
+    ("space", &[('\t', '\r'), (' ', ' ')]),
+    ("upper", &[('A', 'Z')]),
+    ("word", WORD),
+    ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
 /// Go's general categories, as of 1.24: exact names only.
@@ -21,22 +36,20 @@ const CATEGORIES: &[&str] = &[
     "Pc", "Pd", "Pe", "Pf", "Pi", "Po", "Ps", "S", "Sc", "Sk", "Sm", "So", "Z", "Zl", "Zp", "Zs",
 ];
 
-/// The class a backslash begins, if it is one: `\d`, `\pL`, `\p{Greek}`. Each is written as a class in brackets.
-pub(super) fn escaped(text: &[u8]) -> Result<Option<(String, &[u8])>, Error> {
-    let (class, rest) = match text {
-        [b'\\', b'p' | b'P', ..] => return unicode(text).map(Some),
-        [b'\\', b'd', rest @ ..] => ("[0-9]", rest),
-        [b'\\', b'D', rest @ ..] => ("[^0-9]", rest),
-        [b'\\', b's', rest @ ..] => (r"[\t\n\x0c\r\x20]", rest),
-        [b'\\', b'S', rest @ ..] => (r"[^\t\n\x0c\r\x20]", rest),
-        [b'\\', b'w', rest @ ..] => ("[0-9A-Za-z_]", rest),
-        [b'\\', b'W', rest @ ..] => ("[^0-9A-Za-z_]", rest),
+/// The class a backslash begins, if it is one: `\d`, `\pL`, `\p{Greek}`.
+pub(super) fn escaped(text: &[u8]) -> Result<Option<(NamedClass, &[u8])>, Error> {
+    let [b'\\', letter, rest @ ..] = text else { return Ok(None) };
+    let ranges = match letter.to_ascii_lowercase() {
+        b'p' => return unicode(text).map(Some),
+        b'd' => DIGIT,
+        b's' => SPACE,
+        b'w' => WORD,
         _ => return Ok(None),
     };
-    Ok(Some((class.to_owned(), rest)))
+    Ok(Some((NamedClass { ranges, is_negated: letter.is_ascii_uppercase() }, rest)))
 }
 
-fn unicode(text: &[u8]) -> Result<(String, &[u8]), Error> {
+fn unicode(text: &[u8]) -> Result<(NamedClass, &[u8]), Error> {
     let (first, after) = next_char(&text[2..])?;
     let (name, rest) = if first == '{' {
         let Some(end) = text.iter().position(|byte| *byte == b'}') else {
@@ -51,67 +64,80 @@ fn unicode(text: &[u8]) -> Result<(String, &[u8]), Error> {
     let unnegated = name.strip_prefix(b"^");
     let is_negated = (text[1] == b'P') != unnegated.is_some();
     let name = std::str::from_utf8(unnegated.unwrap_or(name)).unwrap_or_default();
-    let members = match name {
-        "Any" => r"\x{0}-\x{10ffff}".to_owned(),
-        // Without the unassigned, which Go keeps out of C.
-        "C" => r"\p{Cc}\p{Cf}\p{Co}".to_owned(),
-        // Surrogates, which are in no text.
-        "Cs" => NOTHING.to_owned(),
-        name if CATEGORIES.contains(&name) => format!("\\p{{gc={name}}}"),
-        name if SCRIPTS.contains(&name) => format!("\\p{{sc={name}}}"),
-        _ => return Err(Error::new("invalid character class range", &text[..text.len() - rest.len()])),
-    };
-    Ok((format!("[{}{members}]", if is_negated { "^" } else { "" }), rest))
+    let ranges = unicode_table(name)
+        .ok_or_else(|| Error::new("invalid character class range", &text[..text.len() - rest.len()]))?;
+    Ok((NamedClass { ranges, is_negated }, rest))
 }
 
-/// A class in brackets, which `text` begins with.
-pub(super) fn bracketed(text: &[u8], fold: bool) -> Result<(String, &[u8]), Error> {
+/// Members of a Unicode category or script. Each table is loaded once, and all patterns share it.
+fn unicode_table(name: &str) -> Option<&'static [Range]> {
+    const COUNT: usize = CATEGORIES.len() + SCRIPTS.len();
+    static TABLES: [OnceLock<Option<Vec<Range>>>; COUNT] = [const { OnceLock::new() }; COUNT];
+    match name {
+        "Any" => return Some(&[('\0', char::MAX)]),
+        // Surrogates, which are in no text.
+        "Cs" => return Some(&[]),
+        _ => {}
+    }
+    let index = CATEGORIES.iter().chain(SCRIPTS).position(|known| *known == name)?;
+    let load = || {
+        let class = match name {
+            // Without the unassigned, which Go keeps out of C.
+            "C" => r"[\p{Cc}\p{Cf}\p{Co}]".to_owned(),
+            _ if index < CATEGORIES.len() => format!("\\p{{gc={name}}}"),
+            _ => format!("\\p{{sc={name}}}"),
+        };
+        match regex_syntax::parse(&class).ok()?.kind() {
+            HirKind::Class(Class::Unicode(class)) => Some(class.iter().map(|it| (it.start(), it.end())).collect()),
+            // A class with one member, such as Zl.
+            HirKind::Literal(only) => Some(std::str::from_utf8(&only.0).ok()?.chars().map(|it| (it, it)).collect()),
+            _ => None,
+        }
+    };
+    TABLES[index].get_or_init(load).as_deref()
+}
+
+/// A class in brackets, which `text` begins with. `posix_tail` is the length of the pattern's tail from its last `:]`.
+pub(super) fn bracketed(text: &[u8], fold: bool, posix_tail: Option<usize>) -> Result<(CharSet, &[u8]), Error> {
     let mut rest = &text[1..];
     let unnegated = rest.strip_prefix(b"^");
     rest = unnegated.unwrap_or(rest);
-    let mut members = String::new();
+    let (mut ranges, mut named) = (Vec::new(), Vec::new());
     let mut is_first = true;
     while is_first || rest.first() != Some(&b']') {
         is_first = false;
-        if let Some((class, after)) = posix(rest)? {
-            members.push_str(&class);
+        if posix_tail.is_some_and(|tail| tail < rest.len())
+            && let Some((class, after)) = posix(rest)?
+        {
+            named.push(class);
             rest = after;
         } else if let Some((class, after)) = escaped(rest)? {
-            members.push_str(&class);
+            named.push(class);
             rest = after;
         } else {
             let (range, after) = range(rest, text)?;
-            members.push_str(&range);
+            ranges.extend(range);
             rest = after;
         }
     }
-    let class = match (members.is_empty(), unnegated.is_some()) {
-        (true, true) => ANYTHING.to_owned(),
-        (true, false) => NOTHING.to_owned(),
-        (false, true) => format!("[^{members}]"),
-        (false, false) => format!("[{members}]"),
-    };
-    Ok((if fold { format!("(?i:{class})") } else { class }, &rest[1..]))
+    Ok((CharSet::new(ranges, named, fold, unnegated.is_some()), &rest[1..]))
 }
 
 /// `[:name:]`, inside brackets.
-fn posix(text: &[u8]) -> Result<Option<(String, &[u8])>, Error> {
+fn posix(text: &[u8]) -> Result<Option<(NamedClass, &[u8])>, Error> {
     let [b'[', b':', inner @ ..] = text else { return Ok(None) };
     let Some(end) = inner.windows(2).position(|window| window == b":]") else { return Ok(None) };
     let name = &inner[..end];
     let bare = name.strip_prefix(b"^").unwrap_or(name);
-    let token = &text[..end + 4];
-    match POSIX.iter().find(|known| known.as_bytes() == bare) {
-        Some(known) => {
-            let sign = if bare.len() < name.len() { "^" } else { "" };
-            Ok(Some((format!("[:{sign}{known}:]"), &text[token.len()..])))
-        }
+    let (token, rest) = text.split_at(end + 4);
+    match POSIX.iter().find(|(known, _)| known.as_bytes() == bare) {
+        Some((_, ranges)) => Ok(Some((NamedClass { ranges, is_negated: bare.len() < name.len() }, rest))),
         None => Err(Error::new("invalid character class range", token)),
     }
 }
 
-/// One character or a range of them, inside brackets.
-fn range<'a>(text: &'a [u8], whole: &[u8]) -> Result<(String, &'a [u8]), Error> {
+/// One character or a range of them, inside brackets; `None` if it has only surrogates.
+fn range<'a>(text: &'a [u8], whole: &[u8]) -> Result<(Option<Range>, &'a [u8]), Error> {
     let (low, mut rest) = class_char(text, whole)?;
     let mut high = low;
     if let [b'-', next, ..] = rest
@@ -122,10 +148,9 @@ fn range<'a>(text: &'a [u8], whole: &[u8]) -> Result<(String, &'a [u8]), Error> 
             return Err(Error::new("invalid character class range", &text[..text.len() - rest.len()]));
         }
     }
-    // Surrogates are in no text, and no class of the regex crate can end in one.
-    let low = if (0xd800..0xe000).contains(&low) { 0xe000 } else { low };
-    let high = if (0xd800..0xe000).contains(&high) { 0xd7ff } else { high };
-    Ok((if low <= high { format!("\\x{{{low:x}}}-\\x{{{high:x}}}") } else { String::new() }, rest))
+    // Surrogates are in no text, and are no `char`.
+    let (low, high) = (char::from_u32(low).unwrap_or('\u{e000}'), char::from_u32(high).unwrap_or('\u{d7ff}'));
+    Ok(((low <= high).then_some((low, high)), rest))
 }
 
 fn class_char<'a>(text: &'a [u8], whole: &[u8]) -> Result<(u32, &'a [u8]), Error> {

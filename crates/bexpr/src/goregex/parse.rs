@@ -1,11 +1,13 @@
-//! Translates Go's syntax to that of the `regex` crate. Source: the documented syntax of Go's `regexp/syntax` (as of 1.24)
+//! Parses Go's syntax. Source: the documented syntax of Go's `regexp/syntax` (as of 1.24)
 //! and its results, recorded in `tests/golden.jsonl`.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use crate::gotext;
 
+use super::charset::{CharSet, smallest_case};
 use super::class;
+use super::tree::{Anchor, Instruction, Node, Tree};
 
 /// Go's limit for a counted repetition, nested ones multiplied.
 const REPEAT_MAX: u32 = 1000;
@@ -44,21 +46,20 @@ pub(super) struct Flags {
     ungreedy: bool,
 }
 
-/// A translated expression that a repetition can apply to.
+/// A parsed expression that a repetition can apply to.
 #[derive(Debug)]
 struct Item {
-    text: String,
+    node: Node,
     /// The product of the counted repetitions inside.
     repeats: u32,
     height: usize,
     /// Instructions that Go compiles it to, unless it merges the common beginnings of alternatives.
     instructions: u64,
-    is_repeat: bool,
 }
 
 impl Item {
-    fn leaf(text: String) -> Self {
-        Self { text, repeats: 1, height: 1, instructions: 1, is_repeat: false }
+    fn leaf(instruction: Instruction) -> Self {
+        Self { node: Node::Leaf(instruction), repeats: 1, height: 1, instructions: 1 }
     }
 }
 
@@ -70,41 +71,41 @@ struct Group {
     /// Flags to restore at the group's end, and true if the group captures (which makes a node of Go's tree).
     outer: Flags,
     captures: bool,
-    /// True if the translated group captures too.
-    is_numbered: bool,
+    /// Number of the group, if its match is reported.
+    number: Option<u32>,
 }
 
 impl Group {
     /// Ends the alternative: what was open is one item from here on.
     fn bar(&mut self) {
         let items = std::mem::take(&mut self.open);
-        self.done.push(joined(items, ""));
+        self.done.push(joined(items, false));
     }
 
     fn close(mut self) -> Item {
         self.bar();
         let captures = self.captures;
-        let mut item = joined(self.done, "|");
-        item.text = format!("({}{})", if self.is_numbered { "" } else { "?:" }, item.text);
+        let mut item = joined(self.done, true);
+        if let Some(number) = self.number {
+            item.node = Node::Capture(number, Box::new(item.node));
+        }
         item.height += usize::from(captures);
         item.instructions += 2 * u64::from(captures);
-        item.is_repeat = false;
         item
     }
 }
 
-fn joined(mut items: Vec<Item>, between: &str) -> Item {
+fn joined(mut items: Vec<Item>, are_alternatives: bool) -> Item {
     if items.len() == 1 {
         return items.remove(0);
     }
-    let texts: Vec<&str> = items.iter().map(|item| item.text.as_str()).collect();
-    let branches = if between.is_empty() { 0 } else { items.len().saturating_sub(1) as u64 };
+    let branches = if are_alternatives { items.len().saturating_sub(1) as u64 } else { 0 };
+    let join = if are_alternatives { Node::Alternation } else { Node::Sequence };
     Item {
-        text: texts.join(between),
         instructions: (branches + items.iter().map(|item| item.instructions).sum::<u64>()).max(1),
         repeats: items.iter().map(|item| item.repeats).max().unwrap_or(1),
         height: 1 + items.iter().map(|item| item.height).max().unwrap_or(0),
-        is_repeat: false,
+        node: join(items.into_iter().map(|item| item.node).collect()),
     }
 }
 
@@ -116,13 +117,18 @@ struct Parser<'a> {
     group: Group,
     /// Number of further groups that may capture.
     numbers_left: usize,
+    /// Number of the last group that captures.
+    last_number: u32,
+    sets: Vec<CharSet>,
+    /// Length of the pattern's tail from its last `:]`. No POSIX class ends after that, which spares a search at each `[:`.
+    posix_tail: Option<usize>,
 }
 
-/// Translates `pattern` for the `regex` crate. Only the first `capturing` groups capture.
+/// Parses `pattern`. Only the first `capturing` groups capture.
 ///
 /// # Errors
 /// Go's.
-pub(super) fn translate(pattern: &[u8], capturing: usize) -> Result<String, Error> {
+pub(super) fn parse(pattern: &[u8], capturing: usize) -> Result<Tree, Error> {
     let mut parser = Parser {
         whole: pattern,
         rest: pattern,
@@ -130,6 +136,9 @@ pub(super) fn translate(pattern: &[u8], capturing: usize) -> Result<String, Erro
         groups: Vec::new(),
         group: Group::default(),
         numbers_left: capturing,
+        last_number: 0,
+        sets: Vec::new(),
+        posix_tail: pattern.windows(2).rposition(|window| window == b":]").map(|at| pattern.len() - at),
     };
     let mut last_repeat = None;
     while !parser.rest.is_empty() {
@@ -140,7 +149,7 @@ pub(super) fn translate(pattern: &[u8], capturing: usize) -> Result<String, Erro
     }
     let whole = parser.group.close();
     check_size(&whole, pattern)?;
-    Ok(whole.text)
+    Ok(Tree { root: whole.node, sets: parser.sets, groups: parser.last_number })
 }
 
 fn check_size(item: &Item, pattern: &[u8]) -> Result<(), Error> {
@@ -165,12 +174,12 @@ impl<'a> Parser<'a> {
                 self.group.bar();
                 self.rest = rest;
             }
-            [b'^', rest @ ..] => self.put(if self.flags.lines { "(?m:^)" } else { r"(?:\A)" }, rest),
-            [b'$', rest @ ..] => self.put(if self.flags.lines { "(?m:$)" } else { r"(?:\z)" }, rest),
-            [b'.', rest @ ..] => self.put(if self.flags.dot_newline { "(?s:.)" } else { r"[^\n]" }, rest),
+            [b'^', rest @ ..] => self.anchor(if self.flags.lines { Anchor::LineStart } else { Anchor::Start }, rest),
+            [b'$', rest @ ..] => self.anchor(if self.flags.lines { Anchor::LineEnd } else { Anchor::End }, rest),
+            [b'.', rest @ ..] => self.put(Instruction::Any { newline: self.flags.dot_newline }, rest),
             [b'[', ..] => {
-                let (text, rest) = class::bracketed(before, self.flags.fold)?;
-                self.put(&text, rest);
+                let (set, rest) = class::bracketed(before, self.flags.fold, self.posix_tail)?;
+                self.set(set, rest);
             }
             [sign @ (b'*' | b'+' | b'?'), rest @ ..] => {
                 let (least, most) = match sign {
@@ -199,9 +208,18 @@ impl<'a> Parser<'a> {
         Ok(None)
     }
 
-    fn put(&mut self, text: &str, rest: &'a [u8]) {
-        self.group.open.push(Item::leaf(text.to_owned()));
+    fn put(&mut self, instruction: Instruction, rest: &'a [u8]) {
+        self.group.open.push(Item::leaf(instruction));
         self.rest = rest;
+    }
+
+    fn anchor(&mut self, anchor: Anchor, rest: &'a [u8]) {
+        self.put(Instruction::Assert(anchor), rest);
+    }
+
+    fn set(&mut self, set: CharSet, rest: &'a [u8]) {
+        self.put(Instruction::Set(u32::try_from(self.sets.len()).unwrap_or(u32::MAX)), rest);
+        self.sets.push(set);
     }
 
     fn char(&mut self, char: char, rest: &'a [u8]) {
@@ -210,18 +228,22 @@ impl<'a> Parser<'a> {
 
     /// A literal. Go lets an escape stand for a surrogate, which is in no text.
     fn code(&mut self, code: u32, rest: &'a [u8]) {
-        let text = match (char::from_u32(code), self.flags.fold) {
-            (None, _) => class::NOTHING.to_owned(),
-            (Some(_), true) => format!("(?i:\\x{{{code:x}}})"),
-            (Some(_), false) => format!("\\x{{{code:x}}}"),
+        let instruction = match char::from_u32(code) {
+            None => Instruction::Fail,
+            Some(char) if self.flags.fold && (char.is_ascii_alphabetic() || !char.is_ascii()) => {
+                Instruction::AnyCase(smallest_case(char))
+            }
+            Some(char) => Instruction::Char(char),
         };
-        self.put(&text, rest);
+        self.put(instruction, rest);
     }
 
     fn open(&mut self, captures: bool) {
         let is_numbered = captures && self.numbers_left > 0;
         self.numbers_left -= usize::from(is_numbered);
-        let group = Group { outer: self.flags, captures, is_numbered, ..Group::default() };
+        self.last_number += u32::from(is_numbered);
+        let number = is_numbered.then_some(self.last_number);
+        let group = Group { outer: self.flags, captures, number, ..Group::default() };
         self.groups.push(std::mem::replace(&mut self.group, group));
     }
 
@@ -271,35 +293,28 @@ impl<'a> Parser<'a> {
                 return Err(Error::new("invalid repeat count", token));
             }
         }
-        let mut text = if item.is_repeat { format!("(?:{})", item.text) } else { item.text };
-        // Writing to a string cannot fail.
-        let _ = match most {
-            Some(most) => write!(text, "{{{least},{most}}}"),
-            None => write!(text, "{{{least},}}"),
-        };
-        text.extend(is_lazy.then_some('?'));
         self.rest = after;
         let instructions = match (u64::from(least), most.map(u64::from)) {
             (0, None) => 2 + item.instructions,
             (least, None) => 1 + least * item.instructions,
             (least, Some(most)) => (most * item.instructions + most - least).max(1),
         };
-        self.push(Item { text, repeats, instructions, height: item.height + 1, is_repeat: true })
+        let node = Node::Repeat { inner: Box::new(item.node), least, most, is_lazy };
+        self.push(Item { node, repeats, instructions, height: item.height + 1 })
     }
 
     fn backslash(&mut self) -> Result<(), Error> {
         let whole = self.rest;
         match whole {
-            [_, b'A', rest @ ..] => self.put(r"(?:\A)", rest),
-            [_, b'z', rest @ ..] => self.put(r"(?:\z)", rest),
-            [_, b'b', rest @ ..] => self.put(r"(?-u:\b)", rest),
-            [_, b'B', rest @ ..] => self.put(r"(?-u:\B)", rest),
+            [_, b'A', rest @ ..] => self.anchor(Anchor::Start, rest),
+            [_, b'z', rest @ ..] => self.anchor(Anchor::End, rest),
+            [_, b'b', rest @ ..] => self.anchor(Anchor::WordBoundary, rest),
+            [_, b'B', rest @ ..] => self.anchor(Anchor::NoWordBoundary, rest),
             [_, b'C', ..] => return Err(Error::new("invalid escape sequence", &whole[..2])),
             [_, b'Q', rest @ ..] => self.quoted(rest)?,
             _ => {
-                if let Some((text, rest)) = class::escaped(whole)? {
-                    let text = if self.flags.fold { format!("(?i:{text})") } else { text };
-                    self.put(&text, rest);
+                if let Some((named, rest)) = class::escaped(whole)? {
+                    self.set(CharSet::new(Vec::new(), vec![named], self.flags.fold, false), rest);
                 } else {
                     let (code, rest) = escape(whole)?;
                     self.code(code, rest);
