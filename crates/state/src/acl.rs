@@ -12,6 +12,7 @@ use proconsul_msgpack::Time;
 use proconsul_structs::acl::AclToken;
 
 pub use crate::ids::check_id;
+pub use crate::tables::TokenLink;
 
 /// Time at which a token expires; `None`: it never does.
 pub fn expiry(token: &AclToken) -> Option<Time> {

@@ -43,7 +43,7 @@ pub use records::PeeringFacts;
 pub use records::config_graph::{ChainRead, is_http};
 pub use records::entry_rules;
 pub use records::prepared_queries::{check_template_limits, query_name};
-pub use records::{BadKey, Record};
+pub use records::{BadKey, Record, TokenLink};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
 pub use same::instances as same_instances;
 pub use services::{NodeServicesRead, NodeWithServices, tags_by_name};

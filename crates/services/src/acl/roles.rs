@@ -18,7 +18,7 @@ use super::{
     gate::{apply, demand_write, not_found, require},
     grants,
     names::{is_role_name, is_uuid, new_id, quoted},
-    stored::{Named, Stored, found, links_to},
+    stored::{Named, Stored, found},
 };
 use crate::{
     Access, Services, View,
@@ -116,8 +116,7 @@ impl Query for List {
             at.roles_by_name(watches).1
         } else {
             check_id(&request.policy).map_err(AclRole::lookup_failed)?;
-            let (_, roles) = at.records::<AclRole>(watches);
-            roles.into_iter().filter(|role| links_to(&role.policies, &request.policy)).collect()
+            at.roles_with_policy(&request.policy, watches).1
         };
         let roles = Some(roles.into_iter().map(|role| Shared(role.relinked(at))).collect());
         Ok(found(AclRoleListResponse { roles, query_meta: AclRole::meta(at) }))

@@ -9,7 +9,7 @@ use proconsul_state::{
 };
 use proconsul_structs::{
     List, Shared,
-    acl::{AclLink, AclPolicy, AclRole, AclToken},
+    acl::{AclPolicy, AclRole, AclToken},
     query::QueryMeta,
 };
 use proconsul_types::WireText;
@@ -134,11 +134,6 @@ impl Named for AclRole {
 /// True if the store has a token with this secret.
 pub(super) fn has_secret(at: &Tables, secret: &[u8]) -> bool {
     at.token_by_secret(secret, &mut WatchSet::off()).1.is_some()
-}
-
-/// True if one of the links has this id.
-pub(super) fn links_to(links: &List<AclLink>, id: &[u8]) -> bool {
-    links.iter().flatten().any(|link| link.id.eq_ignore_ascii_case(id))
 }
 
 /// Result of a query for something that exists.

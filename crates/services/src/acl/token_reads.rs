@@ -1,10 +1,11 @@
 //! `ACL.TokenRead`, `ACL.TokenList` and `ACL.TokenBatchRead`.
 use std::sync::Arc;
 
-use proconsul_acl::Template;
-use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{WatchSet, acl::is_expired};
+use proconsul_state::{
+    WatchSet,
+    acl::{TokenLink, is_expired},
+};
 use proconsul_structs::{
     Shared, Token,
     acl::{
@@ -13,13 +14,13 @@ use proconsul_structs::{
     },
     methods::acl::{TokenBatchRead, TokenList, TokenRead},
 };
-use proconsul_types::{WireText, fold};
+use proconsul_types::WireText;
 
 use super::{
     AclSettings,
     expanded::expand,
     gate::{Route, local_tokens_enabled, not_found, now, require, to_primary, to_tokens},
-    stored::{Stored, found, has_secret, links_to},
+    stored::{Stored, found, has_secret},
 };
 use crate::{
     Access, Services, View,
@@ -124,8 +125,11 @@ impl Query for List {
         rights.demand(Access::AclRead)?;
         check_filters(request)?;
         let (now, redacted) = (now(), !rights.allows(Access::AclWrite));
-        let (_, mut tokens) = at.records::<AclToken>(watches);
-        tokens.retain(|token| is_selected(request, token) && !is_expired(token, now));
+        let (_, mut tokens) = match wanted_link(request) {
+            Some(link) => at.tokens_linked_to(link, watches),
+            None => at.records::<AclToken>(watches),
+        };
+        tokens.retain(|token| has_wanted_locality(request, token) && !is_expired(token, now));
         // The order of Consul's table.
         tokens.sort_unstable_by(|one, other| one.secret_id.reveal().cmp(other.secret_id.reveal()));
         let stubs =
@@ -142,20 +146,21 @@ fn check_filters(request: &AclTokenListRequest) -> Result<(), Fault> {
     ids.try_for_each(|id| AclToken::check_id(id)).map_err(AclToken::lookup_failed)
 }
 
-/// True if a token passes the filters. A request for neither locality is one for both.
-fn is_selected(request: &AclTokenListRequest, token: &AclToken) -> bool {
-    (request.include_local == request.include_global || request.include_local == token.local)
-        && (request.policy.is_empty() || links_to(&token.policies, &request.policy))
-        && (request.role.is_empty() || links_to(&token.roles, &request.role))
-        && (request.auth_method.is_empty() || fold::same(&token.auth_method, &request.auth_method))
-        && (request.service_name.is_empty() || services_of(token).any(|name| fold::same(name, &request.service_name)))
+/// The filter of a request, which has at most one.
+fn wanted_link(request: &AclTokenListRequest) -> Option<TokenLink<'_>> {
+    let AclTokenListRequest { policy, role, auth_method, service_name, .. } = request;
+    let links = [
+        (policy, TokenLink::Policy(policy)),
+        (role, TokenLink::Role(role)),
+        (auth_method, TokenLink::AuthMethod(auth_method)),
+        (service_name, TokenLink::Service(service_name)),
+    ];
+    links.into_iter().find_map(|(filter, link)| (!filter.is_empty()).then_some(link))
 }
 
-/// Services whose identity a token has, in either form.
-fn services_of(token: &AclToken) -> impl Iterator<Item = &GoStr> {
-    let templated = token.templated_policies.iter().flatten().filter(|it| it.template_name == Template::SERVICE.name);
-    let templated = templated.filter_map(|policy| Some(&policy.template_variables.as_ref()?.name));
-    token.service_identities.iter().flatten().map(|identity| &identity.service_name).chain(templated)
+/// A request for neither locality is one for both.
+fn has_wanted_locality(request: &AclTokenListRequest, token: &AclToken) -> bool {
+    request.include_local == request.include_global || request.include_local == token.local
 }
 
 fn shown(mut token: Arc<AclToken>, redacted: bool) -> Shared<AclToken> {

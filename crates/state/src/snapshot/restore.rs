@@ -115,7 +115,9 @@ fn restore(tables: &mut Tables, kind: MessageType, value: &[u8]) -> Result<(), R
         MessageType::AclRoleSet => {
             tables.restore_indexed::<proconsul_structs::acl::AclRole>(decode(kind, value)?).map_err(key)
         }
-        MessageType::AclBindingRuleSet => record::<proconsul_structs::acl::AclBindingRule>(tables, kind, value),
+        MessageType::AclBindingRuleSet => {
+            tables.restore_indexed::<proconsul_structs::acl::AclBindingRule>(decode(kind, value)?).map_err(key)
+        }
         MessageType::AclAuthMethodSet => record::<proconsul_structs::acl::AclAuthMethod>(tables, kind, value),
         MessageType::PreparedQuery => record::<proconsul_structs::prepared_query::PreparedQuery>(tables, kind, value),
         MessageType::Autopilot => record::<proconsul_structs::operator::AutopilotConfig>(tables, kind, value),

@@ -41,6 +41,7 @@ use super::transaction::Transaction;
 use crate::radix::Radix;
 use crate::watch::{Change, RecordTable, Watch, WatchSet};
 use crate::{Entry, Outcome};
+pub use acl::TokenLink;
 pub use key::BadKey;
 pub use peering::PeeringFacts;
 

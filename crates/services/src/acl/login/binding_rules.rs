@@ -13,7 +13,6 @@ use proconsul_structs::{
     methods::acl::{BindingRuleList, BindingRuleRead},
     query::QueryMeta,
 };
-use proconsul_types::fold;
 
 use super::{auth_methods, binder};
 use crate::{
@@ -88,9 +87,7 @@ pub(super) async fn delete(services: Arc<Services>, request: AclBindingRuleDelet
 
 /// Rules of an auth method, by id; all rules for an empty name.
 pub(super) fn of_method(at: &Snapshot, method: &GoStr, watches: &mut WatchSet) -> (u64, Vec<Arc<AclBindingRule>>) {
-    let (index, mut rules) = at.records::<AclBindingRule>(watches);
-    rules.retain(|rule| method.is_empty() || fold::same(&rule.auth_method, method));
-    (index, rules)
+    if method.is_empty() { at.records(watches) } else { at.binding_rules_of(method, watches) }
 }
 
 /// Gives a new rule its id, and an updated one its auth method.

@@ -21,11 +21,12 @@ use proconsul_types::{GoQuoted, WireText};
 
 use self::lookups::Indexed;
 pub(super) use self::lookups::Lookups;
+pub use self::lookups::TokenLink;
 use super::{ACL_BOOTSTRAP_INDEX, BadKey, Record, key, refused};
 use crate::acl::{ANONYMOUS_ACCESSOR, BuiltinPolicy, check_variables, token_hash};
 use crate::ids::{check_field_id, check_id};
 use crate::tables::transaction::Transaction;
-use crate::{Outcome, Tables, fold};
+use crate::{Outcome, Tables, WatchSet, fold};
 
 /// Conditions for storing tokens, besides that they are complete.
 #[derive(Clone, Copy, Default)]
@@ -215,7 +216,7 @@ impl Transaction<'_> {
             if !matches!(self.stored::<AclAuthMethod>(&[&rule.auth_method]), Ok(Some(_))) {
                 return Err(refused("failed inserting acl binding rule: auth method not found"));
             }
-            self.store_record((**rule).clone()).map_err(bad_key)?;
+            self.store_indexed((**rule).clone()).map_err(bad_key)?;
         }
         Ok(Outcome::Nothing)
     }
@@ -223,8 +224,8 @@ impl Transaction<'_> {
     /// Removes binding rules. Invalid ids are skipped, as in Consul.
     pub(super) fn delete_binding_rules(&mut self, request: &AclBindingRuleBatchDeleteRequest) -> Outcome {
         for id in request.binding_rule_ids.iter().flatten() {
-            if let Ok(key) = AclBindingRule::key_of(&[id]) {
-                self.remove_record::<AclBindingRule>(key);
+            if let Some(rule) = self.with_id::<AclBindingRule>(id) {
+                self.remove_indexed(&*rule);
             }
         }
         Outcome::Nothing
@@ -248,15 +249,17 @@ impl Transaction<'_> {
         for name in request.auth_method_names.iter().flatten() {
             let Ok(Some(method)) = self.stored::<AclAuthMethod>(&[name]) else { continue };
             let method = Arc::clone(method);
-            let of_method = |other: &GoStr| fold::same(other, &method.name);
-            let rules = self.tables.records.binding_rules.values();
-            let rules: Vec<_> = rules.filter(|rule| of_method(&rule.auth_method)).cloned().collect();
-            for key in rules.iter().filter_map(|rule| rule.key().ok()) {
-                self.remove_record::<AclBindingRule>(key);
+            for rule in self.tables.binding_rules_of(&method.name, &mut WatchSet::off()).1 {
+                self.remove_indexed(&*rule);
             }
             // Tokens of the other locality belong to another datacenter.
             let global = method.token_locality == TokenLocality::Global;
-            let made = self.tables.records.acl.of_method(&method.name).filter(|token| token.local != global);
+            let made = self
+                .tables
+                .records
+                .acl
+                .linked_to(TokenLink::AuthMethod(&method.name))
+                .filter(|token| token.local != global);
             for token in made.cloned().collect::<Vec<_>>() {
                 self.remove_indexed(&*token);
             }

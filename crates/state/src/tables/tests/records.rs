@@ -522,3 +522,36 @@ fn a_query_ends_with_its_session() {
     assert!(watches.is_affected(&ended.changes));
     assert!(world.tables.records::<PreparedQuery>(&mut off()).1.is_empty());
 }
+
+#[test]
+fn tokens_are_found_by_their_current_links_without_a_scan() {
+    use crate::acl::TokenLink::{AuthMethod, Policy, Role, Service};
+    let (mut world, one, two) = (World::default(), uuid(1), uuid(2));
+    let replicated = |token| tokens(token, |it| (it.allow_missing_links, it.from_replication) = (true, true));
+    let identity = AclServiceIdentity { service_name: text("web"), datacenters: None };
+    let templated = AclTemplatedPolicy {
+        template_name: text("builtin/service"),
+        template_variables: Some(AclTemplatedPolicyVariables { name: text("web") }),
+        ..AclTemplatedPolicy::default()
+    };
+    for token in [
+        token(3, |it| (it.policies, it.auth_method) = (Some(vec![link(1), link(2)]), text("k8s"))),
+        token(3, |it| (it.policies, it.service_identities) = (Some(vec![link(1)]), Some(vec![identity]))),
+        token(5, |it| (it.roles, it.templated_policies) = (Some(vec![link(1)]), Some(vec![templated]))),
+        token(7, |it| (it.policies, it.auth_method) = (Some(vec![link(1)]), text("k8s"))),
+        token(1, |it| it.auth_method = text("K8s")),
+    ] {
+        world.done(&replicated(token));
+    }
+    world.done(&Entry::AclTokenDelete(Box::new(AclTokenBatchDeleteRequest { token_ids: Some(vec![uuid(7)]) })));
+    let snapshot = Snapshot { index: world.index, tables: world.tables };
+    let restored = crate::snapshot::tests::restored(&crate::snapshot::tests::saved(&snapshot)).unwrap();
+    for tables in [snapshot.tables, restored.tables] {
+        let found = |link| {
+            let (_, tokens) = tables.tokens_linked_to(link, &mut off());
+            tokens.iter().map(|token| char::from(token.accessor_id[0])).collect::<String>()
+        };
+        let links = [Policy(&one), Policy(&two), Role(&one), AuthMethod(b"k8s"), AuthMethod(b"k8"), Service(b"WEB")];
+        assert_eq!(links.map(found), ["3", "", "5", "1", "", "35"]);
+    }
+}

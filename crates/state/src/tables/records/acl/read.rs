@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
-use proconsul_structs::acl::{AclLink, AclPolicy, AclRole, AclToken};
+use proconsul_structs::acl::{AclBindingRule, AclLink, AclPolicy, AclRole, AclToken};
 
+use super::TokenLink;
 use crate::fold::fold;
+use crate::tables::keys::compose;
 use crate::tables::records::Record;
 use crate::{Tables, Watch, WatchSet};
 
@@ -36,6 +38,21 @@ impl Tables {
     pub fn roles_by_name(&self, watches: &mut WatchSet) -> (u64, Vec<Arc<AclRole>>) {
         watches.add(|| Watch::Records(AclRole::TABLE));
         (self.table_index::<AclRole>(), self.records.acl.roles.values().cloned().collect())
+    }
+
+    /// The tokens with a link, ordered by accessor id. Watches all tokens.
+    pub fn tokens_linked_to(&self, link: TokenLink<'_>, watches: &mut WatchSet) -> (u64, Vec<Arc<AclToken>>) {
+        self.some(self.records.acl.linked_to(link), watches)
+    }
+
+    /// The roles that link to a policy, ordered by id. Watches all roles.
+    pub fn roles_with_policy(&self, id: &[u8], watches: &mut WatchSet) -> (u64, Vec<Arc<AclRole>>) {
+        self.some(self.records.acl.roles_by_policy.values_below(&compose(&[id])), watches)
+    }
+
+    /// The binding rules of an auth method in any letter case, ordered by id. Watches all binding rules.
+    pub fn binding_rules_of(&self, method: &[u8], watches: &mut WatchSet) -> (u64, Vec<Arc<AclBindingRule>>) {
+        self.some(self.records.acl.rules_by_method.values_below(&compose(&[method])), watches)
     }
 
     /// Local or global tokens that have a time of expiry, the earliest first.
@@ -76,6 +93,15 @@ impl Tables {
             Some(AclLink { id: link.id.clone(), name: name(linked).clone() })
         });
         Some(current.collect::<Vec<_>>()).filter(|current| current != links)
+    }
+
+    fn some<'a, R: Record + 'a>(
+        &self,
+        found: impl Iterator<Item = &'a Arc<R>>,
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<Arc<R>>) {
+        watches.add(|| Watch::Records(R::TABLE));
+        (self.table_index::<R>(), found.cloned().collect())
     }
 
     fn one<R: Record>(&self, found: Option<&Arc<R>>, watches: &mut WatchSet) -> (u64, Option<Arc<R>>) {
