@@ -115,9 +115,14 @@ impl<M: Method<Request = ServiceSpecificRequest, Reply = IndexedServiceList> + '
         ServiceSpecificRequest { service_name, .. }: &ServiceSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedServiceList>, Fault> {
-        let mut survey = Survey { at, watches, index: 0 };
+        // The reads watch whole tables. Every transparent proxy keeps this query parked, so it has finer watches.
+        let mut survey = Survey { at, watches: &mut WatchSet::off(), index: 0 };
         let intentions = survey.read(|at, watches| intentions::from_source(at, service_name, self.target, watches));
         let decisions = Decisions::by_destination(&intentions, self.default_allow);
+        at.watch_allowed_destinations(service_name, watches);
+        if decisions.only_candidates().is_none() {
+            survey.watches = watches;
+        }
         let names = allowed::among(allowed::callees(&mut survey, self.target, &decisions), service_name, &decisions);
         let mut services = names.into_iter().map(|name| ServiceName { name }).collect();
         let hidden = visible::service_list(rights, &mut services);

@@ -87,17 +87,18 @@ impl Transaction<'_> {
         let raft_index = RaftIndex { create_index: self.index, modify_index: self.index };
         let row = KindName { kind: kind.clone(), name: name.clone(), raft_index };
         self.tables.kind_names.0.insert(&key, Arc::new(row));
-        self.touch_kind_names(kind);
+        self.touch_kind_names(kind, name);
     }
 
     /// Removes a name from a kind.
     pub(super) fn remove_kind_name(&mut self, kind: &ServiceKind, name: &GoStr) {
         if self.tables.kind_names.0.remove(&compose(&[&GoStr::from(kind), name])).is_some() {
-            self.touch_kind_names(kind);
+            self.touch_kind_names(kind, name);
         }
     }
 
-    fn touch_kind_names(&mut self, kind: &ServiceKind) {
+    fn touch_kind_names(&mut self, kind: &ServiceKind, name: &GoStr) {
+        self.note_changed_destination(name);
         self.tables.indexes.touch_kind_names(&index_word(kind), self.index);
         self.changes.note(Change::KindNames(folded(&GoStr::from(kind))));
     }

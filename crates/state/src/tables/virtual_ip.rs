@@ -177,6 +177,7 @@ impl Transaction<'_> {
         };
         table.put(&key, row);
         self.virtual_ip_changed(peer, &key);
+        self.note_changed_destination(service);
         Ok(address(offset))
     }
 
@@ -195,6 +196,7 @@ impl Transaction<'_> {
         }
         table.freed.insert(&row.offset.to_be_bytes(), ());
         self.virtual_ip_changed(peer, &key);
+        self.note_changed_destination(service);
     }
 
     /// Assigns these manual addresses to a service, and takes them from other services. Does nothing if the service has no

@@ -3,7 +3,8 @@ use std::io::Read;
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{
-    ConfigEntry, ConfigEntryOp, ConfigEntryRequest, ProxyDefaults, ServiceIntentions, ServiceResolver, ServiceSplitter,
+    ConfigEntry, ConfigEntryOp, ConfigEntryRequest, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver,
+    ServiceSplitter,
 };
 
 use super::*;
@@ -123,4 +124,44 @@ async fn targets_that_repeat_a_long_filter_are_bounded() {
         json!({"Name": "web", "DefaultSubset": "v1", "Subsets": subsets, "Failover": failover}),
     );
     assert_says(&ask(&server, "DiscoveryChain.Get", json!({"Name": "web"})).await, "targets exceed");
+}
+
+fn allow(server: &Server, destination: &str, sources: &[&str]) {
+    let allowed = sources.iter().map(|name| json!({"Name": name, "Action": "allow", "Precedence": 9}));
+    let sources = Vec::from_iter(allowed.chain([json!({"Name": "*", "Action": "deny", "Precedence": 8})]));
+    configure::<ServiceIntentions>(server, json!({"Name": destination, "Sources": sources}));
+}
+
+#[tokio::test]
+async fn parked_upstreams_are_evaluated_only_for_changes_that_concern_their_service() {
+    let server = server_with(|it| it.default_intention_allow = Some(false));
+    let format = json!({"Key": "intention-format", "Value": "config-entry"});
+    server.log(Entry::SystemMetadata(typed(json!({"Op": "upsert", "Entry": format}))));
+    let park_web = async || park(&server, "Internal.IntentionUpstreams", json!({"ServiceName": "web"})).await;
+    register(&server, "n1", json!({"Service": "db"}));
+    allow(&server, "db", &["web"]);
+    park_web().await;
+    let before = server.evaluations().await;
+    allow(&server, "db", &["web", "api"]);
+    register(&server, "n1", json!({"Service": "cache"}));
+    register(&server, "n2", json!({"Service": "db"}));
+    configure::<ServiceIntentions>(&server, json!({"Name": "cache", "Sources": [{"Name": "api", "Action": "allow"}]}));
+    configure::<ServiceResolver>(&server, json!({"Name": "other"}));
+    assert_eq!(server.evaluations().await, before);
+
+    allow(&server, "cache", &["web"]);
+    let reply = woken(&server).await;
+    assert_eq!(texts(&reply["Services"], "/Name"), ["cache", "db"]);
+    assert_eq!(reply["Index"], server.store().snapshot().index);
+    server.log(Entry::Deregister(typed(json!({"Node": "n1"}))));
+    park_web().await;
+    let outside = json!({"Addresses": ["cache.example"], "Port": 443});
+    configure::<ServiceDefaults>(&server, json!({"Name": "cache", "Destination": outside}));
+    assert_eq!(texts(&woken(&server).await["Services"], "/Name"), ["db"]);
+    park_web().await;
+    configure::<ServiceIntentions>(&server, json!({"Name": "*", "Sources": [{"Name": "*", "Action": "allow"}]}));
+    assert!(texts(&woken(&server).await["Services"], "/Name").contains(&"other"));
+    park_web().await;
+    register(&server, "n1", json!({"Service": "unlisted"}));
+    assert!(texts(&woken(&server).await["Services"], "/Name").contains(&"unlisted"));
 }

@@ -81,6 +81,7 @@ impl Transaction<'_> {
     fn config_entry_changed(&mut self, old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Result<(), WireText> {
         let Some(any) = new.or(old) else { return Ok(()) };
         self.tables.index_config_entry(old, new);
+        self.note_changed_sources(old, new);
         self.tables.recheck_intentions(Some(any));
         if any.kind() == ConfigEntryKind::ServiceDefaults {
             self.settings_of_service_changed(old, any.name());

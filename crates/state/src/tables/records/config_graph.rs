@@ -20,6 +20,7 @@ mod resolution; // redirects, subsets and failover
 mod scope; // entries that count for one chain
 mod splits; // nested splitters as one
 mod target; // ends of a chain
+mod upstream_watches; // watches on what intentions let one service call
 mod view; // entries before and after a change
 
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind};
