@@ -11,7 +11,7 @@ mod tests;
 mod token; // words of an expression
 mod value; // values and their conversions
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, cell::Cell, collections::BTreeMap};
 
 use machine::Purpose;
 use value::Value;
@@ -24,6 +24,9 @@ pub const INSERTED_BYTES_MAX: usize = 1 << 20;
 
 /// Most bytes that variables and functions may contribute to one [`Template::check`].
 pub const CHECKED_BYTES_MAX: usize = 64 << 20;
+
+/// Most bytes that all renderings with one [`MeteredScope`] may read from it.
+pub const TOTAL_INSERTED_BYTES_MAX: usize = 32 << 20;
 
 /// Variables and functions of a rendering.
 pub trait Scope {
@@ -42,15 +45,53 @@ impl Scope for BTreeMap<String, String> {
     }
 }
 
+/// Scope that counts the bytes of the values that it gives out, for a request that renders many templates. A template can read
+/// much and insert nothing, as in `${a == a}`.
+#[derive(Debug)]
+pub struct MeteredScope<'a, S> {
+    scope: &'a S,
+    bytes: Cell<usize>,
+}
+
+impl<'a, S: Scope> MeteredScope<'a, S> {
+    /// Starts counting.
+    pub fn new(scope: &'a S) -> Self {
+        Self { scope, bytes: Cell::new(0) }
+    }
+
+    /// Checks the total. Call it after each rendering.
+    ///
+    /// # Errors
+    /// It exceeds [`TOTAL_INSERTED_BYTES_MAX`].
+    pub fn check(&self) -> Result<(), TemplateError> {
+        if self.bytes.get() > TOTAL_INSERTED_BYTES_MAX { Err(TemplateError(too_much())) } else { Ok(()) }
+    }
+
+    fn count(&self, value: &str) {
+        self.bytes.set(self.bytes.get().saturating_add(value.len()));
+    }
+}
+
+impl<S: Scope> Scope for MeteredScope<'_, S> {
+    fn variable(&self, name: &str) -> Option<Cow<'_, str>> {
+        self.scope.variable(name).inspect(|value| self.count(value))
+    }
+
+    fn call(&self, function: &str, argument: i64) -> Option<Cow<'_, str>> {
+        self.scope.call(function, argument).inspect(|value| self.count(value))
+    }
+}
+
 /// Fault in a template, in HIL's words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TemplateError(String);
 
 impl TemplateError {
-    /// True if the template exceeds [`NESTING_MAX`] or [`INSERTED_BYTES_MAX`]. HIL has no such limits, and may accept it.
+    /// True if the template exceeds [`NESTING_MAX`], [`INSERTED_BYTES_MAX`] or [`TOTAL_INSERTED_BYTES_MAX`]. HIL has no such
+    /// limits, and may accept it.
     pub fn exceeds_limit(&self) -> bool {
-        self.0.ends_with(&too_deep()) || self.0.ends_with(&too_long())
+        self.0.ends_with(&too_deep()) || self.0.ends_with(&too_long()) || self.0 == too_much()
     }
 
     /// True if names and types are right and only a value is unfit, such as a text that is no number, or a divisor of zero.
@@ -61,6 +102,12 @@ impl TemplateError {
 
 fn too_deep() -> String {
     format!("expression is nested deeper than {NESTING_MAX} levels")
+}
+
+fn too_much() -> String {
+    format!(
+        "the templates read more than {TOTAL_INSERTED_BYTES_MAX} bytes of values together; use fewer or shorter ones"
+    )
 }
 
 fn too_long() -> String {

@@ -34,7 +34,10 @@ async fn bad_definitions_are_refused_and_leave_nothing() {
         (template("q", "(", "s"), "raft apply failed: failed compiling template: Bad Regexp: error parsing regexp"),
         (template("q", "(", "${"), "failed compiling template: Bad format '${' in Service.Service: parse error"),
         (template("q", "", "${x}"), "Bad evaluation for '${x}' in Service.Service: 1:3: unknown variable accessed: x"),
-        (template("q", r"\pL{1000}", "s"), "Invalid prepared query: Bad Regexp: the regular expression is too large"),
+        (
+            template("q", &"x{1000}".repeat(300), "s"),
+            "Invalid prepared query: Bad Regexp: the regular expression is too large",
+        ),
         (template("q", &"x".repeat(20_000), "s"), "Invalid prepared query: Bad Regexp: it is longer than"),
         (template(&"q".repeat(1000), "", &"${name.full}".repeat(300)), "Invalid prepared query: the template's texts"),
     ] {

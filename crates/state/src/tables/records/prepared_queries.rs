@@ -17,7 +17,7 @@ use crate::tables::keys::compose;
 use crate::tables::transaction::Transaction;
 use crate::{Outcome, Radix, Tables, WatchSet};
 use template::{Flaw, Template};
-pub use template::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX};
+pub use template::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_REGEXP_COMPILED_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX};
 
 const MISSING_ID: &str = "Missing Query ID";
 
@@ -65,6 +65,9 @@ pub fn query_name(query: &PreparedQuery) -> Option<&GoStr> {
 /// # Errors
 /// The text names the limit.
 pub fn check_template_limits(query: &Arc<PreparedQuery>) -> Result<(), String> {
+    if is_template(query) {
+        Template::check_new(query)?;
+    }
     match is_template(query).then(|| Template::compile(query)) {
         Some(Err(Flaw::TooLarge(text))) => Err(text),
         // Only a group beyond the limit makes it fail here. The store would accept it, and every use would fail.

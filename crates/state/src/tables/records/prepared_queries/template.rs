@@ -5,14 +5,18 @@ use std::cell::Cell;
 use std::fmt::Arguments;
 use std::sync::Arc;
 
-use proconsul_bexpr::{GoRegex, GoRegexError, REGEX_GROUPS_MAX};
-use proconsul_hil::{Scope, TemplateError};
+use proconsul_bexpr::{GoRegex, GoRegexError, REGEX_BYTES_MAX, REGEX_GROUPS_MAX};
+use proconsul_hil::{MeteredScope, Scope, TemplateError};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
 use proconsul_structs::prepared_query::{PreparedQuery, QueryTemplateType, ServiceQuery};
 
 /// Length of a template's regular expression in bytes, at most.
 pub const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
+/// Compiled size of a new template's regular expression in bytes, at most. Each character of a name may run all of it.
+pub const TEMPLATE_REGEXP_COMPILED_BYTES_MAX: usize = 256 * 1024;
+/// Compiled size of a regular expression times the length of a committed template's name, up to which its groups are found.
+const CHECKED_MATCH_COST_MAX: usize = REGEX_BYTES_MAX * MATCHED_NAME_BYTES_MAX;
 /// Length of all texts with interpolations in one template, before and after they are filled in, at most.
 pub const TEMPLATE_TEXT_BYTES_MAX: usize = 256 * 1024;
 /// Length of a name that a regular expression is run on, at most. Callers need no right for that. DNS names have 255 bytes.
@@ -36,17 +40,11 @@ impl Flaw {
     }
 }
 
-/// Checked template, with its regular expression compiled.
-#[derive(Debug)]
+/// Checked template. Its regular expression is compiled for each use: that takes microseconds for an ordinary one, while a short
+/// one with counted repetitions would hold megabytes for as long as it is stored.
+#[derive(Debug, PartialEq)]
 pub(super) struct Template {
     query: Arc<PreparedQuery>,
-    pattern: Option<GoRegex>,
-}
-
-impl PartialEq for Template {
-    fn eq(&self, other: &Self) -> bool {
-        self.query == other.query
-    }
 }
 
 impl Template {
@@ -58,9 +56,20 @@ impl Template {
             count(&mut bytes, text)?;
             parse(path, text).map(drop)
         })?;
-        let template = Self { query: Arc::clone(query), pattern: pattern(&query.template.regexp)? };
+        let template = Self { query: Arc::clone(query) };
         template.render(&query.name, &GoStr::EMPTY)?;
         Ok(template)
+    }
+
+    /// Checks the limit that only new templates have. A stored one beyond it still works.
+    pub(super) fn check_new(query: &PreparedQuery) -> Result<(), String> {
+        let compiled = pattern(&query.template.regexp).ok().flatten();
+        if compiled.is_some_and(|pattern| pattern.compiled_bytes() > TEMPLATE_REGEXP_COMPILED_BYTES_MAX) {
+            return Err(format!(
+                "Bad Regexp: it compiles to more than {TEMPLATE_REGEXP_COMPILED_BYTES_MAX} bytes; use smaller repetition counts"
+            ));
+        }
+        Ok(())
     }
 
     /// Returns Consul's error for a template that [`compile`](Self::compile) has refused, perhaps only for a limit. The outcome of a
@@ -76,14 +85,16 @@ impl Template {
         let mut service = query.service.clone();
         each_interpolated(&mut service, |path, text| parse(path, text).map(drop))?;
         GoRegex::check(&query.template.regexp).map_err(|error| Flaw::Malformed(format!("Bad Regexp: {error}")))?;
-        let (full, pattern) = (&*query.name.to_str_lossy(), pattern(&query.template.regexp));
+        let full = &*query.name.to_str_lossy();
+        let is_affordable = |it: &GoRegex| it.compiled_bytes().saturating_mul(full.len()) <= CHECKED_MATCH_COST_MAX;
+        let pattern = pattern(&query.template.regexp).ok().filter(|pattern| pattern.iter().all(is_affordable));
         let groups = pattern.iter().flatten().flat_map(|pattern| pattern.submatches(full)).collect();
         let scope = Asked { full, prefix: full, segment: "", groups, highest_group: Cell::new(None) };
         each_interpolated(&mut service, |path, text| {
             scope.highest_group.set(None);
             let Err(error) = parse(path, text)?.check(&scope) else { return Ok(()) };
             let is_unknown =
-                |group| pattern.is_err() || (group > REGEX_GROUPS_MAX && scope.groups.len() > REGEX_GROUPS_MAX);
+                |group| pattern.is_none() || (group > REGEX_GROUPS_MAX && scope.groups.len() > REGEX_GROUPS_MAX);
             if error.is_about_value() && scope.highest_group.get().is_some_and(is_unknown) {
                 return Ok(());
             }
@@ -93,17 +104,20 @@ impl Template {
 
     /// Fills the template in for a name, and for the network segment of the caller's agent.
     pub(super) fn render(&self, name: &GoStr, segment: &GoStr) -> Result<PreparedQuery, Flaw> {
-        if self.pattern.is_some() && name.len() > MATCHED_NAME_BYTES_MAX {
+        let pattern = pattern(&self.query.template.regexp)?;
+        if pattern.is_some() && name.len() > MATCHED_NAME_BYTES_MAX {
             return Err(Flaw::TooLarge(format!("the name is longer than {MATCHED_NAME_BYTES_MAX} bytes")));
         }
         let full = &*name.to_str_lossy();
-        let groups = self.pattern.as_ref().map(|pattern| pattern.submatches(full)).unwrap_or_default();
+        let groups = pattern.map(|pattern| pattern.submatches(full)).unwrap_or_default();
         let (prefix, segment) = (&*self.query.name.to_str_lossy(), &*segment.to_str_lossy());
         let scope = Asked { full, prefix, segment, groups, highest_group: Cell::new(None) };
+        let scope = MeteredScope::new(&scope);
         let (mut query, mut bytes) = (PreparedQuery::clone(&self.query), 0);
         each_interpolated(&mut query.service, |path, text| {
             let failed = |error| Flaw::of(&error, format_args!("Bad evaluation for '{text}' in Service.{path}"));
-            *text = parse(path, text)?.render(&scope).map_err(failed)?.into();
+            let rendered = parse(path, text)?.render(&scope);
+            *text = scope.check().and(rendered).map_err(failed)?.into();
             count(&mut bytes, text)
         })?;
         if query.template.remove_empty_tags {

@@ -44,3 +44,28 @@ fn a_template_beyond_the_limits_is_refused_only_if_consul_refuses_it() {
         }
     }
 }
+
+fn holding(query: PreparedQuery) -> Tables {
+    let request = PreparedQueryRequest { op: PreparedQueryOp::Create, query: Some(query.into()), ..<_>::default() };
+    let mut tables = Tables::new();
+    assert_eq!(tables.advance(1, &Entry::PreparedQuery(Box::new(request))).outcome, Outcome::Nothing);
+    tables
+}
+
+#[test]
+fn a_large_regexp_is_refused_before_the_log_and_works_once_it_is_stored() {
+    let query = template("q", &format!("^q-(.+)|{}", "x{1000}".repeat(40)), "${match(1)}");
+    assert!(check_template_limits(&Arc::new(query.clone())).unwrap_err().contains("smaller repetition counts"));
+    let rendered = holding(query).resolve_query(&"q-web".into(), &GoStr::EMPTY).unwrap().unwrap();
+    assert_eq!(rendered.service.service, "web");
+}
+
+#[test]
+fn the_texts_of_a_template_share_one_limit_on_what_they_read() {
+    let mut query = template("q", "", "web");
+    query.service.tags = Some(vec!["${name.full == name.full}".into(); 100]);
+    let tables = holding(query);
+    assert!(tables.resolve_query(&"q".repeat(255).into(), &GoStr::EMPTY).is_ok());
+    let error = tables.resolve_query(&"q".repeat(400_000).into(), &GoStr::EMPTY).unwrap_err();
+    assert!(error.as_str().contains("the templates read more than"));
+}
