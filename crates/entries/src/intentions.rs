@@ -21,7 +21,7 @@ use proconsul_types::fold;
 use crate::{
     REPEATED_BYTES_MAX,
     refusal::{Verdict, Within, each, items, require},
-    syntax::bounded_regex,
+    syntax::{bounded_regex, bounded_regexes},
 };
 
 /// Name of the only namespace and of the only partition.
@@ -132,6 +132,15 @@ pub fn check_patterns(permissions: &List<IntentionPermission>) -> Verdict {
         each("Header", " ", &http.header, |header| bounded_regex(&header.regex))?;
         bounded_regex(&http.path_regex)
     })
+}
+
+/// Checks the size of all regular expressions in the sources of one entry.
+///
+/// # Errors
+/// Together they exceed [`ENTRY_REGEX_STEPS_MAX`](crate::ENTRY_REGEX_STEPS_MAX).
+pub fn check_all_patterns<'a>(sources: impl IntoIterator<Item = &'a SourceIntention>) -> Verdict {
+    let matches = sources.into_iter().flat_map(|source| items(&source.permissions)).filter_map(|it| it.http.as_ref());
+    bounded_regexes(matches.flat_map(|http| items(&http.header).iter().map(|it| &it.regex).chain([&http.path_regex])))
 }
 
 /// Checks the size of an entry's `JWT` and `Meta`, which each of its intentions shows.

@@ -6,12 +6,18 @@ use base64::{
     Engine, alphabet,
     engine::{GeneralPurpose, general_purpose::PAD},
 };
+use proconsul_msgpack::GoStr;
+use proconsul_types::WireText;
 
 use crate::refusal::{Verdict, require};
 
 /// Largest size of a regular expression in a route or a permission, in characters once all counted repetitions are written
 /// out. Every proxy would compile it; Consul has no limit.
 pub const REGEX_STEPS_MAX: u64 = 100_000;
+
+/// Largest size of all regular expressions of one router, HTTP route or `service-intentions` entry, in the same unit. Only counted
+/// repetitions can reach it.
+pub const ENTRY_REGEX_STEPS_MAX: u64 = 10_000_000;
 
 pub(crate) const LABEL_BYTES_MAX: usize = 63;
 const NAME_BYTES_MAX: usize = 256;
@@ -51,7 +57,22 @@ pub(crate) fn base64(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Refuses a regular expression beyond [`REGEX_STEPS_MAX`], without compiling it. Its syntax is left to the proxies.
-pub(crate) fn bounded_regex(mut pattern: &[u8]) -> Verdict {
+pub(crate) fn bounded_regex(pattern: &[u8]) -> Verdict {
+    regex_steps(pattern).map(drop)
+}
+
+/// Refuses regular expressions beyond [`ENTRY_REGEX_STEPS_MAX`] together.
+pub(crate) fn bounded_regexes<'a>(patterns: impl Iterator<Item = &'a GoStr>) -> Verdict {
+    let total: u64 = patterns.map(|pattern| regex_steps(pattern).unwrap_or(REGEX_STEPS_MAX)).sum();
+    require!(
+        total <= ENTRY_REGEX_STEPS_MAX,
+        "the regular expressions of this entry expand to more than {ENTRY_REGEX_STEPS_MAX} steps together; use fewer of \
+         them, or smaller repetition counts"
+    );
+    Ok(())
+}
+
+fn regex_steps(mut pattern: &[u8]) -> Result<u64, WireText> {
     // `last` is the size of the item that a repetition would apply to; `groups` has the total at each open parenthesis.
     let (mut total, mut last, mut groups) = (0_u64, 0_u64, Vec::new());
     while let [first, rest @ ..] = pattern {
@@ -74,7 +95,7 @@ pub(crate) fn bounded_regex(mut pattern: &[u8]) -> Verdict {
         }
         require!(total <= REGEX_STEPS_MAX, "regular expression expands to more than {REGEX_STEPS_MAX} steps");
     }
-    Ok(())
+    Ok(total)
 }
 
 /// Reads `n}`, `n,}` or `n,m}`: the larger count, and the text after it.

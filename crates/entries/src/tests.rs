@@ -106,7 +106,21 @@ fn entries_that_would_harm_their_readers_are_refused() {
     let sources: Vec<_> = (0..300).map(|at| json!({"Name": at.to_string(), "Action": "allow"})).collect();
     let subsets: serde_json::Map<_, _> = (0..100).map(|at| (format!("s{at}"), json!({}))).collect();
     let failover = json!({"*": {"Datacenters": subsets.keys().collect::<Vec<_>>()}});
+    let wide = json!({"PathRegex": "(a{300}){300}"});
+    let permissions = vec![json!({"Action": "deny", "HTTP": wide}); 120];
+    let rules = vec![json!({"Matches": [{"Path": {"Match": "regex", "Value": wide["PathRegex"]}}]}); 120];
+    let long = json!({"Filter": format!("a == {}", "b".repeat(60_000))});
+    let costly = json!({"Filter": vec!["a matches `(?:0123456789){1000}`"; 60].join(" or ")});
     for (kind, mut entry, fault) in [
+        ("service-router", json!({"Routes": vec![json!({"Match": {"HTTP": wide}}); 120]}), "steps together"),
+        ("service-intentions", json!({"Sources": [{"Name": "a", "Permissions": permissions}]}), "steps together"),
+        ("http-route", json!({"Rules": rules}), "steps together"),
+        (
+            "service-resolver",
+            json!({"Subsets": {"a": long, "b": long, "c": long, "d": long, "e": long}}),
+            "all subsets",
+        ),
+        ("service-resolver", json!({"Subsets": {"a": costly}}), "compile to more than"),
         ("service-resolver", json!({"Subsets": subsets, "Failover": failover}), "more than 10000 failover targets"),
         ("service-defaults", json!({"ExternalSNI": "x".repeat(ENTRY_BYTES_MAX)}), "larger than the limit"),
         ("proxy-defaults", json!({"Config": {"a": {"b": [[null]]}}}), "on zero Value"),

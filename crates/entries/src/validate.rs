@@ -17,7 +17,7 @@ use proconsul_state::entry_rules::{check_intentions, meta_faults, refuse_each};
 use proconsul_structs::{Map, config_entry::ConfigEntry, newer::is_newer_kind};
 
 use crate::{
-    intentions::{check_patterns, check_repetition},
+    intentions::{check_all_patterns, check_patterns, check_repetition},
     refusal::{Verdict, each, refusal, require},
 };
 
@@ -39,7 +39,8 @@ pub fn validate(entry: &ConfigEntry) -> Verdict {
         ConfigEntry::ServiceIntentions(entry) => {
             check_intentions(entry, false)?;
             check_repetition(entry)?;
-            each("Sources", ".", &entry.sources, |source| check_patterns(&source.permissions))
+            each("Sources", ".", &entry.sources, |source| check_patterns(&source.permissions))?;
+            check_all_patterns(entry.sources.iter().flatten())
         }
         ConfigEntry::Mesh(entry) => mesh::settings(entry),
         ConfigEntry::ExportedServices(entry) => mesh::exports(entry),

@@ -51,8 +51,10 @@ pub use services::{NodeServicesRead, NodeWithServices, tags_by_name};
 /// Limits of the tables, and well-known addresses.
 pub mod limits {
     pub use super::metadata::{META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
-    pub use super::records::config_graph::SPLITS_BYTES_MAX;
-    pub use super::records::prepared_queries::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX};
+    pub use super::records::config_graph::{CHAIN_WALK_BYTES_MAX, SPLITS_BYTES_MAX, WRITE_WALKS_BYTES_MAX};
+    pub use super::records::prepared_queries::{
+        TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_REGEXP_COMPILED_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX,
+    };
     pub use super::sessions::LOCK_DELAY_MAX;
     pub use super::txn::{TXN_RESULT_BYTES_MAX, TXN_RESULTS_MAX};
     pub use super::virtual_ip::{TAGGED_ADDRESS_VIRTUAL_IP, VIRTUAL_IP_OFFSET_END, VIRTUAL_IP_START};

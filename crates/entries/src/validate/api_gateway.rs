@@ -87,7 +87,15 @@ pub(super) fn http_route(entry: &HttpRoute) -> Verdict {
     }
     parents(&entry.parents)?;
     meta(&entry.meta)?;
-    each("Rule", ", ", &entry.rules, |rule| each("Match", ", ", &rule.matches, request))
+    each("Rule", ", ", &entry.rules, |rule| each("Match", ", ", &rule.matches, request))?;
+    syntax::bounded_regexes(items(&entry.rules).iter().flat_map(|rule| items(&rule.matches)).flat_map(patterns))
+}
+
+fn patterns(HttpMatch { query, headers, path, .. }: &HttpMatch) -> impl Iterator<Item = &GoStr> {
+    let query = items(query).iter().filter(|it| it.matching == HttpQueryMatchType::RegularExpression);
+    let headers = items(headers).iter().filter(|it| it.matching == HttpHeaderMatchType::RegularExpression);
+    let path = (path.matching == HttpPathMatchType::RegularExpression).then_some(&path.value);
+    query.map(|it| &it.value).chain(headers.map(|it| &it.value)).chain(path)
 }
 
 fn parents(parents: &List<ResourceReference>) -> Verdict {

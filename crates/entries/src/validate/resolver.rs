@@ -15,9 +15,17 @@ use crate::{
 /// Failover targets of all subsets of one resolver, at most. Every server walks them when it applies a change of the chain.
 const STANDBYS_MAX: usize = 10_000;
 
+/// Length of the filters of all subsets of one resolver in bytes, at most. Each is parsed when the resolver is written.
+const SUBSET_FILTERS_BYTES_MAX: usize = 256 * 1024;
+
 pub(super) fn check(entry: &ServiceResolver) -> Verdict {
     named(&entry.name)?;
     meta(&entry.meta)?;
+    require!(
+        entry.subsets.iter().flatten().map(|(_, subset)| subset.filter.len()).sum::<usize>()
+            <= SUBSET_FILTERS_BYTES_MAX,
+        "the filters of all subsets are longer than {SUBSET_FILTERS_BYTES_MAX} bytes together: define fewer, or shorten them"
+    );
     entry.subsets.iter().flatten().try_for_each(subset)?;
     let default = &entry.default_subset;
     require!(
@@ -69,7 +77,7 @@ fn subset((name, subset): (&GoStr, &ServiceResolverSubset)) -> Verdict {
     if subset.filter.is_empty() {
         return Ok(());
     }
-    proconsul_bexpr::check_syntax(&subset.filter)
+    proconsul_bexpr::check_limits(&subset.filter)
         .within(format_args!("Filter for subset {shown} is not a valid expression: "))
 }
 

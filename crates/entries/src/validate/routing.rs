@@ -32,7 +32,12 @@ const RETRY_CONDITIONS: [&str; 12] = [
 pub(super) fn router(entry: &ServiceRouter) -> Verdict {
     named(&entry.name)?;
     meta(&entry.meta)?;
-    each("Route", " ", &entry.routes, route)
+    each("Route", " ", &entry.routes, route)?;
+    let matches = items(&entry.routes).iter().filter_map(|route| route.matching.as_ref()?.http.as_ref());
+    syntax::bounded_regexes(matches.flat_map(|http| {
+        let headers = items(&http.header).iter().map(|header| &header.regex);
+        headers.chain(items(&http.query_param).iter().map(|parameter| &parameter.regex)).chain([&http.path_regex])
+    }))
 }
 
 fn route(route: &ServiceRoute) -> Verdict {

@@ -95,6 +95,9 @@ pub(super) fn stored(services: &Services, like: &ConfigEntry) -> Option<Arc<Conf
 
 /// Appends the change. False if check-and-set has failed.
 async fn commit(services: &Services, rights: &Rights, request: ConfigEntryRequest) -> Result<bool, Fault> {
+    let (at, entry) = (services.context.store.snapshot(), request.entry.clone());
+    let is_removal = matches!(request.op, ConfigEntryOp::Delete | ConfigEntryOp::DeleteCas);
+    off_the_runtime(move || at.check_chain_limits(&entry, is_removal)).await??;
     let caller = Caller { context: &services.context, rights };
     Ok(authorize::apply(caller, Entry::ConfigEntry(Box::new(request))).await? != Outcome::Bool(false))
 }

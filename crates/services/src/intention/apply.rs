@@ -100,6 +100,15 @@ fn upsert(view: View<'_>, mut intention: Intention) -> Result<IntentionMutation,
     let (names, source) = (by_names(view, &intention)?, source_of(intention));
     check_growth(view, &names.destination.name, &source)?;
     intentions::check_patterns(&source.permissions)?;
+    let entry = entry_of(view, &names.destination.name);
+    let stored = match entry.as_deref() {
+        Some(ConfigEntry::ServiceIntentions(entry)) => entry.sources.as_deref().unwrap_or_default(),
+        _ => &[],
+    };
+    // A source without permissions adds no regular expression, so a deny can always be written.
+    if source.permissions.iter().flatten().next().is_some() {
+        intentions::check_all_patterns(stored.iter().filter(|other| other.name != source.name).chain([&source]))?;
+    }
     Ok(IntentionMutation { value: Some(source), ..names })
 }
 

@@ -22,6 +22,7 @@ mod splits; // nested splitters as one
 mod target; // ends of a chain
 mod upstream_watches; // watches on what intentions let one service call
 mod view; // entries before and after a change
+mod walk_limits; // limits on the size of chains, before the log
 
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind};
 
@@ -35,6 +36,7 @@ pub use read::ChainRead;
 pub use splits::SPLITS_BYTES_MAX;
 pub(super) use view::Proposal;
 use view::View;
+pub use walk_limits::{CHAIN_WALK_BYTES_MAX, WRITE_WALKS_BYTES_MAX};
 
 /// Name that stands for every service.
 const WILDCARD: &str = "*";

@@ -155,3 +155,20 @@ fn intentions_are_found_by_their_current_sources() {
     world.done(&remove(with_permissions("d", "")));
     assert_eq!([destinations(&world, b"x"), destinations(&world, b"y")], ["ac", "B"]);
 }
+
+#[test]
+fn a_change_that_makes_any_chain_too_large_is_refused_before_the_log() {
+    let long = "n".repeat(100_000);
+    let failing_over = |count: usize| -> ConfigEntry {
+        let datacenters = Some((0..count).map(|at| text(&format!("d{at}"))).collect());
+        let failover = Some([(text("*"), ServiceResolverFailover { datacenters, ..Default::default() })].into());
+        ServiceResolver { name: text(&long), failover, ..Default::default() }.into()
+    };
+    let world = holding([all_http(), splits("far", &["near"]), splits("near", &[&long])]);
+    assert_eq!(world.tables.check_chain_limits(&failing_over(10), false), Ok(()));
+    let error = world.tables.check_chain_limits(&failing_over(700), false).unwrap_err();
+    assert!(error.as_str().starts_with("discovery chain \"far\" has too many targets"));
+    let world = holding([all_http(), splits("far", &["near"]), splits("near", &[&long]), failing_over(700)]);
+    assert!(world.tables.check_chain_limits(&splits("other", &["far"]), false).is_err());
+    assert_eq!(world.tables.check_chain_limits(&all_http(), true), Ok(()));
+}

@@ -16,7 +16,7 @@ use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 /// Parts of the configuration to check again.
 #[derive(Default)]
 pub(super) struct Affected<'a> {
-    chains: BTreeSet<&'a GoStr>,
+    pub(super) chains: BTreeSet<&'a GoStr>,
     listeners: Vec<&'a IngressListener>,
     intentions: Vec<&'a ServiceIntentions>,
 }

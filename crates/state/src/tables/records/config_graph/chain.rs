@@ -14,10 +14,11 @@ use super::resolution::Resolution;
 use super::scope::Scope;
 use super::target::{Target, or};
 use super::view::View;
+use super::walk_limits::WalkMeter;
 use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 
 /// Datacenter in which Consul checks every change, whatever the name of its own is.
-const CHECKED_IN: &[u8] = b"dc1";
+pub(super) const CHECKED_IN: &[u8] = b"dc1";
 
 /// Discovery chain without a fault.
 pub(super) struct Chain<'a> {
@@ -47,15 +48,15 @@ pub(super) enum Step<'a> {
 impl<'a> Chain<'a> {
     /// Walks the chain of a service to check a change.
     pub(super) fn of(view: View<'a>, service: &'a GoStr) -> Result<Self, WireText> {
-        Self::walk(Scope::of(view, service), CHECKED_IN)
+        Self::walk(Scope::of(view, service), CHECKED_IN, None)
     }
 
     /// Walks a chain as callers in a datacenter see it, and refuses it at the first fault.
-    pub(super) fn walk(scope: Scope<'a>, datacenter: &'a [u8]) -> Result<Self, WireText> {
+    pub(super) fn walk(scope: Scope<'a>, datacenter: &'a [u8], meter: Option<&'a WalkMeter>) -> Result<Self, WireText> {
         let service = scope.service;
         refuse_if!(service.is_empty(), "serviceName is required");
         refuse_if!(datacenter.is_empty(), "evaluateInDatacenter is required");
-        let mut chain = Self { resolution: Resolution::new(scope, datacenter), edges: BTreeMap::new() };
+        let mut chain = Self { resolution: Resolution::new(scope, datacenter, meter), edges: BTreeMap::new() };
         let router = chain.resolution.scope.router();
         if let Some(router) = router {
             chain.resolution.check_protocol(&router.name)?;

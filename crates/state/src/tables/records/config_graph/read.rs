@@ -16,6 +16,7 @@ use super::endpoints::Endpoints;
 use super::overrides::Overrides;
 use super::scope::{Scope, links};
 use super::view::View;
+use super::walk_limits::WalkMeter;
 use crate::fold::fold;
 use crate::tables::records::refusal::quoted;
 use crate::tables::records::{Record, refused};
@@ -45,6 +46,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> Result<ChainRead, WireText> {
         let trust_domain = self.chain_trust_domain(watches)?;
+        let meter = WalkMeter::default();
         let (view, mut overrides) = (View::of(&self.records), Overrides::of(request));
         let mut scope = Scope::of(view, &request.name);
         for (kind, name) in scope.keys() {
@@ -56,7 +58,8 @@ impl Tables {
         if overrides.protocol.value.as_ref().is_some_and(|protocol| !is_http(protocol)) {
             overrides.protocol.has_effect = scope.forbid_division();
         }
-        let walked = Chain::walk(scope, &request.evaluate_in_datacenter).map_err(|cause| not_compiled(&cause))?;
+        let walked =
+            Chain::walk(scope, &request.evaluate_in_datacenter, Some(&meter)).map_err(|cause| not_compiled(&cause))?;
         let endpoints = Endpoints { scope: &walked.resolution.scope, overrides, trust_domain, localities };
         let mut chain = compile(&walked, endpoints).map_err(|cause| not_compiled(&cause))?;
         if let Some(address) = self.virtual_ip(Peer::LOCAL, &request.name) {
@@ -107,7 +110,8 @@ impl Tables {
     /// True if the chain of `start` has a target with the name `end`, wherever that is.
     fn chain_ends_at(&self, start: &GoStr, end: &[u8], datacenter: &[u8]) -> Result<bool, WireText> {
         self.chain_trust_domain(&mut WatchSet::off())?;
-        let chain = Chain::walk(Scope::of(View::of(&self.records), start), datacenter);
+        let meter = WalkMeter::default();
+        let chain = Chain::walk(Scope::of(View::of(&self.records), start), datacenter, Some(&meter));
         Ok(chain.map_err(|cause| not_compiled(&cause))?.resolution.targets().any(|target| target.service == end))
     }
 

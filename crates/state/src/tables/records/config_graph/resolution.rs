@@ -9,6 +9,7 @@ use proconsul_types::WireText;
 use super::WILDCARD;
 use super::scope::Scope;
 use super::target::Target;
+use super::walk_limits::WalkMeter;
 use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 
 /// Reads the target of a redirect or of a failover, whose fields have the same names.
@@ -37,6 +38,8 @@ pub(super) struct Resolution<'a> {
     /// Ends of routes and splits.
     pub(super) primary: BTreeMap<GoStr, Primary<'a>>,
     standby: BTreeMap<GoStr, Target<'a>>,
+    /// `None` for a committed entry, whose outcome must not depend on a limit that Consul lacks.
+    meter: Option<&'a WalkMeter>,
 }
 
 /// End of a route or split.
@@ -49,9 +52,9 @@ pub(super) struct Primary<'a> {
 }
 
 impl<'a> Resolution<'a> {
-    pub(super) fn new(scope: Scope<'a>, datacenter: &'a [u8]) -> Self {
+    pub(super) fn new(scope: Scope<'a>, datacenter: &'a [u8], meter: Option<&'a WalkMeter>) -> Self {
         let (named, ends, primary, standby) = Default::default();
-        Self { scope, protocol: GoStr::EMPTY, datacenter, named, ends, primary, standby }
+        Self { scope, protocol: GoStr::EMPTY, datacenter, named, ends, primary, standby, meter }
     }
 
     /// Targets of the chain to which no failover leads.
@@ -68,6 +71,11 @@ impl<'a> Resolution<'a> {
     pub(super) fn intern(&mut self, target: Target<'a>) -> Target<'a> {
         let target = target.completed(self.datacenter);
         *self.named.entry(target.id()).or_insert(target)
+    }
+
+    /// Counts a target that the walk visits.
+    fn count(&self, target: Target<'a>) -> Verdict {
+        self.meter.map_or(Ok(()), |meter| meter.count(self.scope.service, target))
     }
 
     /// Checks that a service has the chain's protocol.
@@ -110,7 +118,11 @@ impl<'a> Resolution<'a> {
 
     /// Adds the ends of a failover, and returns their ids. Their own failover does not count.
     fn add_standbys(&mut self, end: Target<'a>, failover: &'a ServiceResolverFailover) -> Result<Vec<GoStr>, WireText> {
-        let others: Vec<_> = standbys(failover).into_iter().map(|to| self.intern(to.inheriting(end))).collect();
+        let mut others = Vec::new();
+        for other in standbys(failover).into_iter().map(|to| to.inheriting(end)) {
+            self.count(other)?;
+            others.push(self.intern(other));
+        }
         let mut ids = Vec::new();
         for other in others.into_iter().filter(|other| *other != end) {
             let standby = self.follow(other)?;
@@ -124,8 +136,10 @@ impl<'a> Resolution<'a> {
     fn follow(&mut self, mut target: Target<'a>) -> Result<Target<'a>, WireText> {
         let (mut passed, mut path) = (BTreeSet::new(), Vec::new());
         let end = loop {
+            self.count(target)?;
             let id = target.id();
             if let Some(end) = self.ends.get(&id) {
+                self.count(*end)?;
                 break *end;
             }
             if target.peer.is_empty() {
