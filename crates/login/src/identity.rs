@@ -1,7 +1,7 @@
 //! Verified facts about a caller, for selectors and bind names.
 use std::{borrow::Cow, collections::BTreeMap};
 
-use proconsul_bexpr::{Filter, FilterError, Selectable, selectable};
+use proconsul_bexpr::{EvalError, Evaluation, Filter, FilterError, Selectable, selectable};
 use proconsul_types::fold::fold;
 
 use crate::interpolation::Scope;
@@ -74,6 +74,26 @@ impl Identity {
         }
     }
 
+    /// Like [`satisfies`](Self::satisfies), for a stored selector among those of one login, which share `evaluation`. An invalid
+    /// selector is not satisfied, as in Consul.
+    ///
+    /// # Errors
+    /// A limit that Consul lacks keeps the selector from being decided. The login must fail then: its rule may bind a `deny`.
+    pub fn satisfies_stored(&self, selector: &[u8], evaluation: &mut Evaluation) -> Result<bool, String> {
+        fn test<T: Selectable>(facts: &T, selector: &[u8], evaluation: &mut Evaluation) -> Result<bool, String> {
+            match Filter::<T>::compile_stored(selector, evaluation).map(|filter| filter.matches_in(facts, evaluation)) {
+                Err(error) if error.exceeds_limit() => Err(error.to_string()),
+                Ok(Err(error @ EvalError::TooCostly { .. })) => Err(error.to_string()),
+                outcome => Ok(outcome == Ok(Ok(true))),
+            }
+        }
+        match &self.facts {
+            Facts::Jwt(facts) => test(facts, selector, evaluation),
+            Facts::Kubernetes(facts) => test(facts, selector, evaluation),
+            Facts::Aws(facts) => test(facts, selector, evaluation),
+        }
+    }
+
     /// Returns the value of a JWT's claim by its mapped name, in its own letter case.
     pub fn claim(&self, name: &str) -> Option<&str> {
         let Facts::Jwt(claims) = &self.facts else { return None };
@@ -115,4 +135,22 @@ impl Scope for Identity {
 
 fn variable(prefix: &str, name: &str, value: &str) -> (String, String) {
     (format!("{prefix}{name}"), String::from_utf8_lossy(&fold(value.as_bytes())).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_selector_is_decided_or_fails_the_login() {
+        let identity = Identity::of_account(ServiceAccount { name: "web".into(), ..ServiceAccount::default() });
+        let decide =
+            |selector: &str, steps| identity.satisfies_stored(selector.as_bytes(), &mut Evaluation::with_limit(steps));
+        let large = "serviceaccount.name matches `(?:0123456789){1000}` or ".repeat(60) + "serviceaccount.name == web";
+        assert!(identity.satisfies(large.as_bytes()).is_err());
+        assert_eq!(decide(&large, u64::MAX), Ok(true));
+        assert_eq!(decide("unknown == web", u64::MAX), Ok(false));
+        assert!(decide("serviceaccount.name == web", 10).is_err());
+        assert!(decide(&format!("{}serviceaccount.name == web", "not ".repeat(200)), u64::MAX).is_err());
+    }
 }

@@ -6,8 +6,19 @@ use serde_json::Value;
 use super::Settings;
 use crate::{gotext, identity::Claims};
 
+/// Size of all mapped claims of one token in bytes, at most. Many pointers can name one claim, and each copies it.
+const MAPPED_BYTES_MAX: usize = 16 << 20;
+
+fn count<'a>(bytes: &mut usize, texts: impl IntoIterator<Item = &'a String>) -> Result<(), String> {
+    *bytes += texts.into_iter().map(|text| size_of::<String>() + text.len()).sum::<usize>();
+    if *bytes > MAPPED_BYTES_MAX {
+        return Err(format!("the mapped claims exceed {MAPPED_BYTES_MAX} bytes together; map fewer claims"));
+    }
+    Ok(())
+}
+
 pub(super) fn map(all: &Value, settings: &Settings) -> Result<Claims, String> {
-    let mut mapped = Claims::default();
+    let (mut mapped, mut bytes) = (Claims::default(), 0);
     for (source, name) in &settings.value_mappings {
         let Some(claim) = find(all, source) else { continue };
         let unfit = || {
@@ -17,10 +28,12 @@ pub(super) fn map(all: &Value, settings: &Settings) -> Result<Claims, String> {
             )
         };
         mapped.values.insert(name.clone(), scalar(claim).ok_or_else(unfit)?);
+        count(&mut bytes, mapped.values.get(name))?;
     }
     for (source, name) in &settings.list_mappings {
         let Some(claim) = find(all, source) else { continue };
         mapped.lists.insert(name.clone(), list(claim, &GoQuoted(source))?);
+        count(&mut bytes, mapped.lists.get(name).into_iter().flatten())?;
     }
     Ok(mapped)
 }

@@ -1,6 +1,10 @@
 //! From a verified identity to the grants of its token.
 use proconsul_acl::Template;
-use proconsul_login::{Identity, interpolation::interpolate};
+use proconsul_bexpr::Evaluation;
+use proconsul_login::{
+    Identity,
+    interpolation::{MeteredScope, Scope, interpolate},
+};
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Snapshot, WatchSet, entry_rules::quoted};
 use proconsul_structs::{
@@ -14,6 +18,13 @@ use proconsul_structs::{
 use super::binding_rules;
 use crate::acl::{grants, names};
 
+/// Length of a new rule's `BindName`, and of its variable, in bytes, at most. The names that they make have at most 256.
+const BIND_NAME_BYTES_MAX: usize = 4096;
+/// Size of all binding rules of one auth method in bytes, at most. Each login parses all of them.
+const METHOD_RULES_BYTES_MAX: usize = 2 << 20;
+/// Bytes that count for a rule besides its texts.
+const RULE_BYTES: usize = 64;
+
 /// Grant of one rule, by name.
 enum Binding {
     Service(GoStr),
@@ -21,6 +32,28 @@ enum Binding {
     Role(GoStr),
     Policy(GoStr),
     Templated(AclTemplatedPolicy),
+}
+
+/// Checks the size of a rule before it is stored, and that of its auth method's rules if they grow.
+pub(super) fn check_size(at: &Snapshot, rule: &AclBindingRule) -> Result<(), String> {
+    let variable = |rule: &AclBindingRule| rule.bind_vars.as_ref().map_or(0, |variables| variables.name.len());
+    if rule.bind_name.len().max(variable(rule)) > BIND_NAME_BYTES_MAX {
+        return Err(format!(
+            "invalid Binding Rule: BindName or BindVars is longer than {BIND_NAME_BYTES_MAX} bytes; shorten it"
+        ));
+    }
+    let size = |rule: &AclBindingRule| RULE_BYTES + rule.selector.len() + rule.bind_name.len() + variable(rule);
+    let replaced = at.record::<AclBindingRule>(&[&rule.id], &mut WatchSet::off()).1.map_or(0, |old| size(&old));
+    let growth = size(rule).saturating_sub(replaced);
+    let stored: usize = at.binding_rules_of(&rule.auth_method, &mut WatchSet::off()).1.iter().map(|it| size(it)).sum();
+    if growth > 0 && stored + growth > METHOD_RULES_BYTES_MAX {
+        return Err(format!(
+            "invalid Binding Rule: the rules of auth method {} would exceed {METHOD_RULES_BYTES_MAX} bytes together; combine \
+             rules by variables in BindName, or use another auth method",
+            quoted(&rule.auth_method)
+        ));
+    }
+    Ok(())
 }
 
 /// Checks a rule before it is stored, on the placeholder of its auth method.
@@ -58,11 +91,18 @@ pub(super) fn bind(
     let (mut token, unwatched) = (AclToken::default(), &mut WatchSet::off());
     let link = |id: &GoStr| AclLink { id: id.clone(), name: GoStr::EMPTY };
     let (_, rules) = binding_rules::of_method(at, method, unwatched);
-    for rule in
-        rules.iter().filter(|rule| rule.selector.is_empty() || identity.satisfies(&rule.selector).unwrap_or(false))
-    {
+    let (mut evaluation, variables) = (Evaluation::new(), MeteredScope::new(identity));
+    for rule in &rules {
+        let undecided = |cause| format!("cannot evaluate binding rule {}: {cause}", rule.id);
+        if !rule.selector.is_empty()
+            && !identity.satisfies_stored(&rule.selector, &mut evaluation).map_err(undecided)?
+        {
+            continue;
+        }
         // At a login, Consul takes no slash in a policy's name.
-        match binding(rule, identity, names::is_role_name)? {
+        let bound = binding(rule, &variables, names::is_role_name)?;
+        variables.check().map_err(|error| undecided(error.to_string()))?;
+        match bound {
             Some(Binding::Service(service_name)) => {
                 add(&mut token.service_identities, Some(AclServiceIdentity { service_name, datacenters: None }));
             }
@@ -91,7 +131,7 @@ fn add<T>(list: &mut List<T>, item: Option<T>) {
 /// Fills in a rule's names; `None` for an unknown bind type.
 fn binding(
     rule: &AclBindingRule,
-    identity: &Identity,
+    identity: &impl Scope,
     is_policy_name: fn(&[u8]) -> bool,
 ) -> Result<Option<Binding>, String> {
     let name =
@@ -110,7 +150,7 @@ fn binding(
     }))
 }
 
-fn templated(rule: &AclBindingRule, identity: &Identity) -> Result<AclTemplatedPolicy, String> {
+fn templated(rule: &AclBindingRule, identity: &impl Scope) -> Result<AclTemplatedPolicy, String> {
     let template_name = rule.bind_name.clone();
     let template = Template::named(&template_name).ok_or_else(|| {
         format!("Bind name for templated-policy bind type does not match existing template name: {template_name}")

@@ -66,6 +66,7 @@ pub(super) async fn set(services: Arc<Services>, request: AclBindingRuleSetReque
     let Some(method) = auth_methods::stored(&services, &rule.auth_method) else {
         return Err(Fault::answer(format!("cannot find auth method with name {}", quoted(&rule.auth_method))));
     };
+    binder::check_size(&services.context.store.snapshot(), &rule).map_err(Fault::answer)?;
     binder::check(&rule, &services.validators.of(&method)?.placeholder()).map_err(Fault::answer)?;
     let id = rule.id.clone();
     let batch = AclBindingRuleBatchSetRequest { binding_rules: Some(vec![rule.into()]) };
