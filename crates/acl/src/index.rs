@@ -91,6 +91,11 @@ impl Index {
         Self { slots: slots.into(), starts }
     }
 
+    /// Memory of the index, without its rules.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of_val(&*self.slots)
+    }
+
     pub(crate) fn rules(&self) -> impl Iterator<Item = &Arc<Rule>> {
         self.slots.iter().map(|slot| &slot.rule)
     }

@@ -65,6 +65,11 @@ impl PolicySet {
         Self { policies: policies.into(), merged }
     }
 
+    /// Memory of the set in bytes, without the policies that it shares with other sets.
+    pub fn own_bytes(&self) -> usize {
+        size_of_val(&*self.policies) + self.merged.iter().flatten().map(|merged| merged.0.bytes()).sum::<usize>()
+    }
+
     /// Decides without an allocation. A rule for the exact name counts before the longest prefix. Among rules for the same name or
     /// prefix `deny` wins, then the highest level.
     pub fn decide(&self, Question { resource, level, scope }: Question<'_>) -> Decision<'_> {

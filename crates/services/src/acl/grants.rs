@@ -1,4 +1,6 @@
 //! Links, identities and templated policies of a token or a role: checked, and brought into the form that is stored.
+pub(super) mod size; // limit on the rules that one token or role has
+
 use std::{
     collections::{HashMap, HashSet},
     hash::Hash,
@@ -45,6 +47,7 @@ pub(super) fn complete_token(at: &Tables, token: &mut AclToken) -> Result<(), Fa
     if token.templated_policies.as_ref().is_some_and(|policies| !policies.is_empty()) {
         holder.templated(&mut token.templated_policies)?;
     }
+    size::check_token(at, token)?;
     token.hash = Some(token_hash(token));
     Ok(())
 }
@@ -55,6 +58,7 @@ pub(super) fn complete_role(at: &Tables, role: &mut AclRole) -> Result<(), Fault
     Holder::Role.services(&mut role.service_identities)?;
     Holder::Role.nodes(&mut role.node_identities)?;
     Holder::Role.templated(&mut role.templated_policies)?;
+    size::check_role(at, role)?;
     role.hash = Some(role_hash(role));
     Ok(())
 }

@@ -21,6 +21,7 @@ use proconsul_types::WireText;
 
 use super::{
     gate::{apply, demand_write, not_found, require},
+    grants::size,
     names::{check_policy_name, is_uuid, new_id, quoted},
     stored::{Named, Stored, found},
 };
@@ -34,7 +35,9 @@ pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -
     demand_write(&services, &request).await?;
     let mut policy = request.policy;
     identify(&services.context.store.snapshot(), &mut policy)?;
-    let policy = tokio::task::spawn_blocking(|| parsed(policy)).await.map_err(|_| WireText::SHUTTING_DOWN)??;
+    let at = services.context.store.snapshot();
+    let checked = move || parsed(policy).and_then(|policy| size::check_policy(&at, &policy).map(|()| policy));
+    let policy = tokio::task::spawn_blocking(checked).await.map_err(|_| WireText::SHUTTING_DOWN)??;
     let id = policy.id.clone();
     apply(&services, upsert(vec![policy.into()]), "Failed to apply policy upsert request").await?;
     Ok(AclPolicy::by_id(&services.context.store.snapshot(), &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())

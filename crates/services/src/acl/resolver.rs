@@ -241,6 +241,9 @@ impl Resolver {
                 rights(Some("primary-dc-down".into()), Arc::default(), fallback)
             }
         };
+        if self.compiler.take_overflow() {
+            self.kept.evict_some();
+        }
         Ok((rights, holder))
     }
 

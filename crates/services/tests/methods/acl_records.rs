@@ -206,3 +206,24 @@ async fn a_restored_store_without_acls_is_initialised_again() {
     assert_eq!(reply(&server, "TokenList", json!({})).await["Tokens"].as_array().unwrap().len(), 2);
     assert!(![first, Token::default()].contains(&server.services().acl.server_token()));
 }
+
+#[tokio::test]
+async fn a_token_cannot_outgrow_its_limit_by_its_links_its_roles_or_their_policies() {
+    let server = guarded().await;
+    let identities = |count: usize| Vec::from_iter((0..count).map(|at| json!({"ServiceName": format!("s{at}")})));
+    let policy = reply(&server, "PolicySet", json!({"Policy": {"Name": "p"}})).await["ID"].take();
+    let role =
+        reply(&server, "RoleSet", json!({"Role": {"Name": "r", "Policies": [{"ID": policy}]}})).await["ID"].take();
+    let token = |count| json!({"ACLToken": {"Roles": [{"ID": role}], "ServiceIdentities": identities(count)}});
+    call(&server, "TokenSet", token(16_383)).await.replied();
+    let before = server.store().snapshot().index;
+    for (method, request) in [
+        ("TokenSet", token(16_384)),
+        ("RoleSet", json!({"Role": {"ID": role, "Name": "r", "ServiceIdentities": identities(2)}})),
+        ("PolicySet", json!({"Policy": {"ID": policy, "Name": "p", "Rules": " ".repeat(1025)}})),
+    ] {
+        assert!(call(&server, method, request).await.refused().contains("bytes of ACL rules"), "{method}");
+    }
+    assert_eq!(server.store().snapshot().index, before);
+    reply(&server, "PolicySet", json!({"Policy": {"ID": policy, "Name": "p", "Rules": "acl = \"deny\""}})).await;
+}

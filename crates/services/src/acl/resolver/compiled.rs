@@ -1,7 +1,10 @@
 //! Compiled policies, shared between tokens.
 use std::{
     hash::{BuildHasher, RandomState},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use proconsul_acl::{Decision, Level, Policy, PolicySet, Question, Resource, Scope};
@@ -10,6 +13,10 @@ use proconsul_types::GoQuoted;
 
 use super::shared::InUse;
 use crate::acl::Source;
+
+/// Memory of all sets of policies in bytes, beyond which cached tokens are evicted. Each distinct set indexes all its rules again,
+/// so many small tokens can multiply a few large policies.
+const COMPILED_SETS_BYTES_MAX: usize = 256 << 20;
 
 /// Rules of all tokens that have the same policies.
 #[derive(Default)]
@@ -21,6 +28,20 @@ pub(super) struct Rules {
     pub(super) reads_services: bool,
     /// Hash of the policies' versions.
     pub(super) version: u64,
+    _counted: CountedBytes,
+}
+
+/// Bytes that are part of a total until they are dropped.
+#[derive(Default)]
+struct CountedBytes {
+    bytes: usize,
+    total: Arc<AtomicUsize>,
+}
+
+impl Drop for CountedBytes {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Relaxed);
+    }
 }
 
 /// Compiler that makes each policy, and each set of them, once.
@@ -29,6 +50,10 @@ pub(super) struct Compiler {
     policies: InUse<Source, Policy>,
     sets: InUse<Box<[Source]>, Rules>,
     versions: RandomState,
+    /// Memory of the sets in use.
+    bytes: Arc<AtomicUsize>,
+    /// A new set has taken that memory beyond [`COMPILED_SETS_BYTES_MAX`].
+    overflowed: AtomicBool,
 }
 
 impl Compiler {
@@ -43,6 +68,7 @@ impl Compiler {
                 )
             });
             Ok(Rules {
+                _counted: self.count(set.own_bytes() + size_of_val(&*sources)),
                 reads_nodes,
                 reads_services,
                 is_management: set.is_management(),
@@ -50,6 +76,18 @@ impl Compiler {
                 set,
             })
         })
+    }
+
+    fn count(&self, bytes: usize) -> CountedBytes {
+        if self.bytes.fetch_add(bytes, Relaxed) + bytes > COMPILED_SETS_BYTES_MAX {
+            self.overflowed.store(true, Relaxed);
+        }
+        CountedBytes { bytes, total: Arc::clone(&self.bytes) }
+    }
+
+    /// True once after a new set has exceeded the memory for all. The caller then lets go of some.
+    pub(super) fn take_overflow(&self) -> bool {
+        self.overflowed.swap(false, Relaxed)
     }
 
     /// Frees the texts of policies that no token uses any more.
@@ -63,5 +101,25 @@ impl Compiler {
             let name = source.name().to_string();
             Fault::answer(format!("failed to parse the ACL policies: failed to parse {}: {error}", GoQuoted(&name)))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_acl::Template;
+
+    use super::*;
+
+    #[test]
+    fn sets_count_against_one_limit_while_they_are_held() {
+        let compiler = Compiler::default();
+        let sources = || (0..20).map(|at| Source::Templated(&Template::NODE, format!("n{at}").into())).collect();
+        let others = compiler.count(COMPILED_SETS_BYTES_MAX - 100);
+        let held = compiler.rules(sources()).unwrap();
+        assert!(compiler.take_overflow());
+        drop(compiler.rules(sources()));
+        assert!(!compiler.take_overflow(), "a shared set takes no more memory");
+        drop((held, others));
+        assert_eq!(compiler.bytes.load(Relaxed), 0);
     }
 }

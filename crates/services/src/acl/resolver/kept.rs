@@ -57,6 +57,12 @@ impl KeptRights {
         drop(replaced); // not under the lock: it may hold the last reference to a large policy
     }
 
+    /// Drops a random eighth of the entries.
+    pub(super) fn evict_some(&self) {
+        let dropped: Vec<_> = self.entries.write().extract_if(|_, _| fastrand::u8(..8) == 0).collect();
+        drop(dropped);
+    }
+
     /// Drops the entries of epochs before this one.
     pub(super) fn drop_before(&self, epoch: u64) {
         let dropped: Vec<_> = self.entries.write().extract_if(|_, kept| kept.epoch < epoch).collect();
