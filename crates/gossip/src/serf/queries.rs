@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use regex::RegexBuilder;
+use proconsul_bexpr::GoRegex;
 
 use super::{
     Event, Serf, Timer,
@@ -24,7 +24,7 @@ use crate::message::{address_bytes, append, decode, source};
 /// Most queries of this member that run at a time.
 pub const QUERIES_OPEN_MAX: usize = 64;
 
-/// Memory of a filter's expression, in bytes.
+/// Compiled size of the regular expressions in all filters of one query, in bytes, at most.
 const EXPRESSION_BYTES_MAX: usize = 256 * 1024;
 
 /// Prefix of the names of queries that serf itself answers.
@@ -143,15 +143,16 @@ impl State {
 
     /// Returns whether all filters select this member. One that cannot be read selects nobody.
     fn is_selected(&self, filters: &[Bytes]) -> bool {
+        let mut room = EXPRESSION_BYTES_MAX;
         filters.iter().all(|filter| match filter.split_first() {
             Some((&FILTER_NODES, names)) => {
                 decode::<Vec<String>>(names).is_ok_and(|names| names.iter().any(|name| **name == *self.own))
             }
             Some((&FILTER_TAG, filter)) => {
                 let Ok(TagFilter { tag, expr }) = decode(filter) else { return false };
-                let expression = RegexBuilder::new(&expr).size_limit(EXPRESSION_BYTES_MAX).build();
+                let expression = compile_within(&expr, &mut room);
                 let tag = self.config.tags.get(&tag).map_or("", String::as_str);
-                expression.is_ok_and(|expression| expression.is_match(tag))
+                expression.is_some_and(|expression| expression.is_match(tag))
             }
             _ => false,
         })
@@ -312,4 +313,23 @@ fn filters(options: &QueryOptions) -> Vec<Bytes> {
         add(FILTER_TAG, &|bytes| append(bytes, &TagFilter { tag: tag.clone(), expr: expr.clone() }));
     }
     filters
+}
+
+/// Compiles a filter's regular expression and takes its size from `room`; `None` if it is malformed or does not fit.
+fn compile_within(pattern: &str, room: &mut usize) -> Option<GoRegex> {
+    let expression = GoRegex::new(pattern.as_bytes()).ok()?;
+    *room = room.checked_sub(expression.compiled_bytes())?;
+    Some(expression)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filters_of_a_query_share_one_limit() {
+        let mut room = EXPRESSION_BYTES_MAX;
+        let compiled = (0..100).map_while(|_| compile_within(r"\pL{1000}", &mut room));
+        assert_eq!(compiled.count(), 32);
+    }
 }
