@@ -7,10 +7,12 @@ new server must keep its own keys. The former cluster is Consul's with --consul,
 import base64
 import os
 import signal
+import socket
 import time
 from pathlib import Path
 
 from faults.lab import Checks, Failure, Server, bootstrap, cluster, leader, wait_for
+from faults.lab.raft import RAFT_BYTE
 from faults.options import Options
 
 _KEYS = 20
@@ -29,13 +31,14 @@ def main(options: Options) -> int:
     stranger.start()
     time.sleep(3)
     _kill_at_once(servers)
+    _await_raft_connection(servers[0])
     servers[0].start()
     time.sleep(11)  # several election timeouts, in which the stranger and this server would be a majority of the former
     for server in servers[1:]:
         server.start()
     time.sleep(12)
     if not stranger.running:
-        raise Failure(f"the stranger did not campaign: {stranger.status()}")
+        raise Failure(f"the stranger did not keep running: {stranger.status()}")
     checks = Checks()
     for server in servers:
         own, foreign = (len(server.keys(prefix, AllowStale=True)) for prefix in ("acknowledged/", "former/"))
@@ -59,6 +62,19 @@ def _former_cluster(binary: Path) -> list[Server]:
     time.sleep(4)  # for the snapshots
     _kill_at_once(servers)
     return servers
+
+
+def _await_raft_connection(stopped: Server) -> None:
+    """Listens in a stopped server's place, to show that the stranger does campaign at that address."""
+    with socket.create_server(stopped.addr) as listener:
+        listener.settimeout(1)
+
+        def is_raft() -> bool:
+            with listener.accept()[0] as conn:
+                conn.settimeout(1)
+                return conn.recv(1) == bytes([RAFT_BYTE])
+
+        wait_for(f"the stranger opens a Raft connection to the address of {stopped.name}", is_raft)
 
 
 def _kill_at_once(servers: list[Server]) -> None:

@@ -10,8 +10,9 @@ from faults.lab.servers import Server
 FOLLOWER_ID = "11111111-1111-1111-1111-111111111111"
 """The `node_id` that the follower must have."""
 LEADER_ID = "22222222-2222-2222-2222-222222222222"
+RAFT_BYTE = 1
+"""The first byte of a Raft connection."""
 
-_RAFT = 1
 _APPEND_ENTRIES = b"\x00"
 _COMMAND, _CONFIGURATION = 0, 5
 _VOTER, _NON_VOTER = 0, 1
@@ -33,7 +34,7 @@ def commit(follower: Server, commands: list[tuple[int, Json]], applied: Callable
     log += [(_COMMAND, bytes([message_type]) + enc(body)) for message_type, body in commands]
     entries = [{"Index": index, "Term": _TERM, "Type": kind, "Data": data} for index, (kind, data) in enumerate(log, 1)]
     header = {"ProtocolVersion": 3, "ID": LEADER_ID, "Addr": address, "Leader": address, "Term": _TERM}
-    with follower.conn(byte=_RAFT) as conn:
+    with follower.conn(byte=RAFT_BYTE) as conn:
 
         def append(previous: int, new_entries: list[Json]) -> None:
             position = {"PrevLogEntry": previous, "PrevLogTerm": _TERM if previous else 0}
