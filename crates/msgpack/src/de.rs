@@ -2,6 +2,7 @@
 
 mod ext_or_text; // extensions, and text that is not UTF-8
 mod items; // elements of lists and maps
+pub(crate) mod memory; // limit on the memory of a decoded request
 
 use serde::de::{self, Deserialize, DeserializeSeed, IntoDeserializer, Visitor};
 
@@ -207,6 +208,9 @@ impl<'de> Deserializer<'de> {
 
     #[inline]
     fn visit_map<V: Visitor<'de>>(&mut self, len: u64, many: bool, visitor: V) -> Result<V::Value> {
+        if many && len > 0 {
+            memory::charge(memory::MAP_BYTES)?;
+        }
         self.within(Parts { left: len * 2, keyed: true, many }, |items| visitor.visit_map(items))
     }
 

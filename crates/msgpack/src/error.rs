@@ -90,6 +90,9 @@ pub enum DecodeError {
     /// Error of a `Deserialize` implementation.
     #[error("{0}")]
     Custom(Box<str>),
+    /// The request would take more than [`crate::REQUEST_MEMORY_BYTES_MAX`] of memory.
+    #[error("the request has too many elements (REQUEST_MEMORY_BYTES_MAX): split it into smaller requests")]
+    TooLarge,
 }
 
 impl DecodeError {

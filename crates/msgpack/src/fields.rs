@@ -226,6 +226,7 @@ pub fn read_struct<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
     name: &'static str,
     deserializer: D,
 ) -> Result<T, D::Error> {
+    crate::de::memory::charge_struct::<T, D::Error>()?;
     let mut out = T::default();
     deserializer.deserialize_struct(name, T::KEYS.as_slice(), FieldsVisitor(&mut out))?;
     Ok(out)
@@ -241,6 +242,7 @@ pub fn read_struct_in_place<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
     deserializer: D,
     place: &mut T,
 ) -> Result<(), D::Error> {
+    crate::de::memory::charge_struct::<T, D::Error>()?;
     *place = T::default();
     deserializer.deserialize_struct(name, T::KEYS.as_slice(), FieldsVisitor(place))
 }

@@ -202,6 +202,7 @@ pub fn read_with_rest<'de, T: ReadFields<'de> + KeepsRest, D: Deserializer<'de>>
     name: &'static str,
     deserializer: D,
 ) -> Result<T, D::Error> {
+    crate::de::memory::charge_struct::<T, D::Error>()?;
     deserializer.deserialize_struct(name, T::KEYS.as_slice(), RestVisitor(PhantomData))
 }
 

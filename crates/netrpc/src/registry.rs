@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_msgpack::{DecodeError, GoStr};
+use proconsul_msgpack::{DecodeError, GoStr, decoding_request, from_slice};
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use serde::de::DeserializeOwned;
 
@@ -196,7 +196,7 @@ where
 /// # Errors
 /// The fault that answers a body that cannot be decoded.
 pub fn decode<Request: DeserializeOwned>(body: &[u8]) -> Result<Request, Fault> {
-    proconsul_msgpack::from_slice(body).map_err(|error| Fault::undecodable(&error))
+    decoding_request(|| from_slice(body)).map_err(|error| Fault::undecodable(&error))
 }
 
 /// Decodes the beginning of a body to check it for errors, as [`Handler::probe`] requires.
@@ -204,7 +204,7 @@ pub fn decode<Request: DeserializeOwned>(body: &[u8]) -> Result<Request, Fault> 
 /// # Errors
 /// The decoder's error for the bytes so far.
 pub fn probe<Request: DeserializeOwned>(partial: &[u8]) -> Result<(), DecodeError> {
-    proconsul_msgpack::from_slice::<Request>(partial).map(drop)
+    decoding_request(|| from_slice::<Request>(partial)).map(drop)
 }
 
 impl From<proconsul_types::Rejected> for Fault {

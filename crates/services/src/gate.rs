@@ -2,7 +2,7 @@
 //! to the log.
 use std::{fmt::Display, sync::Arc, time::SystemTime};
 
-use proconsul_msgpack::{DecodeError, Decoder, GoStr, Time};
+use proconsul_msgpack::{DecodeError, Decoder, GoStr, Time, decoding_request};
 use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply};
 use proconsul_state::Entry;
 use proconsul_structs::{Method, RpcInfo, methods, newer};
@@ -89,7 +89,7 @@ pub(crate) fn decode_request<M: Method<Request: DeserializeOwned>>(body: &[u8]) 
 /// As [`decode_request`], for the method at this position of the method table.
 pub(crate) fn decode_request_of<Request: DeserializeOwned>(method: u16, body: &[u8]) -> Result<Request, Fault> {
     let mut decoder = Decoder::new(body);
-    let request = decoder.decode().map_err(|error| Fault::undecodable(&error))?;
+    let request = decoding_request(|| decoder.decode()).map_err(|error| Fault::undecodable(&error))?;
     if !decoder.remaining().is_empty() {
         return Err(Fault::undecodable(&DecodeError::Trailing(decoder.remaining().len())));
     }

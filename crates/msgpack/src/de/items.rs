@@ -3,7 +3,7 @@
 use serde::de::value::BorrowedBytesDeserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
-use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result};
+use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
@@ -38,6 +38,9 @@ impl<'de> Items<'_, 'de> {
     /// [`EXPANSION_BYTES_MAX`].
     #[inline]
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
+        if self.parts.many {
+            memory::charge(memory::ELEMENT_BYTES)?;
+        }
         if !self.parts.many || size_of::<T::Value>() <= EXPANSION_FREE {
             return seed.deserialize(&mut *self.de);
         }

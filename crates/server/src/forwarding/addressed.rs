@@ -1,5 +1,5 @@
 //! Datacenter and token of any request.
-use proconsul_msgpack::{GoStr, Wire, from_slice, to_vec, without_defaults_and};
+use proconsul_msgpack::{GoStr, Wire, decoding_request, from_slice, to_vec, without_defaults_and};
 use proconsul_netrpc::{Call, Fault};
 use proconsul_structs::{Method, Token, config_entry::ConfigEntryRequest, methods::federation_state};
 
@@ -21,7 +21,8 @@ impl Addressed {
             token: request.write_request.token,
             ..Self::default()
         };
-        let mut read: Self = from_slice(body).or_else(|_| from_slice(body).map(unpack)).unwrap_or_default();
+        let mut read: Self =
+            decoding_request(|| from_slice(body).or_else(|_| from_slice(body).map(unpack))).unwrap_or_default();
         if call.info.method_index == federation_state::Get::INDEX {
             read.datacenter = read.target_datacenter.clone();
         }
@@ -35,7 +36,7 @@ impl Addressed {
 /// It has a form that Go clients do not write.
 pub(super) fn without_token(body: &[u8]) -> Result<Vec<u8>, Fault> {
     let anonymous = without_defaults_and(&[b"Token"], body).or_else(|| {
-        let request: ConfigEntryRequest = from_slice(body).ok()?;
+        let request: ConfigEntryRequest = decoding_request(|| from_slice(body)).ok()?;
         to_vec(&ConfigEntryRequest { write_request: Default::default(), ..request }).ok()
     });
     anonymous.ok_or_else(|| {

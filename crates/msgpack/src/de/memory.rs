@@ -1,0 +1,55 @@
+//! Limit on the memory of a decoded request.
+//!
+//! The remaining allowance is a thread-local variable, because it must also cover structures behind pointers, and the decoders of
+//! values that are nested in byte strings.
+
+use std::cell::Cell;
+
+use crate::error::DecodeError;
+
+/// Memory of one decoded request, at most, without the content of its strings. Structures count with their size, and each element
+/// of a list or map with at least 128 bytes. So a request has at most 524,288 elements.
+pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Least that an element counts: its slot, the spare capacity of its container, and its allocation.
+pub(super) const ELEMENT_BYTES: usize = 128;
+
+/// Size of the first node of a map's tree.
+pub(super) const MAP_BYTES: usize = 512;
+
+thread_local! {
+    /// Bytes that the current request may still take. `None` outside [`decoding_request`].
+    static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Restores the previous allowance on drop, so that a panic leaves none behind.
+struct Restore(Option<usize>);
+
+impl Drop for Restore {
+    fn drop(&mut self) {
+        LEFT.set(self.0);
+    }
+}
+
+/// Runs `decode` on a caller's request. Its decoders fail with [`DecodeError::TooLarge`] beyond [`REQUEST_MEMORY_BYTES_MAX`].
+#[inline]
+pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
+    let _restore = Restore(LEFT.replace(Some(REQUEST_MEMORY_BYTES_MAX)));
+    decode()
+}
+
+/// Counts memory towards the limit of the current request, if there is one.
+#[inline]
+pub(crate) fn charge(bytes: usize) -> Result<(), DecodeError> {
+    if let Some(left) = LEFT.get() {
+        let Some(left) = left.checked_sub(bytes) else { return Err(DecodeError::TooLarge) };
+        LEFT.set(Some(left));
+    }
+    Ok(())
+}
+
+/// Counts a structure, which may be behind a pointer and so not a part of its container's element.
+#[inline]
+pub(crate) fn charge_struct<T, E: serde::de::Error>() -> Result<(), E> {
+    charge(size_of::<T>()).map_err(|error| E::custom(error.wire_text()))
+}
