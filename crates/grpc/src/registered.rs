@@ -29,6 +29,7 @@ use crate::{
     connect_ca::ConnectCa,
     dataplane::Dataplane,
     dns::Dns,
+    field_limit::FieldLimit,
     operator::Operator,
     peer_stream::PeerStreams,
     peering::Peerings,
@@ -153,26 +154,27 @@ impl Surfaces {
         let peers = Peers::new(services, &read_waiters);
         let peer_streams = PeerStreamServiceServer::new(PeerStreams(Arc::clone(&peers)));
         let internal = new(Internal)
-            .with(acl.clone())
+            .with(FieldLimit(acl.clone()))
             .with(routing.around(connect_ca.clone()))
             .with(routing.around(ConfigEntryServiceServer::new(ConfigEntries::new(&deps.context, &read_waiters))))
-            .with(routing.around(peer_streams.clone()))
-            .with(routing.around(PeeringServiceServer::new(Peerings::new(&peers))))
+            .with(FieldLimit(routing.around(peer_streams.clone())))
+            .with(FieldLimit(routing.around(PeeringServiceServer::new(Peerings::new(&peers)))))
             .with(routing.around(operator.clone()))
-            .with(routing.around(resources.clone()))
+            .with(FieldLimit(routing.around(resources.clone())))
             .with(Subscribe::new(&deps.context, others).in_cluster(cluster))
             .with(health_service.clone());
         let external = new(External)
-            .with(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with(FieldLimit(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
+            .with(FieldLimit(routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))))
             .with(routing.around(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(discovery.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
             .with(routing.around(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
             .with(routing.around(dns.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(routing.around(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
+            .with(FieldLimit(routing.around(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))))
             .with(health_service);
-        let raft_forwarding = new(RaftForwarding).with(ForwardingServiceServer::new(Forwarding::new(&deps.context)));
+        let raft_forwarding =
+            new(RaftForwarding).with(FieldLimit(ForwardingServiceServer::new(Forwarding::new(&deps.context))));
         Ok(Self {
             internal: Arc::new(reflection::with(internal)?),
             external: Arc::new(reflection::with(external)?),

@@ -13,6 +13,9 @@ use super::{
 };
 use crate::details::TYPE_URL_PREFIX;
 
+/// Size of a resource's data, at most. It is decoded before the caller's permissions are known, into many times its size.
+const DATA_BYTES_MAX: usize = 2 << 20;
+
 impl Resources {
     /// Returns the resource as it would be written. Consul also refuses one whose partition or namespace is being deleted, which cannot
     /// happen here.
@@ -42,6 +45,9 @@ impl Resources {
             let got = data.type_url.strip_prefix(TYPE_URL_PREFIX).unwrap_or(&data.type_url);
             let (expected, got) = (GoQuoted(kind.message), GoQuoted(got));
             return Err(invalid(format_args!("resource.data is of wrong type (expected={expected}, got={got})")));
+        }
+        if resource.data.as_ref().is_some_and(|data| data.value.len() > DATA_BYTES_MAX) {
+            return Err(invalid(format_args!("resource.data is larger than {DATA_BYTES_MAX} bytes (DATA_BYTES_MAX)")));
         }
         (kind.mutate)(&mut resource).map_err(|cause| internal("failed mutate hook", cause))?;
         (kind.validate)(&resource).map_err(invalid)?;
