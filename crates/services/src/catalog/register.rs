@@ -1,6 +1,8 @@
 //! `Catalog.Register`: checks and completes a registration before it is logged.
 //!
 //! Source: `catalog_endpoint.go`; golden case `catalog/register-errors`.
+pub(crate) mod copies; // limit on the data that one write copies
+
 use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Peer, Tables, WatchSet, ids::go_character};
@@ -23,6 +25,7 @@ pub(super) fn prepare(
 ) -> Result<Entry, Refused<Empty>> {
     complete(&mut request).map_err(|text| Err(text.into()))?;
     let tables = context.store.snapshot();
+    copies::Copies::new(&tables).add_registration(&request).map_err(Err)?;
     request.checks.iter().flatten().try_for_each(|check| check_placement(&tables, &request, check)).map_err(Err)?;
     keep_unknown_node_fields(&tables, rights, &mut request);
     Ok(Entry::Register(Box::new(request)))

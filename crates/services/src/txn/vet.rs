@@ -26,6 +26,10 @@ pub(super) fn vet(caller: Caller<'_>, ops: &mut [TxnOp]) -> Option<Vec<TxnError>
     let vetted = ops.iter_mut().enumerate();
     let mut denials: Vec<_> =
         vetted.filter_map(|(step, op)| Some(Denial { step, fault: vet_op(caller, op).err()? })).collect();
+    let tables = caller.context.store.snapshot();
+    let mut copies = register::copies::Copies::new(&tables);
+    denials
+        .extend(ops.iter().enumerate().find_map(|(step, op)| Some(Denial { step, fault: copies.add_step(op).err()? })));
     if denials.is_empty() {
         return None;
     }

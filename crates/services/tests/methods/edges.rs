@@ -1,5 +1,7 @@
 //! Edge cases that many methods share: other datacenters, waits of any length, invalid filters, unknown operations, and keys,
 //! values and names of any bytes and any length.
+mod costly; // small requests that would multiply
+
 use bytes::Bytes;
 use proconsul_msgpack::Value;
 use proconsul_structs::{METHODS, methods};

@@ -31,7 +31,7 @@ impl Transaction<'_> {
             }
         }
         let mut checks = request.check.iter().chain(request.checks.iter().flatten());
-        checks.try_for_each(|check| self.register_check(request, check))
+        self.batched(|this| checks.try_for_each(|check| this.register_check(request, check)))
     }
 
     fn register_check(&mut self, request: &RegisterRequest, check: &HealthCheck) -> Result<(), WireText> {

@@ -146,6 +146,13 @@ pub(super) fn destination_of(row: &ServiceNode) -> Option<&GoStr> {
     (!name.is_empty()).then_some(name)
 }
 
+impl super::Tables {
+    /// Counts the service instances on a node.
+    pub fn instance_count(&self, peer: Peer<'_>, node: &[u8]) -> usize {
+        self.services.on(peer, node).count()
+    }
+}
+
 impl Transaction<'_> {
     /// Adds or changes an instance, of the peer that its record names. The error lacks the prefix that names the step.
     pub(super) fn ensure_service(&mut self, node: &GoStr, service: &NodeService) -> Result<(), String> {
@@ -196,9 +203,33 @@ impl Transaction<'_> {
         self.update_gateways_of_instance(Some(&old), None);
     }
 
+    /// Runs several writes, and visits the instances of a node at most twice, however often the node or its checks change. All
+    /// writes have one index, so a second touch changes nothing. No write reads the node's fields in a row, so rows are updated last.
+    pub(super) fn batched<T>(&mut self, writes: impl FnOnce(&mut Self) -> T) -> T {
+        self.visited_nodes = Some(std::collections::BTreeMap::new());
+        let result = writes(self);
+        for (node, _) in self.visited_nodes.take().into_iter().flatten().filter(|(_, is_outdated)| *is_outdated) {
+            if let Some(node) = self.tables.nodes.by_name(Peer::named(&node.peer), &node.name).cloned() {
+                self.node_of_services_changed(&node);
+            }
+        }
+        result
+    }
+
+    /// Records a visit of a node's instances. True if this batch has visited them before.
+    fn is_visited(&mut self, peer: Peer<'_>, node: &[u8], outdates_rows: bool) -> bool {
+        let Some(visited) = &mut self.visited_nodes else { return false };
+        let known = visited.len();
+        visited.entry(PeeredName::new(peer, node)).and_modify(|is_outdated| *is_outdated |= outdates_rows).or_default();
+        visited.len() == known
+    }
+
     /// Updates the rows of a node's instances, which have fields of the node.
     pub(super) fn node_of_services_changed(&mut self, node: &Arc<Node>) {
         let peer = Peer::named(&node.peer_name);
+        if self.is_visited(peer, &node.node, true) {
+            return;
+        }
         let instances: Vec<Instance> = self.tables.services.on(peer, &node.node).cloned().collect();
         for mut instance in instances {
             instance.join(node);
@@ -210,6 +241,9 @@ impl Transaction<'_> {
 
     /// Touches every service on a node, after a change that counts for all of them but is in no row.
     pub(super) fn touch_services_on(&mut self, peer: Peer<'_>, node: &[u8]) {
+        if self.is_visited(peer, node, false) {
+            return;
+        }
         let rows: Vec<_> = self.tables.services.on(peer, node).map(|instance| instance.row.clone()).collect();
         rows.iter().for_each(|row| self.touch_names_of(row));
     }

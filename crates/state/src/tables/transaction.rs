@@ -1,5 +1,7 @@
 //! State of one entry while it is applied.
 
+use std::collections::BTreeMap;
+
 use super::Tables;
 use crate::fold::fold;
 use crate::peer::{Peer, PeeredName};
@@ -15,12 +17,21 @@ pub(super) struct Transaction<'a> {
     pub(super) changes: Changes,
     pub(super) lock_delays: Vec<LockDelay>,
     pub(super) resource: Option<ResourceEvent>,
+    /// Within [`batched`](Self::batched): the nodes whose instances are touched already, and whether their rows are outdated.
+    pub(super) visited_nodes: Option<BTreeMap<PeeredName, bool>>,
 }
 
 impl<'a> Transaction<'a> {
     /// Creates a transaction without changes.
     pub(super) fn new(index: u64, tables: &'a mut Tables) -> Self {
-        Transaction { index, tables, changes: Changes::default(), lock_delays: Vec::new(), resource: None }
+        Transaction {
+            index,
+            tables,
+            changes: Changes::default(),
+            lock_delays: Vec::new(),
+            resource: None,
+            visited_nodes: None,
+        }
     }
 }
 

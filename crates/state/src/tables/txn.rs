@@ -20,7 +20,7 @@ use proconsul_types::{GoQuoted, WireText};
 /// Number of results that one transaction may have. One step can list all keys, and a transaction has room for thousands of
 /// steps. A committed transaction with more takes effect, and its response has neither results nor errors.
 pub const TXN_RESULTS_MAX: usize = 1 << 20;
-/// Total length of the keys and values in the results of one transaction in bytes, at most, for the same reason.
+/// Total length of the keys, values and encoded catalog records in the results of one transaction in bytes, at most, for the same reason.
 pub const TXN_RESULT_BYTES_MAX: usize = 256 << 20;
 
 /// Results of the steps so far.
@@ -42,8 +42,12 @@ impl Results {
 
     fn push(&mut self, result: TxnResult) {
         self.count += 1;
-        self.bytes +=
-            result.kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.as_ref().map_or(0, |value| value.len()));
+        if !self.is_over_limit() {
+            self.bytes += match &result.kv {
+                Some(kv) => kv.key.len() + kv.value.as_ref().map_or(0, |value| value.len()),
+                None => proconsul_msgpack::to_vec(&result).map_or(0, |encoded| encoded.len()),
+            };
+        }
         if self.is_over_limit() {
             self.list = None;
         } else if let Some(list) = &mut self.list {
@@ -80,7 +84,9 @@ impl Transaction<'_> {
     pub(super) fn apply_txn(&mut self, request: &TxnRequest) -> Result<Outcome, WireText> {
         let mut results = Results::collected();
         let steps = request.ops.iter().flatten().enumerate();
-        let errors = steps.filter_map(|(place, op)| Some(error(place, &self.step(op, &mut results).err()?))).collect();
+        let errors = self.batched(|this| {
+            steps.filter_map(|(place, op)| Some(error(place, &this.step(op, &mut results).err()?))).collect()
+        });
         Ok(Outcome::Txn(Box::new(results.into_response(errors))))
     }
 

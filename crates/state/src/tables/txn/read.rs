@@ -10,6 +10,9 @@ use proconsul_structs::node::Node;
 use proconsul_structs::txn::{OPS_MAX, RecordOp, TxnError, TxnOp, TxnResponse, TxnResult};
 use proconsul_types::WireText;
 
+/// Steps of a read-only transaction that may fail as writes. Each is tried on a new copy of the tables, so their cost adds up.
+const REFUSED_WRITES_MAX: usize = 32;
+
 impl Tables {
     /// Runs a read-only transaction. A step that would change something fails. One that happens to change nothing succeeds, as in
     /// Consul: setting a key to its present value, or deleting a missing one.
@@ -20,8 +23,15 @@ impl Tables {
         if ops.len() > OPS_MAX {
             errors.push(error(OPS_MAX, &WireText::txn_too_many_operations(OPS_MAX)));
         }
+        let mut refused_writes = 0;
         for (place, op) in ops.iter().enumerate().take(OPS_MAX) {
-            errors.extend(self.read_step(op, &mut results).err().map(|text| error(place, &text)));
+            if let Err(text) = self.read_step(op, &mut results) {
+                errors.push(error(place, &text));
+                refused_writes += usize::from(!is_read(op));
+            }
+            if refused_writes == REFUSED_WRITES_MAX {
+                break;
+            }
             if let Some(text) = results.limit_error() {
                 errors.push(error(place, &text));
                 break;
@@ -34,8 +44,7 @@ impl Tables {
     /// [`TXN_RESULTS_MAX`](super::TXN_RESULTS_MAX) or [`TXN_RESULT_BYTES_MAX`](super::TXN_RESULT_BYTES_MAX). A leader asks before it
     /// appends the transaction. Only steps on keys are run, on a copy; any other step counts as one result.
     pub fn txn_limit_error(&self, ops: &[TxnOp]) -> Option<TxnError> {
-        let mut verbs = ops.iter().filter_map(|op| Some(&op.kv.as_ref()?.verb));
-        if !verbs.any(|verb| matches!(verb, KvOp::Get | KvOp::GetOrEmpty | KvOp::GetTree)) {
+        if !ops.iter().any(is_read) {
             return None;
         }
         let (mut copy, mut results) = (self.clone(), Results::counted());
@@ -44,6 +53,7 @@ impl Tables {
             match &op.kv {
                 // A failed step has no result. Its error is reported when the transaction is applied.
                 Some(kv) => drop(transaction.key_step(&kv.verb, &kv.dir_ent, &mut results)),
+                None if is_read(op) => drop(transaction.step(op, &mut results)),
                 None => results.push(TxnResult::default()),
             }
             results.limit_error().map(|text| error(place, &text))
@@ -122,3 +132,14 @@ impl Tables {
 
 const SERVICE: &str = "deleting service";
 const CHECK: &str = "removing check";
+
+/// True if a step's verb cannot change anything.
+fn is_read(op: &TxnOp) -> bool {
+    use KvOp::{CheckIndex, CheckNotExists, CheckSession, Get, GetOrEmpty, GetTree};
+    match (&op.kv, &op.node, &op.service, &op.check) {
+        (Some(kv), ..) => matches!(kv.verb, Get | GetOrEmpty | GetTree | CheckIndex | CheckNotExists | CheckSession),
+        (_, Some(node), ..) => node.verb == RecordOp::Get,
+        (.., Some(service), _) => service.verb == RecordOp::Get,
+        (.., check) => check.as_ref().is_some_and(|check| check.verb == RecordOp::Get),
+    }
+}
