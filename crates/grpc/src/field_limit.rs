@@ -1,9 +1,9 @@
-//! Limit on the number of fields in a request message.
+//! Limit on the elements of repeated fields in a request message.
 //!
 //! An empty element of a repeated field has two bytes on the wire and may have hundreds in memory, so a message's size does not
-//! limit what its decoder allocates. The fields are counted on the bytes, before the decoder has the whole message.
-mod counter; // counts the fields of messages that arrive in pieces
-mod schema; // fields that hold messages
+//! limit what its decoder allocates. The elements are counted on the bytes, before the decoder has the whole message.
+mod counter; // counts the elements of messages that arrive in pieces
+mod schema; // fields of messages
 
 use std::{
     convert::Infallible,
@@ -19,10 +19,10 @@ use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 use self::{counter::FieldCounter, schema::SCHEMA};
 use crate::Handler;
 
-/// Fields of one request message, at most. Each element of a repeated field counts, and so do the fields of nested messages.
-const MESSAGE_FIELDS_MAX: usize = 65_536;
+/// Elements of all repeated fields and maps of one request message, at most, those of nested messages included.
+const MESSAGE_ELEMENTS_MAX: usize = 65_536;
 
-/// Service whose requests are limited to [`MESSAGE_FIELDS_MAX`] fields. Every service with a repeated field in a request needs it.
+/// Service whose requests are limited to [`MESSAGE_ELEMENTS_MAX`] elements. Every service with a repeated field in a request needs it.
 pub(crate) struct FieldLimit<S>(pub(crate) S);
 
 impl<S: NamedService> NamedService for FieldLimit<S> {
@@ -51,7 +51,7 @@ impl http_body::Body for CountedBody {
             && frame.data_ref().is_some_and(|piece| !self.counter.admits(piece))
         {
             let text =
-                format!("the message has more than {MESSAGE_FIELDS_MAX} fields (MESSAGE_FIELDS_MAX): send fewer");
+                format!("the message has more than {MESSAGE_ELEMENTS_MAX} elements (MESSAGE_ELEMENTS_MAX): send fewer");
             return Poll::Ready(Some(Err(Status::resource_exhausted(text))));
         }
         Poll::Ready(frame)

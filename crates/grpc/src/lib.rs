@@ -8,7 +8,7 @@ mod connect_ca; // roots and certificates of the mesh's authority
 mod dataplane; // features and Envoy's bootstrap parameters
 mod details; // packed messages, and statuses with details
 mod dns; // DNS for data planes
-mod field_limit; // limit on the number of fields in a request
+mod field_limit; // limit on repeated fields in a request
 mod health; // health of the server
 mod operator; // transfer of leadership
 mod options; // token and query options in a call's metadata

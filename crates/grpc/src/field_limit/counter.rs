@@ -1,5 +1,5 @@
-//! Counts the fields of gRPC messages that arrive in pieces. Malformed messages are left to the decoder.
-use super::{MESSAGE_FIELDS_MAX, schema::Schema};
+//! Counts the elements of repeated fields in gRPC messages that arrive in pieces. Malformed messages are left to the decoder.
+use super::{MESSAGE_ELEMENTS_MAX, schema::Schema};
 
 /// Length of a message's prefix: a compression flag and the message's length.
 const PREFIX_BYTES: u32 = 5;
@@ -30,18 +30,18 @@ pub(super) struct FieldCounter {
     next: Varint,
     /// The incomplete varint or prefix, and the number of its bytes so far.
     partial: (u64, u32),
-    fields: usize,
+    elements: usize,
 }
 
 impl FieldCounter {
     pub(super) fn new(schema: &'static Schema, request: &'static str) -> Self {
-        Self { schema, request, at: 0, skip_to: 0, open: Vec::new(), next: Varint::Tag, partial: (0, 0), fields: 0 }
+        Self { schema, request, at: 0, skip_to: 0, open: Vec::new(), next: Varint::Tag, partial: (0, 0), elements: 0 }
     }
 
-    /// Reads the next bytes of the stream. Returns false if a message has too many fields.
+    /// Reads the next bytes of the stream. Returns false if a message has too many elements.
     pub(super) fn admits(&mut self, piece: &[u8]) -> bool {
         let (start, end) = (self.at, self.at + piece.len() as u64);
-        while self.fields <= MESSAGE_FIELDS_MAX {
+        while self.elements <= MESSAGE_ELEMENTS_MAX {
             self.at = self.at.max(self.skip_to.min(end));
             let Some(&byte) = piece.get((self.at - start) as usize) else { return true };
             while self.open.pop_if(|(end, _)| *end <= self.at).is_some() {
@@ -61,7 +61,7 @@ impl FieldCounter {
         if self.partial.1 == PREFIX_BYTES {
             let length = std::mem::take(&mut self.partial).0 & u64::from(u32::MAX);
             self.open.push((self.at + length, self.request));
-            self.fields = 0;
+            self.elements = 0;
         }
     }
 
@@ -76,10 +76,14 @@ impl FieldCounter {
         let after = |length: u64| at.saturating_add(length).min(message_end);
         match std::mem::replace(&mut self.next, Varint::Tag) {
             Varint::Tag => {
-                self.fields += 1;
                 match value & 7 {
                     VARINT => self.next = Varint::Value,
-                    DELIMITED => self.next = Varint::Length(self.schema.type_of(message, value >> 3)),
+                    DELIMITED => {
+                        // Any other field replaces or merges into its earlier value, so it takes no further memory.
+                        let field = self.schema.field(message, value >> 3);
+                        self.elements += usize::from(field.is_some_and(|field| field.is_repeated));
+                        self.next = Varint::Length(field.and_then(|field| field.message.as_deref()));
+                    }
                     FIXED64 => self.skip_to = after(8),
                     FIXED32 => self.skip_to = after(4),
                     _ => {} // the start or end of a group, whose fields count as the message's
@@ -105,16 +109,16 @@ mod tests {
         stream.chunks(piece_bytes).all(|piece| counter.admits(piece))
     }
 
-    /// Has two fields and the conditions. The key looks like many more fields.
+    /// The key looks like more conditions.
     fn framed(conditions: usize) -> Vec<u8> {
         let status = Status { conditions: vec![Condition::default(); conditions], ..Status::default() };
-        let request = WriteStatusRequest { key: "x".repeat(1 << 18), status: Some(status), ..Default::default() };
+        let request = WriteStatusRequest { key: "\x12\0".repeat(1 << 17), status: Some(status), ..Default::default() };
         [&[0][..], &u32::try_from(request.encoded_len()).unwrap().to_be_bytes(), &request.encode_to_vec()].concat()
     }
 
     #[test]
-    fn each_message_may_have_the_limit_of_nested_fields_and_no_more() {
-        let (most, beyond) = (framed(MESSAGE_FIELDS_MAX - 2), framed(MESSAGE_FIELDS_MAX - 1));
+    fn each_message_may_have_the_limit_of_nested_elements_and_no_more() {
+        let (most, beyond) = (framed(MESSAGE_ELEMENTS_MAX), framed(MESSAGE_ELEMENTS_MAX + 1));
         for piece_bytes in [1, 7, usize::MAX] {
             assert!(admits(&most.repeat(2), piece_bytes));
             assert!(!admits(&[&most[..], &beyond].concat(), piece_bytes));
@@ -125,9 +129,8 @@ mod tests {
     fn a_malformed_message_does_not_hide_the_next() {
         for byte in 0..=u8::MAX {
             let malformed = [&[0, 0, 0, 0, 24, 0x22, byte][..], &[byte | 0x80; 12], &[byte; 10]].concat();
-            let fields = [&[0, 0, 2, 0, 2][..], &[8; 2 * MESSAGE_FIELDS_MAX + 2]].concat();
             assert!(admits(&malformed, 3));
-            assert!(byte % 32 != 2 || !admits(&[malformed, fields].concat(), 1000), "{byte}");
+            assert!(byte % 32 != 2 || !admits(&[malformed, framed(MESSAGE_ELEMENTS_MAX + 1)].concat(), 1000), "{byte}");
         }
     }
 }
