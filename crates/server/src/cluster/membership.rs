@@ -101,28 +101,54 @@ impl Membership {
 
     /// Gives up leadership before the pools are left, so that another leader removes this server.
     pub(crate) async fn leave_raft(&self) {
-        let raft = &self.parts.raft;
         self.is_leaving.store(true, Relaxed);
-        raft.set_reluctant(true);
-        let view = raft.view();
-        if view.role != Role::Leader || !self.is_removable(&view) {
-            return;
-        }
-        if let Err(transfer) = raft.transfer(None).await
-            && let Err(removal) = raft.change(Change::Remove(raft.id().to_owned())).await
-        {
-            tracing::warn!(%transfer, %removal, "this server leaves without a successor");
+        self.parts.raft.set_reluctant(true);
+        if let Err(errors) = self.give_up_leadership().await {
+            tracing::warn!(errors, "this server leaves and has no successor yet");
         }
     }
 
-    /// Waits until the leader has removed this server, after the pools were left.
+    /// Transfers leadership if this server has it, or else removes this server.
+    async fn give_up_leadership(&self) -> Result<(), String> {
+        let (raft, view) = (&self.parts.raft, self.parts.raft.view());
+        if view.role == Role::Leader
+            && self.is_removable(&view)
+            && let Err(transfer) = raft.transfer(None).await
+            && let Err(removal) = raft.change(Change::Remove(raft.id().to_owned())).await
+        {
+            return Err(format!("transfer: {transfer}; removal: {removal}"));
+        }
+        Ok(())
+    }
+
+    /// Waits until this server is removed, after the pools were left.
+    ///
+    /// Nobody else removes a leader, and a server that leaves can still win an election. It then gives up leadership again: if it
+    /// stopped as a voter, the other server of a cluster of two would be without a quorum for good.
     pub(crate) async fn removed(&self) {
-        let mut views = self.parts.raft.watch();
-        if timeout(REMOVAL_TIMEOUT, views.wait_for(|view| !self.is_removable(view))).await.is_err() {
+        let removal = async {
+            while !self.may_stop() {
+                if let Err(errors) = self.give_up_leadership().await {
+                    tracing::debug!(errors, "this server still leads");
+                }
+                sleep(LOOK_PAUSE).await;
+            }
+        };
+        if timeout(REMOVAL_TIMEOUT, removal).await.is_err() {
             tracing::warn!(
                 "this server has left, but did not see its removal; check `proconsul operator raft list-peers`"
             );
         }
+    }
+
+    /// True if the others do not need this server's vote. They may need it while its removal is only in its own log, as after it has
+    /// appended the removal and lost leadership. A Consul leader does not tell a removed server that the removal is committed.
+    fn may_stop(&self) -> bool {
+        let (raft, view) = (&self.parts.raft, self.parts.raft.view());
+        if view.configuration.server(raft.id()).is_some() {
+            return !self.is_removable(&view);
+        }
+        raft.progress().committed >= view.configuration_index || view.leader.is_some_and(|it| it.id != raft.id())
     }
 
     /// True if this server is in the configuration, and another one votes.

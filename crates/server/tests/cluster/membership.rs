@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::{
     mixed::pool,
     port::{single, until},
-    support::{Cluster, Setup, call},
+    support::{Cluster, Setup, call, set},
 };
 
 /// Waits until the leader lists these nodes, in any order. Non-voters stand in brackets.
@@ -51,6 +51,19 @@ async fn a_new_server_gets_a_vote_unless_it_is_a_read_replica_and_a_leader_that_
         () = async { cluster.server(0).leave().await; std::future::pending().await } => {}
         () = until_peers(cluster.server(2), "[s1] s2") => {}
     }
+}
+
+#[tokio::test]
+async fn a_server_that_becomes_the_leader_while_it_leaves_is_removed() {
+    let mut cluster = Cluster::start(2, |_| {}).await;
+    let stays = cluster.leader().await;
+    let leaves = 1 - stays;
+    let transfer = cluster.raft(stays).transfer(Some(cluster.raft(leaves).id()));
+    // The transfer fails only if the leaving server was removed first, or an election came between.
+    let ((), _transferred) = tokio::join!(cluster.server(leaves).leave(), transfer);
+    cluster.stop(leaves).await;
+    until_peers(cluster.server(stays), &format!("s{stays}")).await;
+    set(cluster.server(stays), "k", "v").await;
 }
 
 #[tokio::test]
