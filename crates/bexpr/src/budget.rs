@@ -9,6 +9,9 @@ use crate::limits::EVALUATION_STEPS_MAX;
 /// Bytes that are scanned, compared or copied in one step.
 const BYTES_PER_STEP: usize = 4;
 
+/// Steps that a server counts as one unit of a call's work.
+const STEPS_PER_UNIT: u64 = 16;
+
 /// One evaluation of filters over any number of items: its budget of steps, and the buffers of its searches.
 ///
 /// The count depends only on the filters and the items, so the same request on the same data has the same outcome everywhere.
@@ -52,7 +55,9 @@ impl Evaluation {
 
     /// Counts steps. The next [`spend`](Self::spend) checks the limit.
     pub(crate) fn count(&mut self, steps: usize) {
-        self.steps = self.steps.saturating_add(steps as u64);
+        let before = self.steps;
+        self.steps = before.saturating_add(steps as u64);
+        proconsul_budget::spend((self.steps / STEPS_PER_UNIT - before / STEPS_PER_UNIT) as usize);
     }
 
     /// Counts one pass over so many bytes.

@@ -12,6 +12,7 @@ use std::{
 
 use futures_util::stream::{FuturesUnordered, Stream};
 use parking_lot::Mutex;
+use proconsul_budget::Account;
 
 type Call = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -30,6 +31,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for NewCall
 pub(crate) struct Calls {
     new: NewCalls,
     waiting: FuturesUnordered<CatchPanic>,
+    account: Account,
 }
 
 impl Calls {
@@ -40,6 +42,12 @@ impl Calls {
 
     /// Polls every call that can go on, new ones included. An answer wakes HTTP/2 to send it.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) {
+        let serving = self.account.begin_turn();
+        self.poll_all(cx);
+        self.account = serving.end();
+    }
+
+    fn poll_all(&mut self, cx: &mut Context<'_>) {
         // Calls that the client has cancelled end before new ones begin: a subscription may depend on there being no other.
         self.poll_waiting(cx);
         loop {

@@ -11,6 +11,7 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use http_body::{Frame, SizeHint};
+use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool};
 use tonic::{Status, body::Body};
 
 use crate::unfinished::{UnfinishedMessage, UnfinishedMessages};
@@ -133,6 +134,9 @@ impl http_body::Body for BufferedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
+            if self.buffer.released >= LARGE_REQUEST_BYTES {
+                std::task::ready!(poll_move_to_pool(cx));
+            }
             if let Some(bytes) = self.buffer.next() {
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
             }

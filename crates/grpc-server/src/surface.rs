@@ -12,6 +12,7 @@ use std::{
 
 use http::{Request, Response};
 use metrics::Counter;
+use proconsul_budget::Work;
 use proconsul_layers::{RequestLimits, RpcType, SlowCalls, Stack, stack};
 use proconsul_types::{CallInfo, GrpcListener, GrpcRow, metric};
 use tonic::{Status, body::Body, server::NamedService};
@@ -253,7 +254,9 @@ impl Service<GrpcCall> for Dispatch {
     fn call(&mut self, call: GrpcCall) -> Dispatched {
         let GrpcCall { info, row, request, handler } = call;
         Box::pin(async move {
-            let response = match handler.call(request).await {
+            // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
+            // large message, or before a scan.
+            let response = match Work::write(info.method_index, 0).complete(handler.call(request)).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             };

@@ -4,6 +4,7 @@
 //! Source: Consul 1.21, blocking queries over gRPC (peerings are read so).
 use std::sync::Arc;
 
+use proconsul_budget::{TURN, move_to_pool, within};
 use proconsul_services::{Context, ReadWaiters};
 use proconsul_state::{Snapshot, WatchSet};
 use proconsul_structs::GoDuration;
@@ -40,9 +41,14 @@ pub(crate) async fn try_read<T>(
 ) -> Result<Response<T>, Status> {
     context.lot.count_query();
     if asked.min_query_index == 0 {
-        let found = look(&context.store.snapshot(), &mut WatchSet::off())?;
-        return Ok(with_facts(context, found));
+        if let Some(found) = within(TURN, || look(&context.store.snapshot(), &mut WatchSet::off())) {
+            return Ok(with_facts(context, found?));
+        }
+        move_to_pool().await;
+        return Ok(with_facts(context, look(&context.store.snapshot(), &mut WatchSet::off())?));
     }
+    // Beside its wait, the change of threads costs a blocking query little.
+    move_to_pool().await;
     let until = Instant::now() + context.lot.times().wait_for(asked.max_query_time);
     let _waiting = context.lot.count_waiting();
     let (mut past, mut was_missing) = (asked.min_query_index, false);

@@ -8,6 +8,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use proconsul_budget::{TURN, move_to_pool, within};
 use proconsul_dns::{
     Catalog, LookupError, Moment, NodeLookup, QueryLookup, ServiceLookup, Settings, Transport, respond,
 };
@@ -78,7 +79,13 @@ impl Dns {
         let mut catalog =
             CatalogView { reads, queries: Deferred::new(), services: Deferred::new(), nodes: Deferred::new() };
         let (now, calls) = (now(), &self.services.calls);
-        let mut answer = respond(&self.settings, &catalog, transport, query, now);
+        let mut answer = match within(TURN, || respond(&self.settings, &catalog, transport, query, now)) {
+            Some(answer) => answer,
+            None => {
+                move_to_pool().await;
+                respond(&self.settings, &catalog, transport, query, now)
+            }
+        };
         for _ in 0..DEFERRED_MAX {
             if let Some(lookup) = catalog.queries.lacking.take() {
                 let execution = self.execute(client, &lookup).await;

@@ -336,7 +336,10 @@ impl<'a> Items<'a> {
         if let Some((_, count)) = &mut self.deferred_header {
             *count += 1;
         }
-        value.serialize(Encoder { out: self.out })
+        let start = self.out.len();
+        value.serialize(Encoder { out: self.out })?;
+        proconsul_budget::spend_on_bytes(self.out.len() - start);
+        Ok(())
     }
 
     fn finish(self) -> Result<()> {

@@ -8,6 +8,7 @@ mod connection; // shared handle of a connection: wake, answer, stop, describe
 mod describe; // description of a connection: its streams and pending calls
 mod go_away; // go-away of a session, and the wait until its peer knows
 mod large_answers; // limits large answers, so that small calls are not delayed
+mod late_encoding; // encodes a long reply on the pool
 mod lingering_close; // lingering close: the peer can read all that was written to it
 mod output; // bytes that the peer has not taken yet
 mod reset; // reports of streams reset for the memory that they hold

@@ -180,3 +180,14 @@ async fn requests_that_are_never_finished_are_refused_the_stillest_first() {
     streams[0].read_to_end(&mut answer).await.expect("an answer and the end");
     assert!(String::from_utf8_lossy(&answer).contains("given up unfinished"), "{answer:?}");
 }
+
+#[tokio::test]
+async fn calls_that_use_up_turns_and_replies_from_the_pool_all_arrive() {
+    let rig = rig();
+    let client = async || Client::new(rig.control.open().await.expect("a stream"));
+    let spend = async |_| client().await.call::<u64>("Test.Spend", &()).await.expect("a reply");
+    let list = async { client().await.call::<Vec<u64>>("Test.List", &200_000).await.expect("a reply") };
+    let (mut turns, list) = tokio::join!(futures_util::future::join_all((0..100).map(spend)), list);
+    turns.sort_unstable();
+    assert!(turns.into_iter().eq(0..100) && list.into_iter().eq(0..200_000));
+}

@@ -237,3 +237,33 @@ async fn a_header_larger_than_its_bound_is_refused_however_it_comes() {
         assert!(got.is_empty(), "no answer to what is no header");
     }
 }
+
+#[tokio::test]
+async fn a_long_reply_is_encoded_on_the_pool_and_overtaken_by_nothing() {
+    let (server, _) = server(Limits::default());
+    let (mut here, there) = duplex(64 * 1024);
+    tokio::spawn(server.single(there, connection()));
+    let length = proconsul_msgpack::to_vec(&600_000).expect("a number");
+    here.write_all(&[request(1, "Test.List", &length), request(2, "Test.Echo", b"\xa1a")].concat())
+        .await
+        .expect("written");
+    here.shutdown().await.expect("half-closed");
+    let mut got = Vec::new();
+    here.read_to_end(&mut got).await.expect("both answers");
+    let list = proconsul_msgpack::to_vec(&Vec::from_iter(0..600_000_u64)).expect("a list");
+    let first = b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xa9Test.List";
+    let second = b"\x83\xa5Error\xa0\xa3Seq\x02\xadServiceMethod\xa9Test.Echo\xa1a";
+    assert!(got == [first, &list[..], second].concat());
+}
+
+#[tokio::test]
+async fn a_connection_yields_between_calls_that_use_up_its_turn() {
+    let (server, bench) = server(Limits::default());
+    let (mut here, there) = duplex(64 * 1024);
+    here.write_all(&request(1, "Test.Spend", b"\xc0").repeat(3)).await.expect("written");
+    let mut serving = server.single(there, connection());
+    for turn in 1..=3 {
+        assert!(futures_util::poll!(&mut serving).is_pending());
+        assert_eq!(bench.turns.load(std::sync::atomic::Ordering::SeqCst), turn);
+    }
+}

@@ -7,6 +7,7 @@
 //!
 //! [`Context::check_destination`]: proconsul_services::Context::check_destination
 mod addressed; // datacenter and token of any request
+mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
 mod grpc; // gRPC calls for other datacenters
 mod servers; // other servers, by the router
@@ -241,6 +242,13 @@ impl<'b> Service<Call<'b>> for Forward {
     }
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
+        self.call_within_budget(call)
+    }
+}
+
+impl Forward {
+    /// Answers a call here, or forwards it.
+    fn here_or_elsewhere(&mut self, call: Call<'_>) -> HandlerFuture {
         let answer = self.dispatch.call(call);
         let (fault, forwarder) = match (&answer, &self.forwarder) {
             (HandlerFuture::Ready(Some(Err(fault))), Some(forwarder)) => (fault, forwarder),

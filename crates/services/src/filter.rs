@@ -9,6 +9,9 @@ use proconsul_netrpc::Fault;
 use proconsul_structs::{HasQueryOptions, List, Method, filter::Consul};
 use proconsul_types::WireText;
 
+/// Work of parsing and compiling one byte of an expression. It is announced beforehand, so that a long one is parsed on the pool.
+const UNITS_PER_PARSED_BYTE: usize = 32;
+
 /// Filter expression of a query, over rows of `T`. It lives for one evaluation of the query, whose rows share one budget of
 /// steps. A parked query holds only the text.
 pub(crate) struct RowFilter<T>(Option<(Filter<T, Consul>, RefCell<Evaluation>)>);
@@ -19,6 +22,7 @@ impl<T: Selectable<Consul>> RowFilter<T> {
     /// # Errors
     /// The expression is invalid, or a selector, an operator or a value in it. The text is Consul's.
     pub(crate) fn new(expression: &GoStr) -> Result<Self, Fault> {
+        proconsul_budget::spend(expression.len() * UNITS_PER_PARSED_BYTE);
         Filter::for_query(expression.as_bytes())
             .map(|filter| Self(filter.map(|filter| (filter, RefCell::default()))))
             .map_err(|error| WireText::bad_filter(&error.to_string()).into())

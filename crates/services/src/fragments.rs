@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use proconsul_msgpack::{EncodeError, Verbatim, encode_into};
 use proconsul_netrpc::Encode;
 use proconsul_structs::{
@@ -27,6 +27,9 @@ use serde::Serialize;
 pub const FRAGMENTS_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Longest encoding that is cached, in bytes.
 pub const FRAGMENT_BYTES_MAX: usize = 64 * 1024;
+
+/// Elements that are looked up before the cache is unlocked, so that a short list does not wait for a long one.
+const ELEMENTS_PER_LOCK: usize = 64;
 
 /// List element that consists only of the store's records.
 pub(crate) trait Fragment: Serialize + Clone + Send + 'static {
@@ -115,12 +118,16 @@ impl<T: Fragment> Fragments<T> {
     /// Encodes the elements, from the cache where possible.
     fn list(&self, elements: &List<T>) -> Result<List<Verbatim>, EncodeError> {
         let Some(elements) = elements else { return Ok(None) };
-        let mut kept = self.0.lock();
-        elements
-            .iter()
-            .map(|element| kept.encoded(element).map(Verbatim::from_encoding))
-            .collect::<Result<_, _>>()
-            .map(Some)
+        let mut list = Vec::with_capacity(elements.len());
+        for chunk in elements.chunks(ELEMENTS_PER_LOCK) {
+            let mut kept = self.0.lock();
+            for element in chunk {
+                proconsul_budget::spend(1);
+                list.push(Verbatim::from_encoding(kept.encoded(element)?));
+            }
+            MutexGuard::unlock_fair(kept);
+        }
+        Ok(Some(list))
     }
 }
 

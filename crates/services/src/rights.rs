@@ -252,6 +252,7 @@ impl Rights {
 
     /// True if the caller has this access.
     pub fn allows(&self, access: Access<'_>) -> bool {
+        proconsul_budget::spend(1);
         self.0.as_ref().is_none_or(|authorizer| authorizer.allows(access))
     }
 

@@ -31,6 +31,7 @@ where
     Finish: Fn(Outcome) -> Result<M::Reply, Fault> + Clone + Send + Sync + 'static,
 {
     fn handle(&self, call: Call<'_>) -> HandlerFuture {
+        self.context.log.guarded().inspect(|log| log.wait_for_turn());
         let prepared = decode_request::<M>(call.body)
             .and_then(|request| self.context.check_destination(&request).map(|()| request))
             .and_then(|request| self.context.authorizers.of(request.token()).map(|rights| (request, rights)))

@@ -274,6 +274,8 @@ metrics! {
         "connections that were refused or ended, by reason";
     RPC_CONSISTENT_READ = "rpc.consistentRead", Histogram, Milliseconds, [],
         "time to confirm leadership for a consistent read";
+    RPC_COSTLY_CALLS = "rpc.costly_calls", Counter, Count, ["method"],
+        "net/rpc calls that were started on the pool for costly calls";
     RPC_CROSS_DC = "rpc.cross-dc", Counter, Count, ["datacenter"],
         "calls passed on to another datacenter, one per attempt";
     RPC_QUERIES_BLOCKING = "rpc.queries_blocking", Gauge, Count, [],

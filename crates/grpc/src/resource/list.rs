@@ -35,6 +35,8 @@ impl Resources {
         kind.may_list(&rights)?;
         validate::fill_in(kind.scope, &mut tenancy);
 
+        // The scan and the copies of its results grow with the state store.
+        proconsul_budget::move_to_pool().await;
         let query = pbstorage::ListRequest { r#type: Some(r#type), tenancy: Some(tenancy), name_prefix };
         let found = self.backend.list(Consistency::requested(&metadata), query).await;
         let mut resources = Vec::new();

@@ -27,6 +27,8 @@ impl Resources {
         validate::fill_in(kind.scope, tenancy);
         kind.may_list(&rights)?;
 
+        // The copies of the results grow with the state store.
+        proconsul_budget::move_to_pool().await;
         let mut resources = Vec::new();
         for child in self.backend.list_by_owner(&owner) {
             let of = child.id.as_ref().and_then(|id| id.r#type.as_ref());

@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proconsul_budget::connection_turn_is_over;
 use proconsul_msgpack::GoStr;
 use proconsul_yamux::{Event, Session, Side, StreamKey, StreamState};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -59,8 +60,10 @@ pub struct SessionServer<IO, S, F> {
     timer: Timer,
     /// Bytes held by all streams together.
     held: usize,
-    /// Streams whose requests wait until the peer reads its answers.
-    put_off: Vec<StreamKey>,
+    /// Streams whose requests wait until the peer reads its answers, or for the next turn, in order of arrival.
+    put_off: VecDeque<StreamKey>,
+    /// Costly reads do not start, because too many answers are unread.
+    holds_reads: bool,
     /// Streams whose next answer may be large, in order of arrival. They wait for room, or for the next turn.
     postponed: VecDeque<StreamKey>,
     /// The newest entry of `postponed` was served last, so the oldest is next.
@@ -111,7 +114,8 @@ impl<S> Server<S> {
             unsent: Unsent::default(),
             timer: Timer::default(),
             held: 0,
-            put_off: Vec::new(),
+            put_off: VecDeque::new(),
+            holds_reads: false,
             postponed: VecDeque::new(),
             served_newest: false,
             postponed_until: Instant::now(),
@@ -174,7 +178,9 @@ where
         this.turn.connection.listen(cx);
         let mut buffers = Buffers::borrow();
         this.session.swap_output(&mut buffers.output);
+        let serving = this.turn.account.begin_turn();
         let polled = this.take_turn(&mut buffers.input, cx);
+        this.turn.account = serving.end();
         this.session.swap_output(&mut buffers.output);
         buffers.give_back();
         polled
@@ -210,7 +216,8 @@ where
             if self.closing || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
                 break;
             }
-            if read == READS_PER_TURN {
+            // Every turn reads once, so that pings and window updates arrive while many calls wait.
+            if read == READS_PER_TURN || (read > 0 && connection_turn_is_over()) {
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -230,6 +237,7 @@ where
             }
         }
         self.serve_postponed(now, cx);
+        self.make_room_for_held_reads(now);
         self.flush(now, cx)?;
         if (self.closing || self.is_drained()) && self.unsent.len() == 0 {
             // Pending calls are dropped: their answers could not be sent any more.
@@ -397,10 +405,10 @@ where
             entry.last_data_ms = self.millis(now);
         }
         // Requests that wait for the stream's own window are served when that opens.
-        if after == After::PutOff && self.is_behind() && !entry.put_off {
+        if after == After::PutOff && (self.is_behind() || connection_turn_is_over()) && !entry.put_off {
             entry.put_off = true;
             self.forget_closed_streams();
-            self.put_off.push(key);
+            self.put_off.push_back(key);
         }
         if let Some(since) = entry.stream.since()
             && !entry.in_slow
@@ -429,6 +437,7 @@ where
             self.reset(key);
         }
         self.reset_unread(now);
+        self.hold_reads_while_full();
     }
 
     /// Removes entries of closed streams from the lists, once a list has twice as many entries as there are streams. So the lists
@@ -471,8 +480,10 @@ where
 
     /// Serves the streams that were put off, as far as the peer reads the answers.
     fn serve_put_off(&mut self, now: Instant, cx: &mut Context<'_>) {
-        while !self.put_off.is_empty() && !self.is_behind() {
-            let key = self.put_off.swap_remove(0);
+        while !self.is_behind()
+            && !connection_turn_is_over()
+            && let Some(key) = self.put_off.pop_front()
+        {
             if let Some(entry) = self.session.get_mut(key) {
                 entry.put_off = false;
                 self.serve(key, &[], now, cx);

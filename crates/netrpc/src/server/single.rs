@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proconsul_budget::connection_turn_is_over;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
@@ -33,6 +34,8 @@ pub struct SingleServer<IO, S, F> {
     turn: Turn<S, F, ()>,
     stream: Stream,
     unsent: Unsent,
+    /// Rest of a long encoded reply. It is copied to the output piece by piece, as the peer reads.
+    long_reply: Bytes,
     timer: Timer,
     /// The peer will send no more.
     ended: bool,
@@ -52,6 +55,7 @@ impl<S> Server<S> {
             turn: Turn::new(self.clone(), connection),
             stream: Stream::default(),
             unsent: Unsent::default(),
+            long_reply: Bytes::new(),
             timer: Timer::default(),
             ended: false,
             lingering_close: LingeringClose::default(),
@@ -64,6 +68,8 @@ struct Output<'o> {
     bytes: &'o mut Vec<u8>,
     /// Bytes left unwritten by earlier turns.
     unsent: usize,
+    /// See [`SingleServer::long_reply`]. It follows `bytes`.
+    long_reply: &'o mut Bytes,
 }
 
 impl AnswerSink for Output<'_> {
@@ -74,11 +80,11 @@ impl AnswerSink for Output<'_> {
     }
 
     fn takes_more(&self, (): ()) -> bool {
-        self.unsent + self.bytes.len() < OUTPUT_BYTES_STOP_SERVING
+        self.long_reply.is_empty() && self.unsent + self.bytes.len() < OUTPUT_BYTES_STOP_SERVING
     }
 
     fn waiting(&self) -> usize {
-        self.unsent + self.bytes.len()
+        self.unsent + self.bytes.len() + self.long_reply.len()
     }
 
     /// Always true: a large answer delays no other stream.
@@ -87,12 +93,20 @@ impl AnswerSink for Output<'_> {
     }
 
     fn send(&mut self, (): (), write: impl FnOnce(&mut Vec<u8>)) {
+        // No call starts while a long reply is left, but nothing may ever overtake it.
+        if !self.long_reply.is_empty() {
+            self.bytes.extend_from_slice(&std::mem::take(self.long_reply));
+        }
         write(self.bytes);
     }
 
     fn send_shared(&mut self, (): (), write: impl FnOnce(&mut Vec<u8>), shared: Bytes) {
-        write(self.bytes);
-        self.bytes.extend_from_slice(&shared);
+        self.send((), write);
+        if shared.len() > OUTPUT_BYTES_STOP_SERVING {
+            *self.long_reply = shared;
+        } else {
+            self.bytes.extend_from_slice(&shared);
+        }
     }
 }
 
@@ -108,7 +122,9 @@ where
         let this = &mut *self;
         this.turn.connection.listen(cx);
         let mut buffers = Buffers::borrow();
+        let serving = this.turn.account.begin_turn();
         let polled = this.take_turn(&mut buffers, cx);
+        this.turn.account = serving.end();
         buffers.give_back();
         polled
     }
@@ -136,16 +152,32 @@ where
         self.take_answers(&mut buffers.output, now, cx);
         for read in 0.. {
             self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
+            if !self.long_reply.is_empty() {
+                if self.unsent.len() > 0 {
+                    break;
+                } else if read == READS_PER_TURN {
+                    cx.waker().wake_by_ref();
+                    break;
+                }
+                let piece = self.long_reply.split_to(self.long_reply.len().min(OUTPUT_BYTES_STOP_SERVING));
+                buffers.output.extend_from_slice(&piece);
+                if self.long_reply.is_empty() {
+                    // An empty rest would still hold the whole allocation.
+                    self.long_reply = Bytes::new();
+                }
+                continue;
+            }
             let put_off = self.stream.is_put_off();
             let may_go_on = if put_off { self.unsent.len() < OUTPUT_BYTES_STOP_SERVING } else { self.may_read() };
             if self.stream.is_closed() || !may_go_on {
                 break;
             }
-            if read == READS_PER_TURN {
+            if read == READS_PER_TURN || connection_turn_is_over() {
                 cx.waker().wake_by_ref();
                 break;
             }
-            let mut sink = Output { bytes: &mut buffers.output, unsent: self.unsent.len() };
+            let mut sink =
+                Output { bytes: &mut buffers.output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
             if put_off {
                 self.stream.serve(&mut self.turn, &mut sink, (), &[], now, cx);
                 continue;
@@ -166,7 +198,7 @@ where
         if self.turn.connection.stopping() == Stop::Drain && idle {
             self.stream.close();
         }
-        if self.stream.is_closed() && self.unsent.len() == 0 {
+        if self.stream.is_closed() && self.unsent.len() + self.long_reply.len() == 0 {
             if self.ended {
                 // The peer has closed its side, so no lingering close is needed.
                 return Pin::new(&mut self.io).poll_shutdown(cx).map_err(End::Io);
@@ -202,7 +234,7 @@ where
             calls: self.turn.served,
             errors: self.turn.errors,
             held_bytes: self.stream.held(),
-            unsent_bytes: self.unsent.len(),
+            unsent_bytes: self.unsent.len() + self.long_reply.len(),
             streams_total: 1,
             streams: vec![self.stream.describe(None, &self.turn.calls, start, now)],
         }
@@ -210,7 +242,7 @@ where
 
     /// Writes the answers that came since the last turn.
     fn take_answers(&mut self, output: &mut Vec<u8>, now: Instant, cx: &mut Context<'_>) {
-        let mut sink = Output { bytes: output, unsent: self.unsent.len() };
+        let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
         let mut any = false;
         for (number, answer) in self.turn.connection.take_answers() {
             if let Some(to) = self.turn.calls.answered(number, answer.is_ok()) {

@@ -8,16 +8,21 @@ use std::{
 };
 
 use bytes::Bytes;
+use proconsul_budget::{Account, LARGE_REQUEST_BYTES, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
-use proconsul_types::{CallInfo, RequestSeq};
+use proconsul_types::{CallInfo, MethodRow, RequestSeq};
 
 use super::{
     Connection, RpcService, Server,
     calls::{Calls, To, millis_since},
-    large_answers::LargeAnswers,
+    large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
+    late_encoding::LateEncoding,
     spans,
 };
 use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, write_error, write_response_header};
+
+/// Longest incomplete body that is checked for errors.
+const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
 
 /// Output of a connection, with or without yamux.
 pub(super) trait AnswerSink {
@@ -48,7 +53,7 @@ pub(super) trait AnswerSink {
 pub(super) enum After {
     /// More bytes are needed.
     Wait,
-    /// More calls are there, and wait until the peer reads what was written to it.
+    /// More calls are there, and wait until the peer reads what was written to it, or for the next turn.
     PutOff,
     /// The next call may have a large answer, and there is no room for one, or this turn's share is used up.
     Postponed,
@@ -64,6 +69,7 @@ pub(super) struct Turn<S, F, K> {
     pub(super) connection: Arc<Connection>,
     pub(super) calls: Calls<K, F>,
     pub(super) large_answers: LargeAnswers,
+    pub(super) account: Account,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
     pub(super) errors: u64,
@@ -89,6 +95,7 @@ where
             connection,
             calls: Calls::default(),
             large_answers: LargeAnswers::default(),
+            account: Account::default(),
             served: 0,
             errors: 0,
             refused: false,
@@ -109,7 +116,7 @@ where
     ) -> After {
         loop {
             // A short request may have a long answer, so the output is checked before each call of a read.
-            if *at < data.len() && !sink.takes_more(stream) {
+            if *at < data.len() && (!sink.takes_more(stream) || connection_turn_is_over()) {
                 return After::PutOff;
             }
             match intake.next(data, at, self.server.registry.methods()) {
@@ -182,7 +189,7 @@ where
         };
         match Pin::new(&mut future).poll(cx) {
             Poll::Ready(Err(fault)) if fault.then == Then::ReadOn => Answered::ReadOn,
-            Poll::Ready(Ok(Answer::Now(reply))) => self.reply(sink, to, reply),
+            Poll::Ready(Ok(Answer::Now(reply))) => self.reply(sink, to, reply, |turn| turn.received_ms(received)),
             Poll::Ready(Ok(Answer::Later(park))) => self.park(to, self.received_ms(received), park),
             Poll::Ready(Err(fault)) => self.fault(sink, to, &fault),
             Poll::Pending => {
@@ -202,7 +209,7 @@ where
     ) -> Answered {
         let _spans = spans::enter(sink, &to);
         match result {
-            Ok(Answer::Now(reply)) => self.reply(sink, to, reply),
+            Ok(Answer::Now(reply)) => self.late_reply(sink, to, reply, received_ms),
             Ok(Answer::Later(park)) => self.park(to, received_ms, park),
             Err(fault) => self.fault(sink, to, &fault),
         }
@@ -227,29 +234,73 @@ where
     ) -> Answered {
         let _spans = spans::enter(sink, &to);
         match answer {
-            Ok(body) => self.reply(sink, to, Reply::Encoded(body)),
+            Ok(body) => self.late_reply(sink, to, Reply::Encoded(body), 0),
             Err(fault) => self.fault(sink, to, &fault),
         }
     }
 
-    fn reply<L: AnswerSink<Stream = K>>(&mut self, sink: &mut L, to: To<K>, reply: Reply) -> Answered {
-        tracing::trace!("answered");
+    /// Writes the reply to a call of an earlier turn, and notes if its method gives large answers.
+    fn late_reply<L: AnswerSink<Stream = K>>(
+        &mut self,
+        sink: &mut L,
+        to: To<K>,
+        reply: Reply,
+        received_ms: u32,
+    ) -> Answered {
+        let waiting = sink.waiting();
+        let answered = self.reply(sink, to, reply, |_| received_ms);
+        let bytes = sink.waiting().saturating_sub(waiting);
+        if bytes > LARGE_ANSWER_BYTES {
+            self.large_answers.answered(self.index_of(to.method), bytes);
+        }
+        answered
+    }
+
+    /// Returns the position of a row in the method table.
+    #[cold]
+    fn index_of(&self, method: &MethodRow) -> u16 {
+        self.server.registry.methods().find(method.name.as_bytes()).unwrap_or(u16::MAX)
+    }
+
+    /// Writes a reply. If encoding it takes more than a turn, the call is parked until the pool has encoded it.
+    fn reply<L: AnswerSink<Stream = K>>(
+        &mut self,
+        sink: &mut L,
+        to: To<K>,
+        reply: Reply,
+        received_ms: impl FnOnce(&Self) -> u32,
+    ) -> Answered {
         let (seq, name) = (to.seq, to.method.name.as_bytes());
         match reply {
             Reply::Encoded(body) => {
                 sink.send_shared(to.stream, |out| write_response_header(out, b"", seq, name), body);
             }
-            Reply::Value(value) => sink.send(to.stream, |out| {
-                let start = out.len();
-                write_response_header(out, b"", seq, name);
-                if let Err(error) = value.encode(out) {
-                    self.errors += 1;
-                    out.truncate(start);
-                    tracing::error!(method = to.method.name, %error, "a reply cannot be encoded");
-                    write_error(out, Fault::unencodable(&error).text.as_bytes(), seq, name);
+            Reply::Value(value) => {
+                let mut is_interrupted = false;
+                sink.send(to.stream, |out| {
+                    let start = out.len();
+                    write_response_header(out, b"", seq, name);
+                    match within(TURN, || value.encode(out)) {
+                        Some(Ok(())) => {}
+                        Some(Err(error)) => {
+                            self.errors += 1;
+                            out.truncate(start);
+                            tracing::error!(method = to.method.name, %error, "a reply cannot be encoded");
+                            write_error(out, Fault::unencodable(&error).text.as_bytes(), seq, name);
+                        }
+                        None => {
+                            out.truncate(start);
+                            is_interrupted = true;
+                        }
+                    }
+                });
+                if is_interrupted {
+                    let work = Work::read(self.index_of(to.method), 0).used_up_its_turn();
+                    return self.park(to, received_ms(self), Box::new(LateEncoding { work, value }));
                 }
-            }),
+            }
         }
+        tracing::trace!("answered");
         Answered::Open
     }
 
@@ -275,7 +326,10 @@ where
         intake: &mut Intake,
         partial: &[u8],
     ) -> After {
-        let Some(method) = intake.method_in_body() else { return After::Wait };
+        // A long beginning is too costly to decode in a turn. Its errors are reported once the body is complete.
+        let Some(method) = intake.method_in_body().filter(|_| partial.len() <= PROBED_BYTES_MAX) else {
+            return After::Wait;
+        };
         match self.server.registry.probe(method, partial) {
             Err(error) if !error.is_incomplete() && !matches!(error, DecodeError::Trailing(_)) => {
                 let text = GoStr::from(error.wire_text().as_ref());
@@ -298,9 +352,9 @@ where
             intake.closed();
             return After::Close;
         };
-        let text = match self.server.registry.probe(method, partial) {
-            Err(error) => GoStr::from(error.wire_text().as_ref()),
-            Ok(()) => GoStr::from("unexpected EOF"),
+        let text = match (partial.len() <= PROBED_BYTES_MAX).then(|| self.server.registry.probe(method, partial)) {
+            Some(Err(error)) => GoStr::from(error.wire_text().as_ref()),
+            Some(Ok(())) | None => GoStr::from("unexpected EOF"),
         };
         self.give_up(sink, stream, intake, text)
     }

@@ -18,13 +18,15 @@ use proconsul_netrpc::{
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use tokio::sync::Notify;
 
-pub(crate) static METHODS: [MethodRow; 6] = [
+pub(crate) static METHODS: [MethodRow; 8] = [
     MethodRow::bare("Test.Echo"),
     MethodRow::bare("Test.Wait"),
     MethodRow::bare("Test.Park"),
     MethodRow::bare("Test.Fail"),
     MethodRow::bare("Test.Big"),
     MethodRow::bare("Test.Unserved"),
+    MethodRow::bare("Test.List"),
+    MethodRow::bare("Test.Spend"),
 ];
 
 /// State of the methods, observed and controlled by the test.
@@ -36,6 +38,8 @@ pub(crate) struct Bench {
     pub(crate) waiting: Arc<AtomicUsize>,
     /// `Test.Park` calls that wait for their answer, by number.
     pub(crate) parked: Mutex<HashMap<usize, ReplyTo>>,
+    /// `Test.Spend` calls so far. Each uses up its connection's turn.
+    pub(crate) turns: AtomicUsize,
     next: AtomicUsize,
     big: AtomicUsize,
 }
@@ -131,6 +135,18 @@ pub(crate) fn server(limits: Limits) -> (Server<Dispatch>, Arc<Bench>) {
         answering(move |_: &CallInfo, size: u64, _: &[u8]| {
             here.big.fetch_add(1, SeqCst);
             Ok(Answer::Now(Reply::value("x".repeat(size as usize))))
+        }),
+    );
+    registry.insert(
+        6,
+        answering(|_: &CallInfo, length: u64, _: &[u8]| Ok(Answer::Now(Reply::value(Vec::from_iter(0..length))))),
+    );
+    let here = Arc::clone(&bench);
+    registry.insert(
+        7,
+        answering(move |_: &CallInfo, (): (), _: &[u8]| {
+            proconsul_budget::spend(proconsul_budget::CONNECTION_TURN_UNITS as usize);
+            Ok(Answer::Now(Reply::value(here.turns.fetch_add(1, SeqCst))))
         }),
     );
     let service = registry.into_service();

@@ -203,3 +203,29 @@ async fn a_write_that_may_have_been_applied_is_not_made_again() {
     assert!(server.call::<methods::kvs::Get>(&read(false)).await.is_ok());
     assert_eq!(server.called().len(), 2);
 }
+
+#[tokio::test]
+async fn a_costly_read_and_a_large_write_leave_the_turn_and_are_answered_alike() {
+    let mut server = server(true, LEADER);
+    let mut large = write("dc1");
+    large.dir_ent.value = Some(vec![b'v'; 64 * 1024].into());
+    assert_eq!(server.call::<methods::kvs::Apply>(&large).await, Ok(Value::Bool(true)));
+    let mut begin = |method, method_index, body: &[u8]| {
+        let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+        let info = CallInfo { method, method_index, peer, received: std::time::Instant::now(), deadline: None };
+        server.forward.call(Call { info, body })
+    };
+    let (get, apply) = (to_vec(&read(false)).unwrap(), to_vec(&large).unwrap());
+    assert!(matches!(begin(methods::kvs::Get::ROW, methods::kvs::Get::INDEX, &get), HandlerFuture::Ready(_)));
+    assert!(matches!(begin(methods::kvs::Apply::ROW, methods::kvs::Apply::INDEX, &apply), HandlerFuture::Pending(_)));
+
+    let mut filtered = proconsul_structs::query::DcSpecificRequest::default();
+    filtered.query_options.filter = vec![r#"Node == "a""#; 500].join(" or ").into();
+    let nodes =
+        begin(methods::catalog::ListNodes::ROW, methods::catalog::ListNodes::INDEX, &to_vec(&filtered).unwrap());
+    assert!(matches!(nodes, HandlerFuture::Pending(_)));
+    assert!(matches!(nodes.await, Ok(Answer::Now(Reply::Encoded(_)))));
+    filtered.datacenter = "dc2".into();
+    server.call::<methods::catalog::ListNodes>(&filtered).await.unwrap();
+    assert_eq!(server.called(), [to("dc2", "Catalog.ListNodes")]);
+}

@@ -17,7 +17,6 @@ use proconsul_structs::{
     },
     methods::acl::{PolicyBatchRead, PolicyList, PolicyRead},
 };
-use proconsul_types::WireText;
 
 use super::{
     gate::{apply, demand_write, not_found, require},
@@ -37,7 +36,7 @@ pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -
     identify(&services.context.store.snapshot(), &mut policy)?;
     let at = services.context.store.snapshot();
     let checked = move || parsed(policy).and_then(|policy| size::check_policy(&at, &policy).map(|()| policy));
-    let policy = tokio::task::spawn_blocking(checked).await.map_err(|_| WireText::SHUTTING_DOWN)??;
+    let policy = proconsul_budget::run_on_pool(checked).await?;
     let id = policy.id.clone();
     apply(&services, upsert(vec![policy.into()]), "Failed to apply policy upsert request").await?;
     Ok(AclPolicy::by_id(&services.context.store.snapshot(), &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())

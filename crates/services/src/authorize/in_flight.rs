@@ -5,6 +5,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use proconsul_budget::{TURN, give_up_turn, repeatable};
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Entry, Peer, Store, Tables, WatchSet, query_name};
 use proconsul_types::{WireText, fold};
@@ -157,6 +158,14 @@ impl GuardedLog {
             return inner;
         }
         Arc::new(Self { inner, store: Arc::clone(store), in_flight: Arc::default() })
+    }
+
+    /// Waits for up to a turn while another entry is checked and appended, which takes long for a large entry. After that, a call
+    /// that runs in its connection's turn starts again on the pool. So call this only before a call's first effect.
+    pub(crate) fn wait_for_turn(&self) {
+        if self.in_flight.is_locked() && self.in_flight.try_lock_for(TURN).is_none() {
+            repeatable(give_up_turn);
+        }
     }
 
     /// Appends an entry if `check` accepts its writes. No other entry with writes is appended in between, and a snapshot that `check`

@@ -2,6 +2,7 @@
 //! index for check-and-set.
 use std::sync::Arc;
 
+use proconsul_budget::run_on_pool;
 use proconsul_entries::{normalize, same_content, validate};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
@@ -10,7 +11,7 @@ use proconsul_structs::{
     RpcInfo,
     config_entry::{ConfigEntry, ConfigEntryDeleteResponse, ConfigEntryKind, ConfigEntryOp, ConfigEntryRequest},
 };
-use proconsul_types::{Rejected, WireText};
+use proconsul_types::WireText;
 
 use super::{access, check_kind};
 use crate::{
@@ -45,7 +46,7 @@ pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryReque
     warn_of_missing_sni(&request.entry);
     if let Some(stored) = stored(&services, &request.entry) {
         let new = request.entry.clone();
-        if off_the_runtime(move || same_content(&stored, &new)).await? {
+        if run_on_pool(move || same_content(&stored, &new)).await {
             return Ok(true);
         }
     }
@@ -78,14 +79,8 @@ async fn admit(
         intention::demand_writable(services).await?;
     }
     let mut entry = std::mem::take(&mut request.entry);
-    request.entry =
-        off_the_runtime(move || normalize(&mut entry).and_then(|()| check(&entry)).map(|()| entry)).await??;
+    request.entry = run_on_pool(move || normalize(&mut entry).and_then(|()| check(&entry)).map(|()| entry)).await?;
     access::demand_write(&rights, &request.entry).map(|()| rights)
-}
-
-/// Runs work that takes long for a large entry or an RSA key.
-async fn off_the_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Fault> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Fault::answer(Rejected::Panicked.to_string()))
 }
 
 /// Stored entry of the same kind and name.
@@ -97,7 +92,7 @@ pub(super) fn stored(services: &Services, like: &ConfigEntry) -> Option<Arc<Conf
 async fn commit(services: &Services, rights: &Rights, request: ConfigEntryRequest) -> Result<bool, Fault> {
     let (at, entry) = (services.context.store.snapshot(), request.entry.clone());
     let is_removal = matches!(request.op, ConfigEntryOp::Delete | ConfigEntryOp::DeleteCas);
-    off_the_runtime(move || at.check_chain_limits(&entry, is_removal)).await??;
+    run_on_pool(move || at.check_chain_limits(&entry, is_removal)).await?;
     let caller = Caller { context: &services.context, rights };
     Ok(authorize::apply(caller, Entry::ConfigEntry(Box::new(request))).await? != Outcome::Bool(false))
 }

@@ -36,11 +36,13 @@ impl Overviews {
             }
             let at = context.store.snapshot();
             let index = at.catalog_index(Peer::LOCAL);
-            let mut newest = self.newest.lock();
-            if newest.0 != index {
-                *newest = (index, Arc::new(overview(&at)));
+            // The catalog is not scanned under the lock: other callers would block their threads on it.
+            let (cached_at, mut summary) = self.newest.lock().clone();
+            if cached_at != index {
+                summary = Arc::new(overview(&at));
+                *self.newest.lock() = (index, Arc::clone(&summary));
             }
-            Ok(CatalogSummary::clone(&newest.1))
+            Ok(CatalogSummary::clone(&summary))
         }
     }
 }

@@ -60,7 +60,7 @@ fn existing(context: &Context, id: &GoStr) -> Result<Arc<PreparedQuery>, Fault> 
 
 /// Checks a definition off the runtime's threads, because a regular expression may take long to compile.
 async fn check_aside(query: Arc<PreparedQuery>) -> Result<(), Fault> {
-    let verdict = tokio::task::spawn_blocking(move || check(&query)).await.map_err(|_| WireText::SHUTTING_DOWN)?;
+    let verdict = proconsul_budget::run_on_pool(move || check(&query)).await;
     verdict.map_err(|cause| Fault::answer(format!("Invalid prepared query: {cause}")))
 }
 

@@ -1,6 +1,7 @@
 //! `Txn.Apply`: transactions that may write. Every refusal of this server comes before the log.
 use std::sync::Arc;
 
+use proconsul_budget::{move_to_pool, repeatable};
 use proconsul_msgpack::DecodeError;
 use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, probe};
 use proconsul_state::{Entry, Outcome, WatchSet};
@@ -22,6 +23,9 @@ use crate::{Appended, Caller, Context, Rights, authorize, gate::decode_request};
 const RESULTS_DROPPED: &str =
     "the transaction is committed, but its results are too large to return: read the keys with a request of their own";
 
+/// Results that are filtered by ACLs in the connection's turn. More are filtered on the pool.
+const RESULTS_IN_TURN_MAX: usize = 1024;
+
 /// Checks every step, appends them as one log entry, and filters the results by the caller's rights.
 pub(super) struct ApplyHandler(pub(super) Arc<Context>);
 
@@ -38,13 +42,21 @@ impl Handler for ApplyHandler {
 impl ApplyHandler {
     fn begin(&self, call: &Call<'_>) -> Result<HandlerFuture, Fault> {
         let context = &self.0;
+        context.log.guarded().inspect(|log| log.wait_for_turn());
         let request = decode_request::<Apply>(call.body)?;
         context.check_destination(&request)?;
         let rights = context.authorizers.of(request.token())?;
         Ok(match append(Caller { context, rights: &rights }, request) {
             Err(errors) => HandlerFuture::ready(Ok(answer(refused(errors)))),
             Ok(Appended::Done(outcome)) => HandlerFuture::ready(finish(&rights, outcome?)),
-            Ok(Appended::Pending(outcome)) => HandlerFuture::pending(async move { finish(&rights, outcome.await?) }),
+            Ok(Appended::Pending(outcome)) => HandlerFuture::pending(async move {
+                let outcome = outcome.await?;
+                if matches!(&outcome, Outcome::Txn(response) if response.results.as_ref().map_or(0, Vec::len) > RESULTS_IN_TURN_MAX)
+                {
+                    move_to_pool().await;
+                }
+                finish(&rights, outcome)
+            }),
         })
     }
 }
@@ -52,10 +64,10 @@ impl ApplyHandler {
 /// Appends a transaction, or returns the errors of its steps.
 fn append(caller: Caller<'_>, mut request: TxnRequest) -> Result<Appended, Vec<TxnError>> {
     let ops = request.ops.as_deref_mut().unwrap_or_default();
-    if let Some(errors) = vet(caller, ops) {
+    if let Some(errors) = repeatable(|| vet(caller, ops)) {
         return Err(errors);
     }
-    if let Some(error) = caller.context.store.snapshot().txn_limit_error(ops) {
+    if let Some(error) = repeatable(|| caller.context.store.snapshot().txn_limit_error(ops)) {
         return Err(vec![error]);
     }
     let entry = match as_session_destroy(caller, &request) {

@@ -1,4 +1,4 @@
-//! Iteration in byte order.
+//! Iteration in byte order. Every scan of the state store passes here, so this is where a read spends its budget.
 
 use std::sync::Arc;
 
@@ -25,6 +25,7 @@ impl<'a, V> Iterator for Values<'a, V> {
     type Item = &'a V;
 
     fn next(&mut self) -> Option<&'a V> {
+        proconsul_budget::spend(1);
         loop {
             let node = self.ahead.pop()?;
             self.ahead.extend(node.children.iter().rev().map(|(_, child)| &**child));
@@ -56,6 +57,7 @@ impl<'a, V> Cursor<'a, V> {
 
     /// Advances to the next key, and returns it with its value.
     pub fn advance(&mut self) -> Option<(&[u8], &'a V)> {
+        proconsul_budget::spend(1);
         loop {
             let (node, above) = self.ahead.pop()?;
             if std::mem::take(&mut self.at_start) {

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_budget::{hold_reads, reads_are_waiting};
 use proconsul_msgpack::GoStr;
 use proconsul_yamux::StreamKey;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -67,6 +68,24 @@ where
         }
     }
 
+    /// Holds back the reads that wait for the pool while [`BACKLOG_BYTES_STOP_SERVING`] are unread: their answers would be large too.
+    pub(super) fn hold_reads_while_full(&mut self) {
+        let is_full = self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING;
+        if std::mem::replace(&mut self.holds_reads, is_full) != is_full {
+            hold_reads(is_full);
+        }
+    }
+
+    /// Resets the streams whose unread answers hold back other reads, and releases those reads once there is room.
+    pub(super) fn make_room_for_held_reads(&mut self, now: Instant) {
+        if self.holds_reads {
+            if reads_are_waiting() {
+                self.reset_unread(now);
+            }
+            self.hold_reads_while_full();
+        }
+    }
+
     /// Returns the time to serve waiting streams again; `None` when there are none, or only the peer can make room.
     pub(super) fn waiting_until(&self, now: Instant) -> Option<Instant> {
         if self.is_behind() {
@@ -76,7 +95,7 @@ where
             return Some(now);
         }
         if self.postponed.is_empty() {
-            return None;
+            return (self.holds_reads && reads_are_waiting()).then(|| now + RECHECK_INTERVAL);
         }
         // There may be room: this turn's share was used up, or the peer read its answers in the meantime.
         let has_room = self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING;

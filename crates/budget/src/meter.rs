@@ -1,0 +1,171 @@
+//! Counts the work of this thread, and interrupts work that is over its budget.
+use std::{
+    cell::Cell,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    thread,
+    time::{Duration, Instant},
+};
+
+use crate::pool;
+
+/// Time for which a call may run on the thread of its connection.
+pub const TURN: Duration = Duration::from_millis(1);
+
+/// Units between two readings of the clock. The first reading starts the clock, so work below this is never interrupted.
+const UNITS_PER_CHECK: u64 = 256;
+
+/// Units that take at least a microsecond. Work that announces a large step by its units is interrupted before that step.
+const UNITS_PER_MICROSECOND: u64 = 64;
+
+/// Parts of some work that may be interrupted, because starting again does no harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interruptible {
+    Everywhere,
+    /// Only within [`repeatable`].
+    WhereMarked,
+    Nowhere,
+}
+
+/// Limit of some work.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Limit {
+    Time(Duration),
+    /// The work runs on the pool, which knows its lane.
+    Lane,
+}
+
+/// Budget of the work that this thread does now.
+#[derive(Clone, Copy, Debug)]
+struct Scope {
+    limit: Limit,
+    interruptible: Interruptible,
+    /// Units that the thread had spent when the work began.
+    first_unit: u64,
+    /// Time of the first check.
+    began: Option<Instant>,
+    is_over: bool,
+}
+
+struct Meter {
+    spent: Cell<u64>,
+    next_check: Cell<u64>,
+    scope: Cell<Option<Scope>>,
+}
+
+thread_local! {
+    static METER: Meter = const { Meter { spent: Cell::new(0), next_check: Cell::new(u64::MAX), scope: Cell::new(None) } };
+}
+
+/// Payload of the unwinding.
+struct Interruption;
+
+/// Result of work that had a limit.
+pub(crate) enum Metered<T> {
+    InTime(T),
+    /// The work went over its limit where it could not be interrupted.
+    Late(T),
+    Interrupted,
+}
+
+#[inline]
+pub(crate) fn spend(units: u64) {
+    let is_due = METER.with(|meter| {
+        let spent = meter.spent.get().wrapping_add(units);
+        meter.spent.set(spent);
+        spent >= meter.next_check.get()
+    });
+    if is_due {
+        check();
+    }
+}
+
+/// Returns the units that this thread has spent so far. The difference of two readings measures work without a clock.
+#[inline]
+pub fn spent() -> u64 {
+    METER.with(|meter| meter.spent.get())
+}
+
+#[cold]
+fn check() {
+    let must_stop = METER.with(|meter| {
+        let Some(mut scope) = meter.scope.get() else { return false };
+        let (spent, now) = (meter.spent.get(), Instant::now());
+        let elapsed = now.saturating_duration_since(*scope.began.get_or_insert(now));
+        let used = elapsed.max(Duration::from_micros(spent.wrapping_sub(scope.first_unit) / UNITS_PER_MICROSECOND));
+        scope.is_over = match scope.limit {
+            Limit::Time(limit) => used >= limit,
+            Limit::Lane => !pool::may_continue(used),
+        };
+        meter.next_check.set(spent.saturating_add(UNITS_PER_CHECK));
+        meter.scope.set(Some(scope));
+        scope.is_over && scope.interruptible == Interruptible::Everywhere
+    });
+    // A destructor that runs while the stack unwinds may spend too. Unwinding out of it would abort the process.
+    if must_stop && cfg!(panic = "unwind") && !thread::panicking() {
+        resume_unwind(Box::new(Interruption));
+    }
+}
+
+/// Runs `work` under a limit. An enclosing limit is suspended meanwhile, so that an interruption ends only the innermost work.
+#[inline]
+pub(crate) fn metered<T>(limit: Limit, interruptible: Interruptible, work: impl FnOnce() -> T) -> Metered<T> {
+    let (outer, outer_check) = METER.with(|meter| {
+        let first_unit = meter.spent.get();
+        let scope = Scope { limit, interruptible, first_unit, began: None, is_over: false };
+        (meter.scope.replace(Some(scope)), meter.next_check.replace(first_unit.saturating_add(UNITS_PER_CHECK)))
+    });
+    let result = catch_unwind(AssertUnwindSafe(work));
+    let is_over = METER.with(|meter| {
+        meter.next_check.set(outer_check);
+        meter.scope.replace(outer).is_some_and(|scope| scope.is_over)
+    });
+    match result {
+        Ok(value) if is_over => Metered::Late(value),
+        Ok(value) => Metered::InTime(value),
+        Err(payload) if payload.is::<Interruption>() => Metered::Interrupted,
+        Err(panic) => resume_unwind(panic),
+    }
+}
+
+/// Returns true if the innermost work of this thread runs on the pool.
+pub(crate) fn is_in_lane() -> bool {
+    METER.with(|meter| meter.scope.get().is_some_and(|scope| matches!(scope.limit, Limit::Lane)))
+}
+
+/// Runs `work`, which must be safe to start again, for about `limit` at most. `None` if it was interrupted.
+///
+/// ```
+/// # use proconsul_budget::{TURN, spend, within};
+/// assert_eq!(within(TURN, || (0..10).inspect(|_| spend(1)).count()), Some(10));
+/// assert_eq!(within(TURN, || (0..u64::MAX).for_each(|_| spend(1))), None);
+/// ```
+#[inline]
+pub fn within<T>(limit: Duration, work: impl FnOnce() -> T) -> Option<T> {
+    match metered(Limit::Time(limit), Interruptible::Everywhere, work) {
+        Metered::InTime(value) | Metered::Late(value) => Some(value),
+        Metered::Interrupted => None,
+    }
+}
+
+/// Spends a whole turn, before a step that would block the thread.
+pub fn give_up_turn() {
+    spend(TURN.as_micros() as u64 * UNITS_PER_MICROSECOND);
+}
+
+/// Marks the beginning of a write, up to which it has had no effect. If that part uses up the turn, the whole call starts again on the
+/// pool.
+pub fn repeatable<T>(beginning: impl FnOnce() -> T) -> T {
+    /// Changes the scope's setting if it is `from`. Returns true if it did.
+    fn switch(from: Interruptible, to: Interruptible) -> bool {
+        METER.with(|meter| {
+            let scope = meter.scope.get().filter(|scope| scope.interruptible == from);
+            scope.map(|scope| meter.scope.set(Some(Scope { interruptible: to, ..scope }))).is_some()
+        })
+    }
+    let is_marked = switch(Interruptible::WhereMarked, Interruptible::Everywhere);
+    let value = beginning();
+    if is_marked {
+        switch(Interruptible::Everywhere, Interruptible::WhereMarked);
+    }
+    value
+}

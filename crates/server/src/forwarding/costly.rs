@@ -1,0 +1,58 @@
+//! Starts a call in its connection's turn, and moves it to the pool if it is costly.
+//!
+//! This is in front of forwarding, which reads a request too, and behind the layers, so that a call that starts again is counted and
+//! rate-limited once.
+use bytes::Bytes;
+use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
+use proconsul_client::changes_nothing;
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
+use proconsul_types::{CallInfo, WireText, metric};
+use tracing::{Instrument, Span};
+
+use super::Forward;
+
+impl Forward {
+    #[inline]
+    pub(super) fn call_within_budget(&mut self, call: Call<'_>) -> HandlerFuture {
+        let Call { info, body } = call;
+        let is_read = changes_nothing(info.method);
+        let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
+        match work.begin(|| self.here_or_elsewhere(call)) {
+            Some(ready @ HandlerFuture::Ready(_)) => ready,
+            Some(pending) if !is_read => HandlerFuture::pending(work.complete(pending)),
+            begun => self.restartable(work, begun, call),
+        }
+    }
+
+    /// Drives a call that has not begun, or a pending read. Its request is kept, so that it can start on the pool.
+    fn restartable(&self, work: Work, begun: Option<HandlerFuture>, Call { info, body }: Call<'_>) -> HandlerFuture {
+        let reservation = match (body.len() >= LARGE_REQUEST_BYTES).then(|| Reservation::new(body.len())) {
+            Some(None) => return HandlerFuture::ready(Err(WireText::RATE_LIMITED.into())),
+            reservation => reservation,
+        };
+        let (methods, body) = (self.clone(), Bytes::copy_from_slice(body));
+        HandlerFuture::pending(async move {
+            let _reservation = reservation;
+            let start = move || {
+                tracing::debug!(method = info.method.name, peer = %info.peer, "a costly call moves to the pool");
+                metrics::counter!(metric::RPC_COSTLY_CALLS.name, "method" => info.method.name).increment(1);
+                HandlerFuture::pending(methods.clone().encoded_answer(info, body.clone()).instrument(Span::current()))
+            };
+            work.complete_or_restart(begun, start).await
+        })
+    }
+
+    /// Answers a call, and encodes the reply while it has a thread of the pool.
+    async fn encoded_answer(mut self, info: CallInfo, body: Bytes) -> Result<Answer, Fault> {
+        let answer = self.here_or_elsewhere(Call { info, body: &body });
+        drop(body);
+        match answer.await? {
+            Answer::Now(Reply::Value(value)) => {
+                let mut encoded = Vec::new();
+                value.encode(&mut encoded).map_err(|error| Fault::unencodable(&error))?;
+                Ok(Answer::Now(Reply::Encoded(encoded.into())))
+            }
+            answer => Ok(answer),
+        }
+    }
+}
