@@ -10,7 +10,7 @@ mod method; // handler of a query
 mod times; // wait times
 
 pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};
-pub use lot::{Counts, Lot, PARKED_MAX, WaitingElsewhere};
+pub use lot::{Counts, Lot, PARKED_LARGE_BYTES_MAX, PARKED_MAX, WaitingElsewhere};
 pub(crate) use method::fingerprint_of;
 pub(crate) use method::query;
 pub use method::{Found, Query};

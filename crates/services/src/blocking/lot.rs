@@ -1,7 +1,9 @@
 //! Parked queries.
+mod cost; // classes of queries by their cost
 mod entries; // entries and waiters
 mod erased; // a query without its types
-mod evaluator; // evaluates parked queries again, and ends their waits
+mod evaluation; // one evaluation of an entry, and its consequences
+mod evaluator; // workers that serve the queues, and end the waits that are over
 mod one_or_many; // collections that need no allocation for a single element
 mod parking; // a query that is about to be parked
 
@@ -14,15 +16,17 @@ use metrics::{Counter, Gauge};
 use parking_lot::Mutex;
 use proconsul_netrpc::{Parked, ReplyTo};
 use proconsul_state::{Applied, Changes, Follower, Store, WatchSet};
-use proconsul_types::metric;
+use proconsul_types::{WireText, metric};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard};
+pub(super) use cost::Cost;
+pub use entries::PARKED_LARGE_BYTES_MAX;
 pub(super) use entries::Ticket;
 use entries::{Entry, State};
 pub(super) use erased::{ErasedQuery, Evaluated};
 use one_or_many::Waiters;
-pub(super) use parking::Parking;
+pub(super) use parking::{FirstEvaluation, Parking};
 use parking::{Gone, sparse};
 
 /// Default limit of parked queries in a server. A further one is answered with the current state, as if its wait were over.
@@ -61,7 +65,10 @@ pub struct Lot {
     times: QueryTimes,
     parked_max: usize,
     state: Mutex<State>,
-    work: Notify,
+    /// Wakes the worker of each [`Cost`].
+    queued: [Notify; Cost::ALL.len()],
+    /// Wakes the timer: a wait ends earlier than all others.
+    earlier_end: Notify,
     evaluations: AtomicU64,
     encodings: AtomicU64,
     /// Number of queries that wait outside the lot.
@@ -96,7 +103,8 @@ impl Lot {
             times,
             parked_max,
             state: Mutex::default(),
-            work: Notify::new(),
+            queued: Default::default(),
+            earlier_end: Notify::new(),
             evaluations: AtomicU64::new(0),
             encodings: AtomicU64::new(0),
             elsewhere: AtomicUsize::new(0),
@@ -156,16 +164,19 @@ impl Lot {
         }
         let mut found = Vec::new();
         state.watches.affected(changes, &mut found);
-        let mut any = false;
         for entry in found {
             if changes.took_tree() {
                 state.end_list(entry);
             }
-            any |= state.mark(entry);
+            state.mark(entry);
         }
-        drop(state);
-        if any {
-            self.work.notify_one();
+        self.wake_workers(&state);
+    }
+
+    /// Wakes the workers whose queues are not empty.
+    fn wake_workers(&self, state: &State) {
+        for cost in Cost::ALL.into_iter().filter(|cost| state.has_queued(*cost)) {
+            self.queued[cost as usize].notify_one();
         }
     }
 
@@ -198,7 +209,7 @@ impl Lot {
         for key in all {
             state.mark(key);
         }
-        self.work.notify_one();
+        self.wake_workers(state);
     }
 
     /// Joins an entry of identical queries without an evaluation. `None` if no such entry exists, if it is due for an evaluation,
@@ -212,20 +223,21 @@ impl Lot {
         let key = state.find(method, sparse.as_deref().unwrap_or(body))?;
         let entry = state.entries.get(key as usize).filter(|entry| !entry.dirty)?;
         let (body, query) = (entry.body.clone(), state.query(method)?);
-        let (past, content, also) = (entry.past, entry.content, entry.also);
+        let (past, content, also, cost) = (entry.past, entry.content, entry.also, entry.cost);
         drop(state);
-        Some(Parking { lot: Arc::clone(self), query, method, body, past, until, looked: None, content, also })
+        Some(Parking { lot: Arc::clone(self), query, method, body, past, until, looked: None, content, also, cost })
     }
 
     fn park(self: Arc<Self>, parking: Parking, to: ReplyTo) -> Box<dyn Parked> {
-        let Parking { query, method, body, past, until, looked, content, also, .. } = parking;
+        let Parking { query, method, body, past, until, looked, content, also, cost, .. } = parking;
         let until = self.millis_until(until);
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if state.closed || state.parked >= self.parked_max {
+        if state.closed || state.parked >= self.parked_max || !state.has_room_for(&body) {
+            let refusal = if state.closed { WireText::SHUTTING_DOWN } else { WireText::RATE_LIMITED };
             drop(guard);
-            let answer = self.answer(&*query, &body);
-            to.send(answer);
+            // This is the connection's turn. A query that is too costly for it is sent to another server.
+            to.send(self.answer_within(Cost::Cheap, &*query, &body).unwrap_or_else(|| Err(refusal.into())));
             return Box::new(Gone);
         }
         let key = match state.find(method, &body) {
@@ -243,13 +255,15 @@ impl Lot {
                     generation: 0,
                     content,
                     dirty: false,
+                    is_being_evaluated: false,
+                    cost,
                     over: false,
                 };
                 let key = state.insert(entry, query);
                 // Changes since the evaluation were reported before this entry was here.
                 if at != Some(self.store.snapshot().index) {
                     state.mark(key);
-                    self.work.notify_one();
+                    self.wake_workers(state);
                 }
                 key
             }
@@ -259,7 +273,7 @@ impl Lot {
         self.show(state.parked);
         drop(guard);
         if earliest {
-            self.work.notify_one(); // the evaluator sleeps until a later deadline
+            self.earlier_end.notify_one(); // the timer sleeps until a later deadline
         }
         Box::new(ParkedGuard { lot: self, ticket })
     }
@@ -273,17 +287,7 @@ impl Lot {
     /// Removes one waiter. Does nothing if it has been answered.
     pub(super) fn leave(&self, ticket: Ticket) {
         let mut state = self.state.lock();
-        let Some(entry) = state.entries.get_mut(ticket.entry as usize) else { return };
-        if entry.waiters.get(ticket.waiter).is_none_or(|waiter| waiter.stamp != ticket.stamp) {
-            return; // answered already; the slot may belong to another waiter now
-        }
-        let Some(waiter) = entry.waiters.remove(ticket.waiter) else { return };
-        let empty = entry.waiters.is_empty();
-        state.waits.remove(&(waiter.until, ticket.entry, ticket.waiter));
-        state.parked -= 1;
-        if empty {
-            state.remove(ticket.entry);
-        }
+        let Some(waiter) = state.take_waiter(ticket) else { return };
         self.show(state.parked);
         drop(state);
         drop(waiter); // not under the lock: it may hold the last reference to its connection

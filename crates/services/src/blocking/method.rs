@@ -15,7 +15,7 @@ use proconsul_types::CallInfo;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-use super::lot::{ErasedQuery, Evaluated, Parking};
+use super::lot::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking};
 use crate::{Context, Leadership, Rights, View};
 
 /// Result of a query on one snapshot.
@@ -162,7 +162,8 @@ impl<Q: Query> QueryHandler<Q> {
         let mut watches = WatchSet::new();
         let snapshot = bound.context.store.snapshot();
         let rights = bound.watch_rights(request, &snapshot, &mut watches)?;
-        let found = bound.look(request, &rights, &snapshot, &mut watches)?;
+        let (cost, found) = Cost::of(|| bound.look(request, &rights, &snapshot, &mut watches));
+        let found = found?;
         if found.reply.meta().index > past {
             return Ok(Answer::Now(Reply::Value(bound.query.encodable(request, found.reply))));
         }
@@ -172,7 +173,13 @@ impl<Q: Query> QueryHandler<Q> {
             (info.method_index, body),
             past,
             until,
-            (snapshot.index, bound.content(&found), found.also.unwrap_or(0), watches),
+            FirstEvaluation {
+                at: snapshot.index,
+                content: bound.content(&found),
+                also: found.also.unwrap_or(0),
+                watches,
+                cost,
+            },
         ))))
     }
 }

@@ -1,3 +1,4 @@
+mod fairness; // order in which parked queries are evaluated
 mod server; // server with one query of the test's own, and a connection that records its answers
 
 use std::{

@@ -1,6 +1,6 @@
 //! Entries and waiters of the lot.
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, VecDeque},
     hash::BuildHasher,
     num::NonZeroU64,
     sync::Arc,
@@ -13,13 +13,24 @@ use proconsul_state::{WatchIndex, WatchSet};
 use slab::Slab;
 
 use super::{
-    ErasedQuery,
+    Cost, ErasedQuery,
     one_or_many::{Waiters, Watched},
 };
 
 /// Number of further entries to make room for, at least; a quarter of the present ones if that is more. Doubling, as vectors do,
 /// would leave half of a hundred thousand slots empty.
 const ROOM_MIN: usize = 16;
+
+/// Length up to which a request does not count against [`PARKED_LARGE_BYTES_MAX`].
+const SMALL_REQUEST_BYTES_MAX: usize = 1024;
+
+/// Total length in bytes of the parked requests that are longer than 1 KiB. A further one is answered as if its wait were over.
+pub const PARKED_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Returns the bytes of a request that count against [`PARKED_LARGE_BYTES_MAX`].
+fn large_bytes(body: &[u8]) -> usize {
+    if body.len() > SMALL_REQUEST_BYTES_MAX { body.len() } else { 0 }
+}
 
 /// Identical queries that wait: same method and same request. The request has the token, so their rights are the same.
 pub(super) struct Entry {
@@ -36,8 +47,11 @@ pub(super) struct Entry {
     pub(super) generation: u32,
     /// Fingerprint of the answer at the last evaluation, if it had one.
     pub(super) content: Option<NonZeroU64>,
-    /// A watch has fired since the last evaluation.
+    /// A watch has fired or a wait has ended since the last evaluation began. The entry is in a queue, unless it is being evaluated.
     pub(super) dirty: bool,
+    /// An evaluation is under way. The next one is queued when it ends, so that an older result never replaces a newer one.
+    pub(super) is_being_evaluated: bool,
+    pub(super) cost: Cost,
     /// The wait is over for all waiters, even if nothing has changed.
     pub(super) over: bool,
 }
@@ -69,8 +83,12 @@ pub(super) struct State {
     pub(super) watches: WatchIndex<u32>,
     /// Every wait, by its end.
     pub(super) waits: BTreeSet<(u64, u32, u32)>,
-    /// Entries to evaluate again; each at most once.
-    pub(super) dirty: Vec<u32>,
+    /// For each [`Cost`], the slots and generations of the entries to evaluate again, oldest first.
+    queues: [VecDeque<(u32, u32)>; Cost::ALL.len()],
+    /// Waiters whose wait is over, by entry. They get the result of its next evaluation.
+    pub(super) expired: HashMap<u32, Vec<Ticket>, RandomState>,
+    /// Length of the entries' requests that are longer than [`SMALL_REQUEST_BYTES_MAX`].
+    large_request_bytes: usize,
     pub(super) generation: u32,
     /// Number of waiters so far. It makes every stamp unique, across entries.
     pub(super) stamps: u64,
@@ -99,6 +117,7 @@ impl State {
         self.queries.entry(entry.method).or_insert(query);
         self.generation = self.generation.wrapping_add(1);
         entry.generation = self.generation;
+        self.large_request_bytes += large_bytes(&entry.body);
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(ROOM_MIN.max(self.entries.len() / 4));
         }
@@ -117,16 +136,68 @@ impl State {
         watches.watches().iter().map(|watch| self.watches.key(watch)).collect()
     }
 
-    /// Marks an entry for evaluation. True if it was not marked.
-    pub(super) fn mark(&mut self, key: u32) -> bool {
-        match self.entries.get_mut(key as usize) {
-            Some(entry) if !entry.dirty => {
-                entry.dirty = true;
-                self.dirty.push(key);
-                true
-            }
-            _ => false,
+    /// Returns true if a new entry with this request is within [`PARKED_LARGE_BYTES_MAX`].
+    pub(super) fn has_room_for(&self, body: &[u8]) -> bool {
+        self.large_request_bytes + large_bytes(body) <= PARKED_LARGE_BYTES_MAX
+    }
+
+    /// Marks an entry for evaluation. An entry that is marked already keeps its place in its queue.
+    pub(super) fn mark(&mut self, key: u32) {
+        if let Some(entry) = self.entries.get_mut(key as usize)
+            && !std::mem::replace(&mut entry.dirty, true)
+            && !entry.is_being_evaluated
+        {
+            self.enqueue(key);
         }
+    }
+
+    fn enqueue(&mut self, key: u32) {
+        let (entries, entry) = (&self.entries, &self.entries[key as usize]);
+        let queue = &mut self.queues[entry.cost as usize];
+        // Entries whose callers have gone stay in the queue. Removing them now and then bounds it while its worker is busy.
+        if queue.len() > 2 * entries.len() + ROOM_MIN {
+            queue.retain(|(key, generation)| entries.get(*key as usize).is_some_and(|it| it.generation == *generation));
+        }
+        queue.push_back((key, entry.generation));
+    }
+
+    /// Returns true if entries of this class wait for their evaluation.
+    pub(super) fn has_queued(&self, cost: Cost) -> bool {
+        !self.queues[cost as usize].is_empty()
+    }
+
+    /// Takes the oldest entry of a class out of its queue. [`end_evaluation`](Self::end_evaluation) must follow.
+    pub(super) fn begin_evaluation(&mut self, cost: Cost) -> Option<u32> {
+        loop {
+            let (key, generation) = self.queues[cost as usize].pop_front()?;
+            if let Some(entry) = self.entries.get_mut(key as usize).filter(|entry| entry.generation == generation) {
+                (entry.dirty, entry.is_being_evaluated) = (false, true);
+                return Some(key);
+            }
+        }
+    }
+
+    /// Records the cost of an evaluation, and queues the entry again if it was marked meanwhile.
+    pub(super) fn end_evaluation(&mut self, key: u32, cost: Cost) {
+        let Some(entry) = self.entries.get_mut(key as usize) else { return };
+        (entry.is_being_evaluated, entry.cost) = (false, cost);
+        if entry.dirty {
+            self.enqueue(key);
+        }
+    }
+
+    /// Removes one waiter, and its entry if it was the last. `None` if it has been answered: its slot may belong to another now.
+    pub(super) fn take_waiter(&mut self, ticket: Ticket) -> Option<Waiter> {
+        let entry = self.entries.get_mut(ticket.entry as usize)?;
+        entry.waiters.get(ticket.waiter).filter(|waiter| waiter.stamp == ticket.stamp)?;
+        let waiter = entry.waiters.remove(ticket.waiter)?;
+        let was_last = entry.waiters.is_empty();
+        self.waits.remove(&(waiter.until, ticket.entry, ticket.waiter));
+        self.parked -= 1;
+        if was_last {
+            self.remove(ticket.entry);
+        }
+        Some(waiter)
     }
 
     /// Ends the waits for a list when a subtree was deleted, whatever the list's new index is.
@@ -170,6 +241,8 @@ impl State {
             found.remove();
         }
         self.unwatch(&entry.watches, key);
+        self.expired.remove(&key);
+        self.large_request_bytes -= large_bytes(&entry.body);
         for (place, waiter) in entry.waiters.iter() {
             self.waits.remove(&(waiter.until, key, place));
         }
@@ -179,7 +252,8 @@ impl State {
             self.entries.shrink_to_fit();
             self.by_identity = HashTable::new();
             self.watches.shrink();
-            self.dirty.shrink_to_fit();
+            self.queues = Default::default();
+            self.expired.shrink_to_fit();
             self.queries.clear();
         }
         Some(entry)

@@ -6,7 +6,7 @@ use proconsul_netrpc::{Park, Parked, ReplyTo};
 use proconsul_state::WatchSet;
 use tokio::time::Instant;
 
-use super::{ErasedQuery, Lot};
+use super::{Cost, ErasedQuery, Lot};
 
 /// Query that is about to be parked.
 pub(in crate::blocking) struct Parking {
@@ -21,22 +21,34 @@ pub(in crate::blocking) struct Parking {
     pub(super) looked: Option<(u64, WatchSet)>,
     pub(super) content: Option<NonZeroU64>,
     pub(super) also: u64,
+    pub(super) cost: Cost,
+}
+
+/// Facts from the evaluation of a query before it is parked.
+pub(in crate::blocking) struct FirstEvaluation {
+    /// Index of the snapshot.
+    pub(in crate::blocking) at: u64,
+    /// Fingerprint of the answer, if it has one.
+    pub(in crate::blocking) content: Option<NonZeroU64>,
+    /// Second index, or zero if there is none.
+    pub(in crate::blocking) also: u64,
+    pub(in crate::blocking) watches: WatchSet,
+    pub(in crate::blocking) cost: Cost,
 }
 
 impl Parking {
-    /// Creates a query that was evaluated in the snapshot with index `looked.0`. `looked.1` is true if the resource is missing,
-    /// `looked.2` is the second index, and `looked.3` are the watches.
+    /// Creates a query whose first evaluation found nothing new.
     pub(in crate::blocking) fn new(
         lot: Arc<Lot>,
         query: Arc<dyn ErasedQuery>,
         (method, body): (u16, &[u8]),
         past: u64,
         until: Instant,
-        looked: (u64, Option<NonZeroU64>, u64, WatchSet),
+        first: FirstEvaluation,
     ) -> Self {
         let body = sparse(body).map_or_else(|| Box::from(body), Vec::into_boxed_slice);
-        let (at, content, also, watches) = looked;
-        Self { lot, query, method, body, past, until, looked: Some((at, watches)), content, also }
+        let FirstEvaluation { at, content, also, watches, cost } = first;
+        Self { lot, query, method, body, past, until, looked: Some((at, watches)), content, also, cost }
     }
 }
 
