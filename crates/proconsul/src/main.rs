@@ -23,6 +23,7 @@ mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
 mod logging; // the server's log, which never blocks
+mod memory; // the allocator
 mod number; // numbers on the command line
 mod operator; // proconsul operator
 mod peering; // proconsul peering

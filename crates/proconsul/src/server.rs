@@ -61,6 +61,7 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     setup.cluster = loaded.cluster.as_ref().map(|cluster| cluster.config.clone());
     setup.features = loaded.features;
     setup.grpc_max_conns_per_client = loaded.grpc_max_conns_per_client;
+    crate::memory::return_freed_memory().context("failed to start a thread")?;
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
