@@ -23,7 +23,7 @@ use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard};
 pub(super) use cost::Cost;
 pub use entries::PARKED_LARGE_BYTES_MAX;
 pub(super) use entries::Ticket;
-use entries::{Entry, State};
+use entries::{Entry, Flag, Flags, State};
 pub(super) use erased::{ErasedQuery, Evaluated};
 use one_or_many::Waiters;
 pub(super) use parking::{FirstEvaluation, Parking};
@@ -200,7 +200,7 @@ impl Lot {
     }
 
     fn end_all(&self, state: &mut State) {
-        state.entries.iter_mut().for_each(|(_, entry)| entry.over = true);
+        state.entries.iter_mut().for_each(|(_, entry)| entry.flags.set(Flag::Over));
         self.mark_all(state);
     }
 
@@ -221,7 +221,7 @@ impl Lot {
         }
         let sparse = sparse(body);
         let key = state.find(method, sparse.as_deref().unwrap_or(body))?;
-        let entry = state.entries.get(key as usize).filter(|entry| !entry.dirty)?;
+        let entry = state.entries.get(key as usize).filter(|entry| !entry.flags.has(Flag::Dirty))?;
         let (body, query) = (entry.body.clone(), state.query(method)?);
         let (past, content, also, cost) = (entry.past, entry.content, entry.also, entry.cost);
         drop(state);
@@ -254,10 +254,8 @@ impl Lot {
                     waiters: Waiters::NONE,
                     generation: 0,
                     content,
-                    dirty: false,
-                    is_being_evaluated: false,
                     cost,
-                    over: false,
+                    flags: Flags::default(),
                 };
                 let key = state.insert(entry, query);
                 // Changes since the evaluation were reported before this entry was here.

@@ -47,13 +47,37 @@ pub(super) struct Entry {
     pub(super) generation: u32,
     /// Fingerprint of the answer at the last evaluation, if it had one.
     pub(super) content: Option<NonZeroU64>,
-    /// A watch has fired or a wait has ended since the last evaluation began. The entry is in a queue, unless it is being evaluated.
-    pub(super) dirty: bool,
-    /// An evaluation is under way. The next one is queued when it ends, so that an older result never replaces a newer one.
-    pub(super) is_being_evaluated: bool,
     pub(super) cost: Cost,
+    pub(super) flags: Flags,
+}
+
+/// A fact about an entry. They share one byte, because a server may have a million entries.
+#[derive(Clone, Copy)]
+pub(super) enum Flag {
+    /// A watch has fired or a wait has ended since the last evaluation began. The entry is in a queue, unless it is being evaluated.
+    Dirty = 1,
+    /// An evaluation is under way. The next one is queued when it ends, so that an older result never replaces a newer one.
+    Evaluating = 2,
     /// The wait is over for all waiters, even if nothing has changed.
-    pub(super) over: bool,
+    Over = 4,
+}
+
+/// A set of [`Flag`]s.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Flags(u8);
+
+impl Flags {
+    pub(super) fn has(self, flag: Flag) -> bool {
+        self.0 & flag as u8 != 0
+    }
+
+    pub(super) fn set(&mut self, flag: Flag) {
+        self.0 |= flag as u8;
+    }
+
+    fn clear(&mut self, flag: Flag) {
+        self.0 &= !(flag as u8);
+    }
 }
 
 pub(super) struct Waiter {
@@ -144,10 +168,12 @@ impl State {
     /// Marks an entry for evaluation. An entry that is marked already keeps its place in its queue.
     pub(super) fn mark(&mut self, key: u32) {
         if let Some(entry) = self.entries.get_mut(key as usize)
-            && !std::mem::replace(&mut entry.dirty, true)
-            && !entry.is_being_evaluated
+            && !entry.flags.has(Flag::Dirty)
         {
-            self.enqueue(key);
+            entry.flags.set(Flag::Dirty);
+            if !entry.flags.has(Flag::Evaluating) {
+                self.enqueue(key);
+            }
         }
     }
 
@@ -171,7 +197,8 @@ impl State {
         loop {
             let (key, generation) = self.queues[cost as usize].pop_front()?;
             if let Some(entry) = self.entries.get_mut(key as usize).filter(|entry| entry.generation == generation) {
-                (entry.dirty, entry.is_being_evaluated) = (false, true);
+                entry.flags.clear(Flag::Dirty);
+                entry.flags.set(Flag::Evaluating);
                 return Some(key);
             }
         }
@@ -180,8 +207,9 @@ impl State {
     /// Records the cost of an evaluation, and queues the entry again if it was marked meanwhile.
     pub(super) fn end_evaluation(&mut self, key: u32, cost: Cost) {
         let Some(entry) = self.entries.get_mut(key as usize) else { return };
-        (entry.is_being_evaluated, entry.cost) = (false, cost);
-        if entry.dirty {
+        entry.flags.clear(Flag::Evaluating);
+        entry.cost = cost;
+        if entry.flags.has(Flag::Dirty) {
             self.enqueue(key);
         }
     }
@@ -202,8 +230,10 @@ impl State {
 
     /// Ends the waits for a list when a subtree was deleted, whatever the list's new index is.
     pub(super) fn end_list(&mut self, key: u32) {
-        if let Some(entry) = self.entries.get_mut(key as usize) {
-            entry.over |= entry.watches.as_slice().iter().any(|watch| watch.is_prefix());
+        if let Some(entry) = self.entries.get_mut(key as usize)
+            && entry.watches.as_slice().iter().any(|watch| watch.is_prefix())
+        {
+            entry.flags.set(Flag::Over);
         }
     }
 

@@ -13,7 +13,7 @@ use proconsul_types::Rejected;
 
 use super::{
     Cost, ErasedQuery, Evaluated, Lot, Ticket,
-    entries::{State, Waiter},
+    entries::{Flag, State, Waiter},
 };
 
 /// Collected answers. Several entries' answers are sent together, so that a connection wakes once and writes them at once.
@@ -69,7 +69,7 @@ impl Job {
             query: state.query(entry.method)?,
             body: entry.body.clone(),
             seen: Seen { past: entry.past, content: entry.content, also: entry.also },
-            is_over: entry.over,
+            is_over: entry.flags.has(Flag::Over),
             expired: state.expired.remove(&key).unwrap_or_default(),
         })
     }
@@ -120,7 +120,7 @@ impl Lot {
         }
         self.show(state.parked);
         // The entry may be in another class's queue now.
-        if state.entries.get(key as usize).is_some_and(|entry| entry.dirty && entry.cost != class) {
+        if state.entries.get(key as usize).is_some_and(|entry| entry.flags.has(Flag::Dirty) && entry.cost != class) {
             self.wake_workers(&state);
         }
         true
