@@ -24,6 +24,13 @@ use crate::{
     telemetry::{self, MemoryRecorder},
 };
 
+/// Turns of connections after which a busy thread looks at the sockets. tokio's default of 61 suits tasks that run for microseconds.
+/// A turn can take a millisecond, and in a flood of reads each step of a write would wait for that many.
+const TURNS_PER_SOCKET_POLL: u32 = 7;
+
+/// Turns after which a busy thread takes a task that another thread has woken, such as a write that Raft has committed.
+const TURNS_PER_WAKEUP_POLL: u32 = 3;
+
 /// Time for running calls to end after SIGINT or SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -63,6 +70,8 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     setup.grpc_max_conns_per_client = loaded.grpc_max_conns_per_client;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
     tokio::runtime::Builder::new_multi_thread()
+        .event_interval(TURNS_PER_SOCKET_POLL)
+        .global_queue_interval(TURNS_PER_WAKEUP_POLL)
         .enable_all()
         .build()
         .context("failed to start the runtime")?
