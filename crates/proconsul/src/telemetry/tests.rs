@@ -197,10 +197,12 @@ async fn use_a_server() {
     gossip.lan.port = PortAt::At(0);
     let server = Server::start_gossiping(config, None, gossip).await.expect("a server");
     let address = server.rpc_address();
-    for method in ["Catalog.Register", "Catalog.Deregister"] {
+    // A node name of 64 KiB makes a request that starts on the pool.
+    let large = [&b"\x81\xa4Node\xda\xff\xff"[..], &vec![b'n'; 0xffff]].concat();
+    for (method, body) in [("Catalog.Register", &b"\x80"[..]), ("Catalog.Deregister", &large[..])] {
         let mut io = TcpStream::connect(address).await.expect("a connection");
         io.write_all(&[0]).await.expect("written");
-        let answer = Client::new(io).call_raw(method, b"\x80", None).await;
+        let answer = Client::new(io).call_raw(method, body, None).await;
         assert!(matches!(&answer, Ok(_) | Err(CallError::Answered(_))), "{method}: {answer:?}");
     }
     // An unknown route, a route that is not served, and a route followed by invalid bytes.

@@ -209,7 +209,9 @@ async fn a_costly_read_and_a_large_write_leave_the_turn_and_are_answered_alike()
     let mut server = server(true, LEADER);
     let mut large = write("dc1");
     large.dir_ent.value = Some(vec![b'v'; 64 * 1024].into());
-    assert_eq!(server.call::<methods::kvs::Apply>(&large).await, Ok(Value::Bool(true)));
+    server.call::<methods::kvs::Apply>(&large).await.unwrap();
+    let stored = server.call::<methods::kvs::Get>(&read(false)).await.unwrap();
+    assert!(to_vec(&stored).unwrap().len() > 64 * 1024);
     let mut begin = |method, method_index, body: &[u8]| {
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let info = CallInfo { method, method_index, peer, received: std::time::Instant::now(), deadline: None };
