@@ -50,6 +50,7 @@ mod session_clock; // session expiry and lock delays
 mod status; // Status: leader and peers
 #[cfg(test)]
 mod stub; // test stub of a leader that does not write
+mod tags; // tags that a query asks for
 mod timed; // records the duration of calls
 mod topology; // methods of Internal that tell which services call which
 mod txn; // Txn: transactions

@@ -172,7 +172,7 @@ fn find(request: &ServiceSpecificRequest, at: &Snapshot, watches: &mut WatchSet)
     } else if !request.tag_filter {
         at.service_nodes(peer, name, watches)
     } else if request.service_tag.is_empty() {
-        at.service_tag_nodes(peer, name, request.service_tags.as_deref().unwrap_or_default(), watches)
+        at.service_tag_nodes(peer, name, &crate::tags::wanted(request), watches)
     } else {
         // Clients before 1.3 send a single tag.
         at.service_tag_nodes(peer, name, std::slice::from_ref(&request.service_tag), watches)

@@ -121,7 +121,7 @@ fn find(request: &ServiceSpecificRequest, at: &Snapshot, watches: &mut WatchSet)
         // Clients before 1.3 send a single tag.
         at.check_service_tag_nodes(peer, name, std::slice::from_ref(&request.service_tag), watches)
     } else if request.tag_filter {
-        at.check_service_tag_nodes(peer, name, request.service_tags.as_deref().unwrap_or_default(), watches)
+        at.check_service_tag_nodes(peer, name, &crate::tags::wanted(request), watches)
     } else if request.ingress {
         at.check_ingress_service_nodes(name, watches)
     } else {
