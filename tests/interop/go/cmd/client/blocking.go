@@ -237,6 +237,11 @@ func parkNow(s *peer.Session, key string, index uint64, wait time.Duration) (*pa
 
 // answer waits for the query's answer.
 func (p *parked) answer(limit time.Duration) (result, error) {
+	// An answer that has arrived wins over a limit that is over: select alone would choose at random.
+	if len(p.reply) > 0 {
+		r := <-p.reply
+		return r, r.err
+	}
 	select {
 	case r := <-p.reply:
 		return r, r.err
