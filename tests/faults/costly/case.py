@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from faults.costly.payloads import Template
 
 DENIED = re.compile(r"Permission denied|ACL not found|An ACL token must be provided")
-LIMITED = re.compile(r"_MAX\b|too (large|long|many|costly|complex)|(larger|longer|more) than|exceed")
+LIMITED = re.compile(r"_MAX\b|too (large|long|many|costly|complex)|(larger|longer|more) than|exceed|limited to")
 """Errors of the server's limits. A request that gets one is repeated at half the size."""
 
 

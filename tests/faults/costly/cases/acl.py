@@ -19,7 +19,7 @@ _GRANTS = {
 
 def _login(request: str, **fields: Template) -> Case:
     login = {"AuthMethod": lambda dc: dc.auth_method, "BearerToken": Datacenter.jwt, **fields}
-    return Case("ACL.Login", request, {"Token": "", "Auth": login}, reply="SecretID")
+    return Case("ACL.Login", request, {"Token": "", "Auth": login}, reply="AccessorID")
 
 
 def _binding_rule(request: str, **fields: Template) -> Case:
