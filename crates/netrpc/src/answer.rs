@@ -27,6 +27,16 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
     }
 }
 
+/// Encodes a value into bytes of its own, as for [`Reply::Encoded`].
+///
+/// # Errors
+/// The fault that answers a reply that cannot be encoded.
+pub fn encoded(value: &(impl Encode + ?Sized)) -> Result<Bytes, Fault> {
+    let mut out = Vec::new();
+    value.encode(&mut out).map_err(|error| Fault::unencodable(&error))?;
+    Ok(out.into())
+}
+
 /// The body of a successful answer.
 pub enum Reply {
     /// A value that is written straight into the connection's output.

@@ -19,7 +19,7 @@ pub mod client;
 #[cfg(feature = "tokio")]
 pub mod server;
 
-pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer};
+pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer, encoded};
 pub use call::Call;
 pub use fault::{Fault, Then};
 pub use header::{

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_netrpc::{Answer, Call, Encode, Fault, HandlerFuture, Reply, ReplyTo, SendAnswer};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, ReplyTo, SendAnswer, encoded};
 use proconsul_structs::Method;
 use proconsul_types::{CallInfo, MethodRow, WireText};
 use serde::{Serialize, de::DeserializeOwned};
@@ -53,12 +53,6 @@ impl OwnCalls {
         parked.done(answer.is_ok());
         answer
     }
-}
-
-fn encoded(value: &(impl Encode + ?Sized)) -> Result<Bytes, Fault> {
-    let mut out = Vec::new();
-    value.encode(&mut out).map_err(|error| Fault::unencodable(&error))?;
-    Ok(out.into())
 }
 
 /// Receiver of one parked call's answer.

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
 use proconsul_client::changes_nothing;
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
 use proconsul_types::{CallInfo, WireText, metric};
 use tracing::{Instrument, Span};
 
@@ -47,11 +47,7 @@ impl Forward {
         let answer = self.here_or_elsewhere(Call { info, body: &body });
         drop(body);
         match answer.await? {
-            Answer::Now(Reply::Value(value)) => {
-                let mut encoded = Vec::new();
-                value.encode(&mut encoded).map_err(|error| Fault::unencodable(&error))?;
-                Ok(Answer::Now(Reply::Encoded(encoded.into())))
-            }
+            Answer::Now(Reply::Value(value)) => Ok(Answer::Now(Reply::Encoded(encoded(&*value)?))),
             answer => Ok(answer),
         }
     }

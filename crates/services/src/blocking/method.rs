@@ -6,9 +6,8 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, decode, encoded, probe};
 use proconsul_state::{Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
 use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
 use proconsul_types::CallInfo;
@@ -223,9 +222,7 @@ impl<Q: Query> BoundQuery<Q> {
         let is_leaders = found.reply.meta().last_contact == Duration::ZERO.into() && found.reply.meta().known_leader;
         let reply = self.query.encodable(request, found.reply);
         let Some(index) = index.filter(|_| is_leaders) else { return Ok(Reply::Value(reply)) };
-        let mut encoded = Vec::new();
-        reply.encode(&mut encoded).map_err(|error| Fault::unencodable(&error))?;
-        let encoded = Bytes::from(encoded);
+        let encoded = encoded(&*reply)?;
         cache.keep((method, body), (snapshot.index, index), &watches, &encoded);
         Ok(Reply::Encoded(encoded))
     }

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::within;
-use proconsul_netrpc::{Encode, Fault, ReplyTo};
+use proconsul_netrpc::{Encode, Fault, ReplyTo, encoded};
 use proconsul_state::WatchSet;
 use proconsul_types::Rejected;
 
@@ -171,10 +171,9 @@ impl Lot {
     }
 
     fn encode(&self, reply: &(dyn Encode + Send)) -> Result<Bytes, Fault> {
-        let mut out = Vec::new();
-        reply.encode(&mut out).map_err(|error| Fault::unencodable(&error))?;
+        let answer = encoded(reply)?;
         self.encodings.fetch_add(1, Relaxed);
-        Ok(Bytes::from(out))
+        Ok(answer)
     }
 }
 
