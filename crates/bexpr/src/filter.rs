@@ -121,7 +121,7 @@ impl<T: Selectable<S> + ?Sized, S: 'static> Filter<T, S> {
     /// The work is counted in `evaluation`. If that exhausts it, its next use fails.
     ///
     /// # Errors
-    /// Those of [`Self::compile`], except [`FilterError::RegexesTooBig`].
+    /// The same errors as [`Self::compile`], except [`FilterError::RegexesTooBig`].
     pub fn compile_stored(text: impl AsRef<[u8]>, evaluation: &mut Evaluation) -> Result<Self, FilterError> {
         let mut room = RegexRoom::new(false);
         let filter = Self::compile_in(text.as_ref(), &mut room);
@@ -158,7 +158,7 @@ impl<T: Selectable<S> + ?Sized, S: 'static> Filter<T, S> {
     /// Like [`Self::matches`], as a part of an evaluation over many items or filters, which share its steps and buffers.
     ///
     /// # Errors
-    /// Those of [`Self::matches`].
+    /// The same errors as [`Self::matches`].
     pub fn matches_in(&self, item: &T, evaluation: &mut Evaluation) -> Result<bool, EvalError> {
         let Bound { code, tests } = &*self.bound;
         let mut truth = false;

@@ -19,7 +19,7 @@ use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 use self::{counter::FieldCounter, schema::SCHEMA};
 use crate::Handler;
 
-/// Elements of all repeated fields and maps of one request message, at most, those of nested messages included.
+/// Elements of all repeated fields and maps of one request message, at most, including its nested messages.
 const MESSAGE_ELEMENTS_MAX: usize = 65_536;
 
 /// Service whose requests are limited to [`MESSAGE_ELEMENTS_MAX`] elements. Every service with a repeated field in a request needs it.

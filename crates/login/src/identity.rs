@@ -74,7 +74,7 @@ impl Identity {
         }
     }
 
-    /// Like [`satisfies`](Self::satisfies), for a stored selector among those of one login, which share `evaluation`. An invalid
+    /// Like [`satisfies`](Self::satisfies), for a stored selector. All selectors of one login share `evaluation`. An invalid
     /// selector is not satisfied, as in Consul.
     ///
     /// # Errors

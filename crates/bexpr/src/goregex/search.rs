@@ -42,7 +42,7 @@ pub(crate) struct Buffers {
     current: Threads,
     /// Threads that have consumed the character at this position.
     next: Threads,
-    /// Slots of the running thread; after a successful search, those of the match. Empty if only the fact of a match counts.
+    /// Slots of the running thread; after a successful search, the match's slots. Empty if only the fact of a match counts.
     slots: Vec<u32>,
     stack: Vec<Pending>,
 }

@@ -34,7 +34,7 @@ enum Binding {
     Templated(AclTemplatedPolicy),
 }
 
-/// Checks the size of a rule before it is stored, and that of its auth method's rules if they grow.
+/// Checks the size of a rule before it is stored, and the total size of its auth method's rules if they grow.
 pub(super) fn check_size(at: &Snapshot, rule: &AclBindingRule) -> Result<(), String> {
     let variable = |rule: &AclBindingRule| rule.bind_vars.as_ref().map_or(0, |variables| variables.name.len());
     if rule.bind_name.len().max(variable(rule)) > BIND_NAME_BYTES_MAX {
