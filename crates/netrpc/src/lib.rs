@@ -13,6 +13,7 @@ mod header; // request and response headers
 mod intake; // splits the bytes of one stream into calls
 mod methods; // method names that a listener offers
 mod registry; // handlers by method
+mod shared_body; // keeps a large request without a copy
 
 #[cfg(feature = "tokio")]
 pub mod client;
@@ -29,3 +30,4 @@ pub use header::{
 pub use intake::{BODY_BYTES_MAX, Intake, ODD_BODY_BYTES_MAX, Step};
 pub use methods::{MethodTable, Unknown};
 pub use registry::{Answering, Dispatch, Handler, Registry, Waiting, answering, decode, probe, waiting};
+pub use shared_body::lending;

@@ -267,3 +267,32 @@ async fn a_connection_yields_between_calls_that_use_up_its_turn() {
         assert_eq!(bench.turns.load(std::sync::atomic::Ordering::SeqCst), turn);
     }
 }
+
+#[tokio::test]
+async fn a_large_request_is_kept_without_a_copy_and_the_next_one_is_served() {
+    let (server, _) = server(Limits::default());
+    let (here, there) = duplex(64 * 1024);
+    tokio::spawn(server.single(there, connection()));
+    let (mut reader, mut writer) = tokio::io::split(here);
+    let large = proconsul_msgpack::to_vec(&"x".repeat(3 << 20)).expect("a text encodes");
+    let calls = [request(1, "Test.Keep", &large), request(2, "Test.Keep", b"\xa1b")].concat();
+    writer.write_all(&calls).await.expect("written");
+    let mut expected = Vec::new();
+    for (seq, is_shared) in [(1, 0xc3), (2, 0xc2)] {
+        proconsul_netrpc::write_response_header(&mut expected, b"", proconsul_types::RequestSeq(seq), b"Test.Keep");
+        expected.push(is_shared);
+    }
+    let mut got = vec![0; expected.len()];
+    reader.read_exact(&mut got).await.expect("both responses");
+    assert_eq!(got, expected);
+}
+
+#[tokio::test]
+async fn an_error_that_repeats_megabytes_keeps_only_its_ends() {
+    let (server, _) = server(Limits::default());
+    let (here, there) = duplex(64 * 1024);
+    tokio::spawn(server.single(there, connection()));
+    let text = format!("first {} last", "x".repeat(1 << 20));
+    let error = Client::new(here).call::<String>("Test.Fail", &text).await.expect_err("the method fails").to_string();
+    assert!(error.len() < 300 * 1024 && error.contains("first x") && error.contains("x last"));
+}

@@ -25,7 +25,7 @@ use super::{
     go_away::GoAway,
     lingering_close::LingeringClose,
     output::Unsent,
-    stream::Stream,
+    stream::{Stream, spend_on_buffering},
     timer::Timer,
     turn::{After, AnswerSink, Answered, Turn},
 };
@@ -230,11 +230,13 @@ where
             if chunk.is_empty() {
                 return Poll::Ready(Ok(()));
             }
+            let held = self.held;
             if let Err(error) = self.receive(&mut chunk, now, cx) {
                 // Earlier answers are still sent, if the peer reads them.
                 self.flush(now, cx)?;
                 return Poll::Ready(Err(error));
             }
+            spend_on_buffering(held, self.held);
         }
         self.serve_postponed(now, cx);
         self.make_room_for_held_reads(now);

@@ -16,7 +16,7 @@ use super::{
     buffers::Buffers,
     lingering_close::LingeringClose,
     output::Unsent,
-    stream::Stream,
+    stream::{Stream, spend_on_buffering},
     timer::Timer,
     turn::{AnswerSink, Answered, Turn},
 };
@@ -192,7 +192,9 @@ where
                 self.ended = true;
                 self.stream.end();
             }
+            let held = self.stream.held();
             self.stream.serve(&mut self.turn, &mut sink, (), chunk, now, cx);
+            spend_on_buffering(held, self.stream.held());
         }
         let idle = self.stream.pending().is_none() && self.stream.since().is_none() && !self.stream.is_put_off();
         if self.turn.connection.stopping() == Stop::Drain && idle {

@@ -1,6 +1,8 @@
 //! State of one stream: unused bytes and the pending call.
 use std::{future::Future, task::Context, time::Instant};
 
+use bytes::Bytes;
+use proconsul_budget::{LARGE_REQUEST_BYTES, spend};
 use proconsul_msgpack::GoStr;
 
 use super::{
@@ -8,7 +10,7 @@ use super::{
     calls::Calls,
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, Fault, Intake};
+use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, lending};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -31,17 +33,31 @@ pub(super) struct Stream {
     ended: bool,
 }
 
-/// Size above which the buffer of an incomplete request grows fourfold, not twofold.
-const LARGE_REQUEST_BYTES: usize = 32 * 1024;
+/// Capacity up to which the buffer of an incomplete request grows in steps. Each step copies all earlier bytes, which would stall the
+/// thread for a larger buffer. So that one gets room for the largest request at once: unused capacity costs no memory.
+const STEPWISE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
+const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
 /// Appends to the buffer of an incomplete request.
 fn append(held: &mut Vec<u8>, chunk: &[u8]) {
-    let len = held.len();
-    if len >= LARGE_REQUEST_BYTES && held.capacity() - len < chunk.len() {
-        // Unused capacity costs no memory, but each reallocation copies all earlier bytes.
-        held.reserve_exact(chunk.len().max(3 * len));
+    let (len, needed) = (held.len(), held.len() + chunk.len());
+    if len >= LARGE_REQUEST_BYTES && held.capacity() < needed {
+        let capacity = match needed {
+            ..=STEPWISE_BYTES_MAX => (4 * len).min(STEPWISE_BYTES_MAX),
+            _ => (BODY_BYTES_MAX + STEPWISE_BYTES_MAX).max(len + len / 2),
+        };
+        held.reserve_exact(capacity.max(needed) - len);
     }
     held.extend_from_slice(chunk);
+}
+
+/// Charges the connection's turn for the bytes that one read has added to its buffers.
+///
+/// This is done between reads. If the turn ended within a read, the incomplete request would be put off, and its timeout would restart.
+pub(super) fn spend_on_buffering(held_before: usize, held: usize) {
+    spend(held.saturating_sub(held_before) / BUFFERED_BYTES_PER_UNIT);
 }
 
 impl Stream {
@@ -162,15 +178,18 @@ impl Stream {
             return After::Wait;
         }
         let mut held = std::mem::take(&mut self.held);
-        let data: &[u8] = if held.is_empty() {
-            chunk
-        } else {
+        if !held.is_empty() {
             append(&mut held, chunk);
-            &held
-        };
+        }
+        let large = (held.len() >= LARGE_REQUEST_BYTES).then(|| Bytes::from(std::mem::take(&mut held)));
+        let data = large.as_deref().unwrap_or(if held.is_empty() { chunk } else { &held });
         let (mut at, calls, errors) = (0, turn.served, turn.errors);
         let received = self.since.unwrap_or(now);
-        let mut after = turn.serve(sink, id, &mut self.intake, data, &mut at, received, cx);
+        let mut serve = || turn.serve(sink, id, &mut self.intake, data, &mut at, received, cx);
+        let mut after = match &large {
+            Some(large) => lending(large, serve),
+            None => serve(),
+        };
         let rest = &data[at.min(data.len())..];
         if turn.served != calls {
             (self.since, self.probed) = (None, 0);
@@ -190,7 +209,12 @@ impl Stream {
             After::Wait | After::PutOff | After::Postponed => {}
         }
         if after != After::Close {
-            if held.is_empty() {
+            if let Some(mut large) = large {
+                // The allocation is reused, unless a call has kept it. Then only the requests behind that call are copied.
+                let rest = large.split_off(at.min(large.len()));
+                drop(large);
+                self.held = if rest.is_empty() { Vec::new() } else { rest.into() };
+            } else if held.is_empty() {
                 self.held = rest.to_vec();
             } else if at > 0 {
                 held.drain(..at.min(held.len()));

@@ -1,5 +1,6 @@
 //! Decodes, dispatches and answers calls, for either kind of connection.
 use std::{
+    borrow::Cow,
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -23,6 +24,18 @@ use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, write_error, w
 
 /// Longest incomplete body that is checked for errors.
 const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
+
+/// Longest error text that is sent whole. A handler's error may repeat megabytes of its request, and writing those would stall the thread.
+const ERROR_TEXT_BYTES_MAX: usize = 256 * 1024;
+
+/// Cuts the middle out of an overlong error text. Both ends stay, because clients match on them.
+fn shortened(text: &[u8]) -> Cow<'_, [u8]> {
+    const HALF: usize = ERROR_TEXT_BYTES_MAX / 2;
+    if text.len() <= ERROR_TEXT_BYTES_MAX {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned([&text[..HALF], b" [...] ", &text[text.len() - HALF..]].concat())
+}
 
 /// Output of a connection, with or without yamux.
 pub(super) trait AnswerSink {
@@ -308,7 +321,8 @@ where
         self.errors += 1;
         // The text is not logged: it may repeat what the caller sent.
         tracing::trace!(then = ?fault.then, "answered with an error");
-        sink.send(to.stream, |out| write_error(out, fault.text.as_bytes(), to.seq, to.method.name.as_bytes()));
+        let text = shortened(fault.text.as_bytes());
+        sink.send(to.stream, |out| write_error(out, &text, to.seq, to.method.name.as_bytes()));
         match fault.then {
             Then::KeepOpen => Answered::Open,
             Then::Close | Then::ReadOn => {

@@ -18,7 +18,7 @@ use proconsul_netrpc::{
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use tokio::sync::Notify;
 
-pub(crate) static METHODS: [MethodRow; 8] = [
+pub(crate) static METHODS: [MethodRow; 9] = [
     MethodRow::bare("Test.Echo"),
     MethodRow::bare("Test.Wait"),
     MethodRow::bare("Test.Park"),
@@ -27,6 +27,7 @@ pub(crate) static METHODS: [MethodRow; 8] = [
     MethodRow::bare("Test.Unserved"),
     MethodRow::bare("Test.List"),
     MethodRow::bare("Test.Spend"),
+    MethodRow::bare("Test.Keep"),
 ];
 
 /// State of the methods, observed and controlled by the test.
@@ -81,6 +82,23 @@ impl Handler for ParkHere {
     }
 }
 
+/// Keeps the request, and replies whether that needed no copy.
+#[derive(Default)]
+struct Keep(Mutex<Vec<Bytes>>);
+
+impl Handler for Keep {
+    fn handle(&self, call: Call<'_>) -> HandlerFuture {
+        let body = call.body_to_keep();
+        let is_shared = body.as_ptr() == call.body.as_ptr();
+        self.0.lock().push(body);
+        HandlerFuture::ready(Ok(Answer::Now(Reply::value(is_shared))))
+    }
+
+    fn probe(&self, _: &[u8]) -> Result<(), proconsul_msgpack::DecodeError> {
+        Ok(())
+    }
+}
+
 struct Parking(Arc<Bench>);
 
 impl Park for Parking {
@@ -122,6 +140,7 @@ pub(crate) fn server(limits: Limits) -> (Server<Dispatch>, Arc<Bench>) {
             }
         }),
     );
+    registry.insert(8, Keep::default());
     registry.insert(2, ParkHere(Arc::clone(&bench)));
     registry.insert(
         3,

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
 use proconsul_client::changes_nothing;
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, lending};
 use proconsul_types::{CallInfo, WireText, metric};
 use tracing::{Instrument, Span};
 
@@ -25,12 +25,13 @@ impl Forward {
     }
 
     /// Drives a call that has not begun, or a pending read. Its request is kept, so that it can start on the pool.
-    fn restartable(&self, work: Work, begun: Option<HandlerFuture>, Call { info, body }: Call<'_>) -> HandlerFuture {
+    fn restartable(&self, work: Work, begun: Option<HandlerFuture>, call: Call<'_>) -> HandlerFuture {
+        let Call { info, body } = call;
         let reservation = match (body.len() >= LARGE_REQUEST_BYTES).then(|| Reservation::new(body.len())) {
             Some(None) => return HandlerFuture::ready(Err(WireText::RATE_LIMITED.into())),
             reservation => reservation,
         };
-        let (methods, body) = (self.clone(), Bytes::copy_from_slice(body));
+        let (methods, body) = (self.clone(), call.body_to_keep());
         HandlerFuture::pending(async move {
             let _reservation = reservation;
             let start = move || {
@@ -44,7 +45,7 @@ impl Forward {
 
     /// Answers a call, and encodes the reply while it has a thread of the pool.
     async fn encoded_answer(mut self, info: CallInfo, body: Bytes) -> Result<Answer, Fault> {
-        let answer = self.here_or_elsewhere(Call { info, body: &body });
+        let answer = lending(&body, || self.here_or_elsewhere(Call { info, body: &body }));
         drop(body);
         match answer.await? {
             Answer::Now(Reply::Value(value)) => Ok(Answer::Now(Reply::Encoded(encoded(&*value)?))),
