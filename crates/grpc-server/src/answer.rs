@@ -97,12 +97,12 @@ impl<G: Send> http_body::Body for Streaming<G> {
         if self.done {
             return Poll::Ready(None);
         }
-        let polled = Pin::new(&mut self.inner).poll_frame(cx);
-        match &polled {
+        let mut polled = Pin::new(&mut self.inner).poll_frame(cx);
+        match &mut polled {
             Poll::Ready(Some(Ok(frame))) => {
-                if let Some(trailers) = frame.trailers_ref() {
-                    let trailers = trailers.clone();
-                    self.end(&trailers);
+                if let Some(trailers) = frame.trailers_mut() {
+                    crate::long_status::shorten(trailers);
+                    self.end(trailers);
                 }
             }
             Poll::Ready(Some(Err(_)) | None) => self.done = true,

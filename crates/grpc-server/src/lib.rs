@@ -9,6 +9,7 @@ mod executor; // calls in the task of their connection
 mod frames; // HTTP/2 frame headers
 pub mod go_status; // statuses with grpc-go's texts
 mod inspected_io; // pings and headers that the HTTP/2 library does not handle
+mod long_status; // shortens a status that repeats a large request
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
 mod pings; // limit on the pings of a client

@@ -21,6 +21,7 @@ use tower_service::Service;
 use crate::{
     Answer, EXTERNAL_KEEPALIVE_TIMEOUT, GrpcCall, Handler, KEEPALIVE_TIMEOUT, MethodFilter, Peer, Refusal,
     go_status::{in_gos_words, malformed_method, unknown_method, unknown_service},
+    long_status,
     message_buffer::BufferedBody,
     request_headers,
     unfinished::UnfinishedMessages,
@@ -256,10 +257,11 @@ impl Service<GrpcCall> for Dispatch {
         Box::pin(async move {
             // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
             // large message, or before a scan.
-            let response = match Work::write(info.method_index, 0).complete(handler.call(request)).await {
+            let mut response = match Work::write(info.method_index, 0).complete(handler.call(request)).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             };
+            long_status::shorten(response.headers_mut());
             match Status::from_header_map(response.headers()) {
                 Some(status) if status.code() != tonic::Code::Ok => Err(match in_gos_words(&status, row) {
                     Some(status) => Refusal::new(&status),

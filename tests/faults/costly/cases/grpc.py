@@ -17,6 +17,8 @@ _SUBSCRIBE = "subscribe.StateChangeSubscription.Subscribe"
 
 _SKIPPED = {15: Many(0)}
 """For a message without a field that can grow: the decoder has to skip unknown fields."""
+_SYMBOL = "a" * ((4 << 20) - 5)
+"""With its tag and length, it fills the largest reflection request."""
 _FIRST_DATA, _END_OF_EVENTS, _END_OF_RESOURCES = b"", b"\x10\x01", b"\x1a\x00"
 _STATUS = {1: ULID, 2: Many({1: "a"})}
 _ALBUMS = {1: ALBUM, 2: TENANCY}
@@ -59,13 +61,9 @@ READS = [
     _external("grpc.health.v1.Health.Watch", "long name", {1: LONG}, error="status 5"),
     _external("grpc.health.v1.Health.List", "unknown fields", _SKIPPED, error="status 12"),
     *(
-        _external(
-            f"grpc.reflection.{version}.ServerReflection.ServerReflectionInfo",
-            "long symbol",
-            {4: LONG},
-            error="status 5",
-        )
+        _external(f"grpc.reflection.{version}.ServerReflection.ServerReflectionInfo", request, {4: symbol}, error=error)
         for version in ("v1", "v1alpha")
+        for request, symbol, error in (("longest symbol", _SYMBOL, "status 5"), ("symbol over the limit", LONG, ""))
     ),
     _external(f"{_CA}.WatchRoots", "unknown fields", _SKIPPED, reply=".consul", until=_FIRST_DATA),
     _external(f"{_DATAPLANE}.GetSupportedDataplaneFeatures", "unknown fields", _SKIPPED),
