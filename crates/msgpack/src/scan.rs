@@ -109,25 +109,30 @@ impl Scanner {
     /// tokens: nearly all parts.
     #[inline]
     fn pass_small(&mut self, chunk: &[u8], mut at: usize) -> usize {
-        while let Some(&byte) = chunk.get(at) {
-            let end = at
-                + match SIZES[usize::from(byte)] {
-                    0 => match chunk[at..] {
-                        [STR16, high, low, ..] => 3 + usize::from(u16::from_be_bytes([high, low])),
-                        _ => break,
-                    },
-                    size => usize::from(size),
-                };
-            let long_key = byte >= 0xe0 && self.open.key_is_due();
-            if end > chunk.len() || long_key {
+        // The parts of the innermost container are counted in a register, and taken off once.
+        let due = self.open.parts_left();
+        let mut left = due;
+        while left > 0
+            && let Some(&byte) = chunk.get(at)
+        {
+            let size = match SIZES[usize::from(byte)] {
+                0 => match chunk[at..] {
+                    [STR16, high, low, ..] => 3 + usize::from(u16::from_be_bytes([high, low])),
+                    _ => break,
+                },
+                // As a key, this byte begins a long string. `begin` knows whether a key is due.
+                _ if byte >= 0xe0 => break,
+                size => usize::from(size),
+            };
+            if at + size > chunk.len() {
                 break;
             }
-            at = end;
+            at += size;
+            left -= 1;
+        }
+        if left < due {
             self.begun = true;
-            self.open.begin_part();
-            if self.open.is_done() {
-                break;
-            }
+            self.open.begin_parts(due - left);
         }
         at
     }

@@ -135,7 +135,19 @@ impl Open {
     /// Counts a part that has begun. Levels that it completes are closed at once.
     #[inline]
     pub(crate) fn begin_part(&mut self) {
-        self.top.0 -= 1;
+        self.begin_parts(1);
+    }
+
+    /// Returns the number of parts that are due in the innermost container.
+    #[inline]
+    pub(crate) fn parts_left(&self) -> u64 {
+        self.top.left()
+    }
+
+    /// As [`begin_part`](Self::begin_part), for at most [`parts_left`](Self::parts_left) parts.
+    #[inline]
+    pub(crate) fn begin_parts(&mut self, count: u64) {
+        self.top.0 -= count;
         if self.top.left() == 0 {
             self.close();
         }
