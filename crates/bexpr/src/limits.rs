@@ -15,7 +15,7 @@ pub const FILTER_REGEX_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Most steps of one [`Evaluation`](crate::Evaluation), over all its items. A step is one instruction of a regular expression
 /// on one character, or other work of about the same few nanoseconds.
-pub const EVALUATION_STEPS_MAX: u64 = 1 << 31;
+pub const EVALUATION_STEPS_MAX: u64 = 1 << 30;
 
 /// Most errors that are kept for one text. Only bytes that are not UTF-8 cause more than a handful.
 pub const SYNTAX_ERRORS_MAX: usize = 64;
