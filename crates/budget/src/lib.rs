@@ -23,9 +23,9 @@ pub use {
         Account, CONNECTION_TURN_UNITS, LARGE_REQUESTS_BYTES_MAX, Reservation, Serving, charged_to_connection,
         connection_turn_is_over, hold_reads, reads_are_waiting,
     },
-    meter::{TURN, give_up_turn, repeatable, spent, within},
+    meter::{TURN, give_up_turn, is_on_pool, repeatable, spent, within},
     pool::{LANE_TIMES, LANE_WIDTH_MAX},
-    work::{LARGE_REQUEST_BYTES, Work, is_on_pool, move_to_pool, poll_move_to_pool, run_on_pool},
+    work::{LARGE_REQUEST_BYTES, Work, move_to_pool, poll_move_to_pool, run_on_pool},
 };
 
 /// Bytes that count as one unit of work when they are copied or searched.

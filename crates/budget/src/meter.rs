@@ -127,8 +127,8 @@ pub(crate) fn metered<T>(limit: Limit, interruptible: Interruptible, work: impl 
     }
 }
 
-/// Returns true if the innermost work of this thread runs on the pool.
-pub(crate) fn is_in_lane() -> bool {
+/// Returns true if the current call runs on the pool.
+pub fn is_on_pool() -> bool {
     METER.with(|meter| meter.scope.get().is_some_and(|scope| matches!(scope.limit, Limit::Lane)))
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::{
     BYTES_PER_UNIT,
     connection::{Share, end_connection_turn, was_costly},
-    meter::{Interruptible, Limit, Metered, TURN, is_in_lane, metered, spend},
+    meter::{Interruptible, Limit, Metered, TURN, is_on_pool, metered, spend},
     pool::{self, Ran},
 };
 
@@ -226,15 +226,10 @@ pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 's
     }
 }
 
-/// Returns true if the current call runs on the pool.
-pub fn is_on_pool() -> bool {
-    is_in_lane()
-}
-
 /// Moves the current call to the pool, before a step that is known to be costly. It is ready at once on the pool, and in a future that
 /// no [`Work`] drives.
 pub fn poll_move_to_pool(cx: &mut Context<'_>) -> Poll<()> {
-    if is_in_lane() || WANTS_POOL.get().is_none() {
+    if is_on_pool() || WANTS_POOL.get().is_none() {
         return Poll::Ready(());
     }
     WANTS_POOL.set(Some(true));
