@@ -293,6 +293,8 @@ async fn an_error_that_repeats_megabytes_keeps_only_its_ends() {
     let (here, there) = duplex(64 * 1024);
     tokio::spawn(server.single(there, connection()));
     let text = format!("first {} last", "x".repeat(1 << 20));
-    let error = Client::new(here).call::<String>("Test.Fail", &text).await.expect_err("the method fails").to_string();
-    assert!(error.len() < 300 * 1024 && error.contains("first x") && error.contains("x last"));
+    let failed = Client::new(here).call::<String>("Test.Fail", &text).await;
+    let Err(CallError::Answered(error)) = failed else { panic!("the method fails") };
+    let error = error.as_bytes();
+    assert!(error.len() < 300 * 1024 && error.starts_with(b"first x") && error.ends_with(b"x last"));
 }
