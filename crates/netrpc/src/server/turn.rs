@@ -26,7 +26,8 @@ use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, write_error, w
 const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
 
 /// Longest error text that is sent whole. A handler's error may repeat megabytes of its request, and writing those would stall the thread.
-const ERROR_TEXT_BYTES_MAX: usize = 256 * 1024;
+/// With the rest of the header, the text also has to fit the 64 KiB that a forwarding server reads.
+const ERROR_TEXT_BYTES_MAX: usize = 60 * 1024;
 
 /// Cuts the middle out of an overlong error text. Both ends stay, because clients match on them.
 fn shortened(text: &[u8]) -> Cow<'_, [u8]> {
