@@ -1,6 +1,7 @@
 //! Replays recorded cases against the proconsul binary. Cases whose needs it meets must have the recorded outcome, and the lists in
 //! `tests/golden` (waiting cases, deviations) must be correct. To update the waiting list after adding a method:
 //! `PROCONSUL_GOLDEN_BLESS=1 cargo test -p proconsul-tests --test golden`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 use std::{collections::BTreeMap, env, net::SocketAddr, thread};
 
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,5 @@
 //! Misbehaving gRPC clients. Each loses only its own call or connection, bounds hold, and other clients are not affected.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
 use std::{convert::Infallible, time::Duration};

@@ -1,4 +1,5 @@
 //! Bounds on the memory that one peer can make the server use.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
 use std::{

@@ -1,4 +1,5 @@
 //! Many stalled TLS handshakes, and TLS peers that never read. Their memory is bounded, and they delay no other connection.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
 use std::{

@@ -1,4 +1,5 @@
 //! Clients that disconnect while queries are parked. Their queries, memory and gauges are released at once.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
 use std::time::{Duration, Instant};

@@ -2,6 +2,7 @@
 //!
 //! They need Chromium or Chrome on the machine, or the browser that `PROCONSUL_BROWSER` names. Without one, the tests are skipped;
 //! with `PROCONSUL_REQUIRE_BROWSER=1`, as on the build machine, they fail.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod browser; // a headless browser, driven over a pipe
 mod looks; // widths, contrast, names of elements
 mod page; // one page in the browser

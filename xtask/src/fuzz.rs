@@ -49,7 +49,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if let Some(missing) = missing_tool() {
         ensure!(options.if_available, "{missing}\n\n{USAGE}");
         println!("{missing}: no target is fuzzed, the corpora are replayed instead");
-        return succeed(&mut command("cargo", &["test", "-p", "proconsul-testkit", "--test", "corpus"]));
+        return succeed(&mut command("cargo", &["test", "-p", "proconsul-testkit", "--test", "it", "corpus::"]));
     }
     succeed(&mut cargo_fuzz(&["build", SANITIZER])).context("building the fuzz targets")?;
     for target in targets {
@@ -129,7 +129,8 @@ fn cargo_fuzz(args: &[&str]) -> Command {
     fuzz
 }
 
-fn missing_tool() -> Option<&'static str> {
+/// Returns what this machine lacks for fuzzing, if anything.
+pub(crate) fn missing_tool() -> Option<&'static str> {
     let works = |args: &[&str]| Command::new("cargo").args(args).output().is_ok_and(|out| out.status.success());
     if !works(&["+nightly", "--version"]) {
         Some("there is no nightly toolchain")

@@ -271,7 +271,7 @@ fn our_side(peers: &go::Peers) -> Result<()> {
     let started = Instant::now();
     let status = servers::cargo()
         // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
-        .args(["test", "--quiet", "--workspace", "--test", "interop", "--test", "interop_tls", "--", "--nocapture"])
+        .args(["test", "--quiet", "--workspace", "--test", "interop", "--", "--nocapture"])
         .env(servers::GO_SERVER_VAR, &peers.server)
         .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
         .current_dir(workspace_root())

@@ -20,9 +20,11 @@ const SEEDS_DEFAULT: u64 = 10_000;
 /// Number of runs between two reports of progress.
 const SEEDS_AT_ONCE: u64 = 10_000;
 
-/// Name, test and cargo profile of each simulation.
-const SIMULATIONS: [(&str, &str, &str); 2] =
-    [("router", "calls_survive_faults", "test"), ("raft", "clusters_survive_faults", "sim")];
+/// Name, test binary, test and cargo profile of each simulation.
+const SIMULATIONS: [(&str, &str, &str, &str); 2] = [
+    ("router", "it", "simulation::calls_survive_faults", "test"),
+    ("raft", "simulation", "clusters_survive_faults", "sim"),
+];
 
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
@@ -40,11 +42,11 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         println!("{USAGE}");
         return Ok(());
     };
-    for (name, test, profile) in
+    for (name, binary, test, profile) in
         SIMULATIONS.into_iter().filter(|(name, ..)| only.as_ref().is_none_or(|only| only == name))
     {
         let package = format!("proconsul-{name}");
-        let test = ["test", "--profile", profile, "-p", &package, "--test", "simulation", test, "--", "--nocapture"];
+        let test = ["test", "--profile", profile, "-p", &package, "--test", binary, test, "--", "--nocapture"];
         for done in (0..seeds).step_by(SEEDS_AT_ONCE as usize) {
             let (mut simulation, runs) = (command("cargo", &test), SEEDS_AT_ONCE.min(seeds - done));
             succeed(simulation.env("SIM_SEEDS", runs.to_string()).env("SIM_FROM", (from + done).to_string()))?;

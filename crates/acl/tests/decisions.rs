@@ -1,4 +1,5 @@
 //! Decisions: as recorded from Consul, their properties, and their cost.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 use std::{alloc::System, sync::Arc};
 
 use proconsul_acl::{

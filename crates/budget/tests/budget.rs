@@ -1,4 +1,5 @@
 //! Where work runs, and what it waits for. Work announces its cost in units, so no test depends on the speed of the machine.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 use std::{
     future::{Future, poll_fn},
     panic::catch_unwind,

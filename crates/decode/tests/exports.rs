@@ -1,6 +1,7 @@
 //! Exports of other programs: every file in `exports` is the same conversation, one `Status.Ping` and its reply, in another format.
 //! It was recorded with tcpdump 4.99 and exported with tshark 4.0; Wireshark's own forms follow the layout of its 3.x and 4.x
 //! series.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 use std::{fs, path::PathBuf, time::Duration};
 

@@ -5,7 +5,8 @@
 //! from the start. The default is `joined` for up to 2,000 members.
 //!
 //! Prints the same figures as `tests/interop/go/cmd/gossipsim` prints of HashiCorp's memberlist.
-#[path = "../tests/network/mod.rs"]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
+#[path = "../tests/it/network/mod.rs"]
 mod network;
 
 use std::{

@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask interop` builds that member, names its binary in `PROCONSUL_GO_SERFPEER` and runs these tests. Without the binary they are
 //! skipped, so the tests pass without Go.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod serfpeer;
 
 use std::time::Duration;

@@ -1,5 +1,6 @@
 //! Time from the bytes of a request to those of its answer: for a single call and for 64 in one read; on a connection of its own
 //! and on a stream of a session. No socket, no layers: `cargo bench -p proconsul-netrpc`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 use std::{
     io,
     pin::Pin,

@@ -1,4 +1,5 @@
 //! Time to choose a server and to learn how its call ended: `cargo bench -p proconsul-router --bench directory`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 use std::{
     hint::black_box,
     net::SocketAddr,

@@ -2,6 +2,7 @@
 //!
 //! `pool alone` is a pool over a session that answers at once, `session alone` the same without the pool, `router alone` the same with
 //! a choice among three servers. The others go to a net/rpc server over memory: on a bare stream, on a session, and through the pool.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;

@@ -1,4 +1,5 @@
 //! Reads Consul's files and our own, and detects damage.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 use std::{convert::Infallible, io};
 

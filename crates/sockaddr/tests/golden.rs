@@ -1,4 +1,5 @@
 //! Templates give what go-sockaddr makes of them.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 use std::net::IpAddr;
 
 use proconsul_sockaddr::{DEPTH_MAX, Flags, InterfaceAddress, Machine, OUTPUT_BYTES_MAX, TEMPLATE_BYTES_MAX, expand};

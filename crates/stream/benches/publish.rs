@@ -1,6 +1,7 @@
 //! Cost of a batch for those who publish it and those who wait for it, of a subscription, and its memory.
 //!
 //! `cargo bench -p proconsul-stream`. A woken task does nothing here but count.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 use std::{
     alloc::System,
     hint::black_box,

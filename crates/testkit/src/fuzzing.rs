@@ -1,6 +1,6 @@
 //! Bodies of the fuzz targets. Each takes any bytes and panics if an invariant does not hold.
 //!
-//! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/corpus.rs` runs them on every toolchain, with the corpora in `fuzz/corpus`
+//! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/it/corpus.rs` runs them on every toolchain, with the corpora in `fuzz/corpus`
 //! and with truncated and changed copies of these inputs.
 mod acl_rules; // ACL rules
 mod bexpr; // filter expressions

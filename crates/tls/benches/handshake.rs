@@ -1,4 +1,5 @@
 //! Time of a handshake in memory, on the server's side only.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 use std::{
     hint::black_box,
     sync::Arc,

@@ -1,4 +1,5 @@
 //! Time to receive and to write a frame.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use proconsul_yamux::{Config, Event, Flags, Header, Kind, Session, Side, StreamKey};

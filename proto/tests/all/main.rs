@@ -1,4 +1,5 @@
 //! Tests of both protobuf crates, in one program.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod call; // clients and servers
 mod encodings; // recorded messages
 mod events; // events of private topics

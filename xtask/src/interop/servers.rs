@@ -71,8 +71,9 @@ pub(crate) fn golden_folder() -> PathBuf {
 
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
-    // With a test among the targets, the features are those of `cargo test --workspace`, which has built the binary.
-    let scope = if profile == Profile::Release { ["-p", "proconsul"] } else { ["--workspace", "--test=released"] };
+    // With a test among the targets, the features are those of `cargo test --workspace`, which has built the binary. Any
+    // test does; `decisions` is quick to build.
+    let scope = if profile == Profile::Release { ["-p", "proconsul"] } else { ["--workspace", "--test=decisions"] };
     build(&[scope, ["--bin", "proconsul"]].concat(), "proconsul", profile)
 }
 

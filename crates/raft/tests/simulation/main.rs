@@ -1,6 +1,7 @@
 //! Clusters of real servers on a virtual network, disk and clock, with faults that follow from a seed.
 //!
 //! `SIM_SEEDS` and `SIM_FROM` choose the runs, as `cargo xtask sim raft` does. `SIM_LOG=debug` prints the servers' logs.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod bad_days; // a full disk or a costly entry, and nothing else
 mod clients; // writes and reads
 mod cluster; // hosts and processes

@@ -1,4 +1,5 @@
 //! Methods as a connection calls them: bytes of an argument in, bytes of a reply or a fault out.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod access; // access checks of each method
 mod acl_records; // tokens, policies and roles
 mod catalog; // edge cases of the catalog's and health's arguments

@@ -1,4 +1,5 @@
 //! Two large replies, written and read. `cargo xtask bench --only structs` runs this beside Go on the same bytes.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 #![allow(missing_docs)]
 
 mod replies;

@@ -5,7 +5,7 @@
 // CORPUS has one expression per line; empty lines and lines that begin with '#' are left out, and a line that begins
 // with a backslash is a Go string literal after it. GOLDEN has one JSON object per expression: "expr" (or "hex" for one
 // that is not UTF-8) and either "error", what CreateFilter says, or "matches", one truth value per sample.
-// The samples are also in crates/bexpr/tests/sample/mod.rs.
+// The samples are also in crates/bexpr/tests/it/sample/mod.rs.
 package main
 
 import (

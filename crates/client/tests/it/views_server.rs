@@ -1,0 +1,70 @@
+//! Views of our own server, over its server port.
+use std::time::Duration;
+
+use proconsul_client::{
+    Client, Transport,
+    structs::{
+        catalog::{RegisterRequest, ServiceSpecificRequest},
+        methods::{catalog::Register, health::ServiceNodes},
+        service::NodeService,
+    },
+    views::{HealthView, ServerPorts, ServiceHealth, ViewOptions, Views},
+};
+use proconsul_convert::Mirror;
+use proconsul_proto::pbservice::CheckServiceNode as Message;
+use proconsul_server::{Config, Server};
+
+use crate::support::{config, promptly, start};
+
+async fn register(client: &Client, node: &str, port: i64) {
+    let service = NodeService { id: "w".into(), service: "web".into(), port, ..NodeService::default() };
+    let request = RegisterRequest {
+        node: node.into(),
+        address: "10.0.0.1".into(),
+        service: Some(service),
+        ..RegisterRequest::default()
+    };
+    client.call::<Register>(&request).await.expect("it is registered");
+}
+
+/// Compares a view with the answer of `Health.ServiceNodes`, whose index the view reaches.
+async fn compare(view: &HealthView, client: &Client) {
+    let request = ServiceSpecificRequest { service_name: "web".into(), ..ServiceSpecificRequest::default() };
+    let answer = client.call::<ServiceNodes>(&request).await.expect("an answer");
+    let index = answer.query_meta.index;
+    let reading = promptly("its index", view.newer_than(index - 1)).await.expect("no failure");
+    // Messages do not tell nil from empty.
+    let nodes = answer.nodes.unwrap_or_default();
+    let through = nodes.iter().map(|one| {
+        let message: Message = one.to_proto().expect("it is plain text");
+        Mirror::from_proto(message).expect("it was converted above")
+    });
+    assert_eq!((reading.index, &*reading.value), (index, &through.collect()));
+}
+
+#[tokio::test]
+async fn a_view_equals_health_and_follows_a_restart() {
+    let (server, client) = start().await;
+    let address = server.rpc_address();
+    let ports = ServerPorts::new([address.to_string()], Transport::Plain, ServerPorts::options());
+    let views = Views::new(ports, ViewOptions::default());
+    let view = views.get(&ServiceHealth::new("web")).expect("there is no filter");
+    for port in 0..20 {
+        register(&client, ["b", "A", "a-1"][port as usize % 3], port).await;
+        compare(&view, &client).await;
+    }
+
+    // The next server begins with an empty store, so that its indexes are lower.
+    server.stop(Duration::ZERO).await;
+    let again = Config { server_port: address.port(), ..config() };
+    let _server = Server::start(again).await.expect("the port is free");
+    let client = Client::connect([address.to_string()], Transport::Plain).await.expect("a connection");
+    register(&client, "new", 7).await;
+    let moved = async {
+        while view.now().is_none_or(|now| now.value.len() != 1) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    promptly("the new state", moved).await;
+    compare(&view, &client).await;
+}

@@ -1,0 +1,6 @@
+//! Gossip pools on a virtual network. The tests with Go members are in `interop.rs`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod memberlist; // membership and failure detection
+mod network; // the virtual network and clock
+mod serf; // events, queries and tags

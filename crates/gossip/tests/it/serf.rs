@@ -1,0 +1,198 @@
+//! Pools of serfs on a virtual network.
+use std::time::Duration;
+
+use bytes::Bytes;
+use proconsul_gossip::{
+    Config, Event, KeyOperation, Keyring, MemberChange, QueryOptions, Serf, SerfConfig, Status, Tags,
+};
+
+use crate::network::{Network, address};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+type Pool = Network<Serf>;
+
+fn add(pool: &mut Pool, config: SerfConfig) -> usize {
+    let seed = pool.members.len() as u64;
+    pool.add(|address, now| Serf::new(config, address, seed, now).expect("the tags are short"))
+}
+
+fn config(number: usize) -> SerfConfig {
+    let tags = Tags::from([("role".into(), if number == 0 { "consul" } else { "node" }.into())]);
+    SerfConfig::new(format!("n{number}"), tags, Config::lan())
+}
+
+fn pool_of(members: usize, config: impl Fn(usize) -> SerfConfig) -> Pool {
+    let mut pool = Network::new(1);
+    for number in 0..members {
+        let place = add(&mut pool, config(number));
+        if place > 0 {
+            pool.with(place, |serf, now| serf.join(address(0), None, false, now));
+        }
+    }
+    wait(&mut pool, |pool| pool.members.iter().all(|serf| serf.members().count() == members));
+    pool.run(MINUTE);
+    for member in &mut pool.members {
+        while member.poll_event().is_some() {}
+    }
+    pool
+}
+
+fn wait(pool: &mut Pool, done: impl FnMut(&Pool) -> bool) {
+    assert!(pool.run_until(5 * MINUTE, done).is_some(), "it did not happen");
+}
+
+fn events(pool: &mut Pool, at: usize) -> Vec<Event> {
+    std::iter::from_fn(|| pool.members[at].poll_event()).collect()
+}
+
+fn status(pool: &Pool, at: usize, of: &str) -> Option<Status> {
+    pool.members[at].member(of).map(|member| member.status)
+}
+
+#[test]
+fn an_event_reaches_every_member_once() {
+    let mut pool = pool_of(30, config);
+    pool.with(3, |serf, now| serf.fire_event("deploy", b"v7", false, now)).unwrap();
+    pool.run(MINUTE);
+    for at in 0..30 {
+        let told: Vec<_> = events(&mut pool, at)
+            .into_iter()
+            .filter_map(|event| match event {
+                Event::User { name, payload, .. } => Some((name, payload)),
+                _ => None,
+            })
+            .collect();
+        assert_eq!(told, [("deploy".to_owned(), Bytes::from_static(b"v7"))], "{at}");
+    }
+    let too_long = pool.with(3, |serf, now| serf.fire_event("deploy", &[0; 512], false, now));
+    assert_eq!(too_long.unwrap_err().to_string(), "user event exceeds configured limit of 512 bytes before encoding");
+}
+
+#[test]
+fn a_leave_is_no_failure_and_a_failure_is_no_leave() {
+    let mut pool = pool_of(5, config);
+    pool.with(1, |serf, now| serf.leave(now));
+    pool.run(Duration::from_secs(15));
+    assert!(events(&mut pool, 1).iter().any(|event| matches!(event, Event::Left)));
+    pool.sides[1] = None;
+    pool.sides[2] = None;
+    wait(&mut pool, |pool| [0, 3, 4].iter().all(|at| status(pool, *at, "n2") == Some(Status::Failed)));
+    assert!([0, 3, 4].iter().all(|at| status(&pool, *at, "n1") == Some(Status::Left)));
+    let changes: Vec<_> = events(&mut pool, 0)
+        .into_iter()
+        .filter_map(|event| match event {
+            Event::Member(change, member) => Some((change, member.name.to_string())),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(changes, [(MemberChange::Left, "n1".to_owned()), (MemberChange::Failed, "n2".to_owned())]);
+
+    // An operator declares the failed member gone.
+    pool.with(0, |serf, now| serf.force_leave("n2", false, now));
+    wait(&mut pool, |pool| [0, 3, 4].iter().all(|at| status(pool, *at, "n2") == Some(Status::Left)));
+    pool.with(0, |serf, now| serf.force_leave("n2", true, now));
+    wait(&mut pool, |pool| [0, 3, 4].iter().all(|at| status(pool, *at, "n2").is_none()));
+}
+
+#[test]
+fn a_member_refutes_that_it_leaves() {
+    let mut pool = pool_of(3, config);
+    pool.with(0, |serf, now| serf.force_leave("n1", false, now));
+    pool.run(MINUTE);
+    assert!((0..3).all(|at| status(&pool, at, "n1") == Some(Status::Alive)));
+}
+
+#[test]
+fn a_partition_heals_by_itself() {
+    let mut pool = pool_of(6, config);
+    for at in 3..6 {
+        pool.sides[at] = Some(1);
+    }
+    let failed =
+        |pool: &Pool| (0..3).all(|at| (3..6).all(|of| status(pool, at, &format!("n{of}")) == Some(Status::Failed)));
+    wait(&mut pool, failed);
+    pool.run(10 * MINUTE);
+    for at in 3..6 {
+        pool.sides[at] = Some(0);
+    }
+    let whole =
+        |pool: &Pool| (0..6).all(|at| (0..6).all(|of| status(pool, at, &format!("n{of}")) == Some(Status::Alive)));
+    wait(&mut pool, whole);
+}
+
+#[test]
+fn queries_are_answered_by_the_members_that_they_select() {
+    let mut pool = pool_of(8, config);
+    let options =
+        QueryOptions { tags: Tags::from([("role".into(), "^no".into())]), ack: true, ..QueryOptions::default() };
+    let asked = pool.with(0, |serf, now| serf.ask("load", b"?", &options, now)).unwrap();
+    pool.run(Duration::from_secs(2));
+    for at in 1..8 {
+        for event in events(&mut pool, at) {
+            let Event::Query(query) = event else { continue };
+            assert_eq!((&*query.name, &*query.payload), ("load", &b"?"[..]));
+            pool.with(at, |serf, now| serf.respond(&query, b"low", now)).unwrap();
+        }
+    }
+    pool.run(MINUTE);
+    let (mut acks, mut answers, mut over) = (0, 0, false);
+    for event in events(&mut pool, 0) {
+        match event {
+            Event::Answer { query, payload: None, .. } if query == asked => acks += 1,
+            Event::Answer { payload: Some(payload), .. } if payload == "low" => answers += 1,
+            Event::QueryOver(query) => over = query == asked,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!((acks, answers, over), (7, 7, true));
+}
+
+#[test]
+fn keys_rotate_in_the_whole_pool() {
+    let [old, new] = [[1; 32], [2; 32]];
+    let encrypted = |number| {
+        let mut config = config(number);
+        config.memberlist.keyring = Keyring::new([old]).unwrap();
+        config
+    };
+    let mut pool = pool_of(5, encrypted);
+    let operate = |pool: &mut Pool, operation, key: &[u8]| {
+        pool.with(0, |serf, now| serf.change_keys(operation, key, 0, now)).unwrap();
+        pool.run(MINUTE);
+        let done = events(pool, 0).into_iter().find_map(|event| match event {
+            Event::Keys(_, summary) => Some(summary),
+            _ => None,
+        });
+        done.expect("the members answer")
+    };
+    assert_eq!(operate(&mut pool, KeyOperation::Use, &new).error().as_deref(), Some("5/5 nodes reported failure"));
+    for (operation, key) in [(KeyOperation::Install, new), (KeyOperation::Use, new), (KeyOperation::Remove, old)] {
+        assert_eq!(operate(&mut pool, operation, &key).error(), None, "{operation:?}");
+    }
+    let listed = operate(&mut pool, KeyOperation::List, &[]);
+    assert_eq!((listed.keys.len(), listed.keys.values().sum::<usize>(), listed.error()), (1, 5, None));
+    assert!(!format!("{listed:?}").contains('='), "keys are not printed");
+}
+
+#[test]
+fn changed_tags_reach_all_members() {
+    let mut pool = pool_of(4, config);
+    pool.with(2, |serf, now| serf.set_tags(Tags::from([("role".into(), "db".into())]), now)).unwrap();
+    wait(&mut pool, |pool| {
+        pool.members.iter().all(|serf| serf.member("n2").is_some_and(|member| member.tag("role") == "db"))
+    });
+    assert!(matches!(&events(&mut pool, 0)[..], [Event::Member(MemberChange::Updated, _)]));
+    let too_long = Tags::from([("x".into(), "y".repeat(512))]);
+    assert!(pool.with(2, |serf, now| serf.set_tags(too_long, now)).is_err());
+}
+
+#[test]
+fn failed_members_are_forgotten_in_the_end() {
+    let quick = |number| SerfConfig { reconnect_timeout: MINUTE, ..config(number) };
+    let mut pool = pool_of(3, quick);
+    pool.sides[1] = None;
+    wait(&mut pool, |pool| status(pool, 0, "n1") == Some(Status::Failed));
+    wait(&mut pool, |pool| status(pool, 0, "n1").is_none());
+    assert!(matches!(events(&mut pool, 0).last(), Some(Event::Member(MemberChange::Reaped, _))));
+}

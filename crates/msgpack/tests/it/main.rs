@@ -1,0 +1,10 @@
+//! Integration tests of the codec.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod decoder; // decoding and its errors
+mod derive; // the derive macro
+mod encoder; // the bytes that are written
+mod golden; // encodings recorded from Go
+mod round_trips; // generated values, encoded and decoded
+mod scanner; // the end of a value in a stream
+mod texts; // texts of errors

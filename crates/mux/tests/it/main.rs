@@ -1,0 +1,6 @@
+//! Integration tests of the server port.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+#[cfg(feature = "tokio")]
+mod driver; // real connections to a listener
+mod reasons; // the table of close reasons in the docs

@@ -1,0 +1,8 @@
+//! Integration tests of the net/rpc server and client.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod common; // test methods and connections
+mod describe; // descriptions of methods
+mod pressure; // back pressure
+mod session; // calls on a yamux session
+mod single; // calls on a plain connection

@@ -1,0 +1,29 @@
+//! Tests of the binary, run as a user runs it.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod addresses; // bind and advertise addresses
+mod admin; // commands that use the admin listener
+mod bench; // proconsul bench
+mod certificates; // certificates made by OpenSSL
+mod certs; // test certificates with one fault each
+mod cli; // help, versions and exit codes
+mod cluster; // clusters of server processes
+mod completion; // shell completion
+mod decode; // proconsul decode
+#[cfg(target_os = "linux")]
+mod descriptors; // servers that run out of file descriptors
+mod doctor; // proconsul doctor
+mod grpc_proxy; // proconsul grpc-proxy
+mod limits; // rate limits
+mod peer; // faulty servers
+mod readme; // the commands of the README
+mod released; // commands, keys and data of released versions
+mod rpc; // proconsul rpc over net/rpc
+mod rpc_grpc; // proconsul rpc over gRPC
+mod server; // start of a server
+mod snapshot; // proconsul snapshot
+mod stop; // signals and shutdown
+mod support; // starts the binary and reads its output
+mod tls; // TLS commands and options
+mod validate; // proconsul validate
+mod visibility; // metrics and traces

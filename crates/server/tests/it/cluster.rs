@@ -1,0 +1,17 @@
+//! Clusters of servers with data directories, in one process.
+mod acl_replication; // ACL records in two datacenters
+mod admin_acl; // ACLs on the admin listeners
+mod api_gateways; // routes bound by the leader
+mod auto_config; // first configurations of agents
+mod connect; // the certificate authority
+mod federation; // federation states and failover between two datacenters
+mod grpc; // gRPC on a follower
+mod isolation; // Raft's share of the port and of run time
+mod login; // auth methods, binding rules, logins
+mod membership; // servers that come and go
+mod mixed; // restraint among Consul servers
+mod peering; // peerings between clusters
+mod reads; // default, consistent and stale reads
+mod replication; // writes, snapshots, duties, TLS
+mod rights; // tokens on followers and between datacenters
+mod support; // clusters and calls

@@ -1,0 +1,5 @@
+//! The fuzz targets, run over their corpora on every toolchain.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod corpus; // the corpora in `fuzz/corpus`
+mod structures; // the recorded encodings of every structure
