@@ -78,22 +78,25 @@ fn a_seed_gives_the_same_history_twice() {
     }
 }
 
+/// The search for each bug begins at the seed that found it last time, and goes on through all others. A change to Raft or to the
+/// simulation can move those seeds, which makes this test slow: copy the ones that it prints into the table.
 #[test]
 fn the_checks_find_deliberate_bugs() {
-    for (mutant, violation) in [
-        (Mutant::LyingDisk, "states differ"),
-        (Mutant::ForgottenVote, "two votes"),
-        (Mutant::IncompleteSnapshot, "states differ"),
-        (Mutant::UnconfirmedRead, "old consistent read"),
-        (Mutant::DoubtAsRefusal, "refused write shows"),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes"),
-        (Mutant::TrustedStranger, "another cluster"),
-        (Mutant::OwnLimit, "states differ"),
-        (Mutant::ChangedId, "no progress"),
-        (Mutant::NoRollback, "no progress"),
-        (Mutant::EqualMultipliers, "old default read"),
+    for (mutant, violation, first) in [
+        (Mutant::LyingDisk, "states differ", 874),
+        (Mutant::ForgottenVote, "two votes", 87),
+        (Mutant::IncompleteSnapshot, "states differ", 0),
+        (Mutant::UnconfirmedRead, "old consistent read", 0),
+        (Mutant::DoubtAsRefusal, "refused write shows", 26),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 4),
+        (Mutant::TrustedStranger, "another cluster", 0),
+        (Mutant::OwnLimit, "states differ", 0),
+        (Mutant::ChangedId, "no progress", 0),
+        (Mutant::NoRollback, "no progress", 0),
+        (Mutant::EqualMultipliers, "old default read", 97),
     ] {
-        let found = (0..SEEDS)
+        let found = (first..SEEDS)
+            .chain(0..first)
             .find(|seed| run(*seed, Some(mutant)).violation.is_some_and(|found| found.starts_with(violation)));
         println!("{mutant:?} is found by seed {}", found.unwrap_or_else(|| panic!("{mutant:?} passes")));
     }
