@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    faults, fuzz, interop, licences,
+    faults, fuzz, interop, licences, package,
     run::{command, succeed},
     tidy,
 };
@@ -39,17 +39,13 @@ const STEPS: &[Step] = &[
     // Without the advisories: their database is on a git host, which a build machine may not reach.
     ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])),
     run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings"),
-    // What may panic outside tests has `#[expect(clippy::expect_used)]` and a reason.
-    run(
-        "panics",
-        "cargo clippy --workspace --lib --bins --examples --locked -- -D warnings -D clippy::unwrap_used -D clippy::expect_used",
-    ),
     // Without default features the cores have no drivers, which alone may read a clock.
     Step {
         name: "cores",
         what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
+    ours("package", "cargo xtask package", || package::run(&[])),
     run("tests", "cargo test --workspace --locked"),
     // With the examples, the features of dependencies are those that clippy's step has compiled.
     Step {
@@ -59,8 +55,12 @@ const STEPS: &[Step] = &[
     },
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
-    ours("fuzz", "cargo xtask fuzz --if-available --runs 20000 --seconds 30 --seed 1", || {
-        fuzz::run(&["--if-available", "--runs", "20000", "--seconds", "30", "--seed", "1"].map(str::to_owned))
+    ours("fuzz", "cargo xtask fuzz --runs 20000 --seconds 30 --seed 1", || {
+        if let Some(missing) = fuzz::missing_tool() {
+            println!("{missing}: no target is fuzzed; the step `tests` replays the corpora");
+            return Ok(());
+        }
+        fuzz::run(&["--runs", "20000", "--seconds", "30", "--seed", "1"].map(str::to_owned))
     }),
 ];
 

@@ -11,6 +11,7 @@ mod fuzz; // the fuzz targets and their seeds
 mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
 mod metadata; // the workspace's packages, from `cargo metadata`
+mod package; // the crates' archives, checked outside the workspace
 mod released; // public APIs compared with those of a released version
 mod routes; // the routing diagram
 mod run; // child processes
@@ -33,6 +34,7 @@ const COMMANDS: &[Command] = &[
     command("interop", "Go peers made of HashiCorp's modules against our server, and the reverse", interop::run),
     command("bench", "our server beside a Go server on HashiCorp's modules, as a table", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
+    command("package", "package every crate; check the binary and the example from the archives", package::run),
     command("tidy", "layers, code map, cores without tokio, lengths of files, ignored tests, paths", tidy::run),
     command("codegen", "Rust from the .proto files; --check says what is not as generated", codegen::run),
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),

@@ -10,19 +10,44 @@ use crate::run::command;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Package {
     pub(crate) name: String,
+    pub(crate) version: String,
     /// The folder of its manifest.
     pub(crate) dir: PathBuf,
     /// Names of its dependencies, without dev-dependencies.
     pub(crate) depends_on: Vec<String>,
+    pub(crate) targets: Vec<Target>,
+}
+
+/// A library, binary, example, test or bench of a package.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Target {
+    pub(crate) name: String,
+    /// Cargo's word for it, such as `lib` or `test`.
+    pub(crate) kind: String,
+    /// Its root source file.
+    pub(crate) root: PathBuf,
+    /// `cargo test` runs its tests.
+    pub(crate) test: bool,
+    /// `cargo test` runs the examples in its documentation.
+    pub(crate) doctest: bool,
 }
 
 /// The packages of the workspace, as `cargo metadata` lists them.
 pub(crate) fn members() -> Result<Vec<Package>> {
+    parse(&load()?)
+}
+
+/// The folder that cargo builds in.
+pub(crate) fn target_directory() -> Result<PathBuf> {
+    load()?["target_directory"].as_str().map(PathBuf::from).context("target_directory")
+}
+
+fn load() -> Result<Value> {
     let out = command("cargo", &["metadata", "--format-version", "1", "--locked", "--no-deps"])
         .output()
         .context("running cargo metadata")?;
     ensure!(out.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&out.stderr).trim());
-    parse(&serde_json::from_slice(&out.stdout).context("reading cargo metadata")?)
+    serde_json::from_slice(&out.stdout).context("reading cargo metadata")
 }
 
 fn parse(json: &Value) -> Result<Vec<Package>> {
@@ -35,11 +60,23 @@ fn read_package(json: &Value) -> Result<Package> {
     let depends_on = json["dependencies"].as_array().context("dependencies")?.iter();
     Ok(Package {
         name: text("name")?.to_owned(),
+        version: text("version")?.to_owned(),
         dir: manifest.parent().context("a manifest is in a folder")?.to_owned(),
         depends_on: depends_on
             .filter(|dependency| dependency["kind"].as_str() != Some("dev"))
             .filter_map(|dependency| dependency["name"].as_str().map(str::to_owned))
             .collect(),
+        targets: json["targets"].as_array().context("targets")?.iter().map(read_target).collect::<Result<_>>()?,
+    })
+}
+
+fn read_target(json: &Value) -> Result<Target> {
+    Ok(Target {
+        name: json["name"].as_str().context("name")?.to_owned(),
+        kind: json["kind"][0].as_str().context("kind")?.to_owned(),
+        root: json["src_path"].as_str().context("src_path")?.into(),
+        test: json["test"].as_bool().context("test")?,
+        doctest: json["doctest"].as_bool().context("doctest")?,
     })
 }
 
@@ -52,7 +89,7 @@ mod tests {
     #[test]
     fn what_only_tests_need_is_no_dependency() {
         let packages = parse(&json!({
-            "packages": [{"name": "a", "manifest_path": "x/a/Cargo.toml", "dependencies": [
+            "packages": [{"name": "a", "version": "1.0.0", "manifest_path": "x/a/Cargo.toml", "targets": [], "dependencies": [
                 {"name": "b", "kind": null}, {"name": "c", "kind": "dev"}, {"name": "d", "kind": "build"},
             ]}],
         }))

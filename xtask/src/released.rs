@@ -14,10 +14,10 @@ cargo xtask released [--baseline COMMIT] [CRATE]...
 Runs `cargo semver-checks` for every library of the workspace that the released version has, or for those named. It needs
 cargo-semver-checks (`cargo install cargo-semver-checks --locked`) and about 20 s a small crate.
 
-  --baseline COMMIT   the released version to compare with (default: the first, 346c00b)";
+  --baseline COMMIT   the released version to compare with (default: the newest, 8473260)";
 
-/// The first version whose programs must go on working (`docs/compatibility.md`).
-const FIRST_RELEASE: &str = "346c00b";
+/// The newest released version. `docs/compatibility.md` lists its known differences from older ones.
+const NEWEST_RELEASE: &str = "8473260";
 
 /// Packages that no program depends on.
 const INTERNAL: &[&str] = &["proconsul", "proconsul-testkit", "proconsul-tests", "xtask"];
@@ -27,7 +27,7 @@ const INTERNAL: &[&str] = &["proconsul", "proconsul-testkit", "proconsul-tests",
 /// # Errors
 /// The tool is missing, or an API that a program may use is gone or changed.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let (mut baseline, mut named) = (FIRST_RELEASE.to_owned(), Vec::new());
+    let (mut baseline, mut named) = (NEWEST_RELEASE.to_owned(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match (arg.as_str(), arg.starts_with('-')) {

@@ -6,6 +6,7 @@ mod files; // the files of the checkout
 mod layers; // dependencies between crates, by layer
 mod paths; // absolute paths of one machine
 mod source; // lengths of Rust files, and ignored tests
+mod test_targets; // binaries of integration tests, and tests that are never built
 
 use anyhow::{Result, bail, ensure};
 
@@ -16,7 +17,8 @@ const USAGE: &str = "\
 cargo xtask tidy
 
 Checks the layers of the crates and their rows in ARCHITECTURE.md, that cores need no tokio, the lengths of source files, that
-no test is ignored, and that no file has a path of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
+no test is ignored or left out of the build, that a crate has one binary of integration tests, and that no file has a path
+of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
 /// Violations of a rule, one line each.
 type Complaints = Vec<String>;
@@ -32,6 +34,7 @@ const RULES: &[Rule] = &[
     Rule { name: "code map", check: code_map::check },
     Rule { name: "cores without tokio", check: cores::check },
     Rule { name: "source files", check: source::check },
+    Rule { name: "test targets", check: test_targets::check },
     Rule { name: "paths", check: paths::check },
 ];
 
