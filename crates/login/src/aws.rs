@@ -6,6 +6,7 @@ mod signed; // the requests in a token
 use std::{collections::BTreeMap, time::Duration};
 
 use proconsul_msgpack::{GoStr, Value};
+use proconsul_types::backoff::RetryBackoff;
 use reqwest::{StatusCode, redirect::Policy};
 use settings::Settings;
 use signed::Signed;
@@ -62,7 +63,7 @@ impl AwsIam {
     }
 
     async fn send_with_retries(&self, request: &Signed) -> Result<Answer, String> {
-        let (mut attempts, mut pause) = (1, RETRY_PAUSE_FIRST);
+        let (mut attempts, mut backoff) = (1, RetryBackoff::new(RETRY_PAUSE_FIRST, Duration::MAX));
         loop {
             let cause = match self.http.send(request.to_request()).await {
                 Ok(answer) if matches!(answer.status.as_u16(), 429 | 500 | 502..) => String::new(),
@@ -75,8 +76,8 @@ impl AwsIam {
                     request.shown_url()
                 ));
             }
-            tokio::time::sleep(pause).await;
-            (attempts, pause) = (attempts + 1, pause.saturating_mul(2));
+            tokio::time::sleep(backoff.next_pause()).await;
+            attempts += 1;
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Rate of the work that one peer causes, and pauses between dials.
 use std::time::{Duration, Instant};
 
+use proconsul_types::backoff::pause_after;
+
 /// Time that a message or a log entry costs: 2,000 a second.
 const STEP: Duration = Duration::from_micros(500);
 /// Bytes that cost as much as a step: about 16 MiB a second.
@@ -43,7 +45,7 @@ const ROUND_PAUSE_MAX: Duration = Duration::from_secs(16);
 pub fn redial_pause(failures: usize, addresses: usize) -> Duration {
     let addresses = addresses.max(1);
     match (failures / addresses, failures % addresses) {
-        (rounds @ 1.., 0) => (ROUND_PAUSE_FIRST * (1 << (rounds - 1).min(16))).min(ROUND_PAUSE_MAX),
+        (rounds @ 1.., 0) => pause_after(rounds.try_into().unwrap_or(u32::MAX), ROUND_PAUSE_FIRST, ROUND_PAUSE_MAX),
         _ => NEXT_ADDRESS_PAUSE,
     }
 }

@@ -1,8 +1,10 @@
 //! Pauses that grow from failure to failure.
 use std::time::Duration;
 
-/// Pauses that grow: each is twice the one before, up to a longest one. A random part of up to half of it is left off, so that
-/// callers which fail together do not come back together.
+use proconsul_types::backoff::pause_after;
+
+/// Exponential backoff with jitter. The pause doubles with each failure, up to `most`. A random part of up to half of the pause is
+/// subtracted, so that clients which fail together do not retry together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// The first pause.
@@ -12,11 +14,9 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The pause after so many failures; none after none. `random` is any number.
+    /// Returns the pause after `failures` failures in a row, or zero if there was none. `random` chooses the jitter.
     pub fn pause(&self, failures: u32, random: u64) -> Duration {
-        let Some(doublings) = failures.checked_sub(1) else { return Duration::ZERO };
-        let factor = 1u32.checked_shl(doublings.min(31)).unwrap_or(u32::MAX);
-        let whole = self.first.saturating_mul(factor).min(self.most);
+        let whole = pause_after(failures, self.first, self.most);
         let half = u64::try_from(whole.as_nanos() / 2).unwrap_or(u64::MAX);
         whole - Duration::from_nanos(if half == 0 { 0 } else { random % half })
     }

@@ -5,6 +5,8 @@
 //! [`metric`] is the table of metrics. Not here: the table of methods itself and the structures they carry, which are in
 //! `proconsul-structs`.
 mod advice; // advice for a caller whose call failed
+#[doc(hidden)]
+pub mod backoff; // pauses between retries
 mod call; // facts of one call: method, caller, times
 mod const_text; // text that is compared while compiling
 pub mod fold; // letter case of names
@@ -17,6 +19,7 @@ mod outcome; // the end of a call, for layers in front of a handler
 mod rejected; // refusals by a layer in front of a handler
 mod secret; // texts that must never be printed
 mod stop; // the urgency of a request to end a connection
+mod uuid; // the text form of a UUID
 mod wire_text; // the table of error texts that are protocol
 
 pub use advice::Advice;
@@ -29,4 +32,6 @@ pub use outcome::Outcome;
 pub use rejected::Rejected;
 pub use secret::Secret;
 pub use stop::Stop;
+#[doc(hidden)]
+pub use uuid::is_uuid;
 pub use wire_text::{GoQuoted, GoQuotedChar, Phrase, WIRE_TEXTS, WireText};
