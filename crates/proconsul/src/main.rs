@@ -11,7 +11,6 @@ mod admin; // proconsul conns, streams, slow and top
 mod bench; // proconsul bench
 mod cli; // the command line
 mod completion; // proconsul completion
-mod config; // configuration files
 mod config_entry; // proconsul config
 mod connect; // proconsul connect
 mod decode; // proconsul decode
@@ -32,13 +31,14 @@ mod routes; // proconsul routes
 mod rpc; // proconsul rpc
 mod server; // proconsul server
 mod snapshot; // proconsul snapshot
-mod telemetry; // metrics, kept in memory until they are read
 mod tls; // proconsul tls
 mod validate; // proconsul validate
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use proconsul_config as config;
+use proconsul_telemetry as telemetry;
 
 fn main() -> ExitCode {
     let cli = cli::Cli::parse_from(cli::arguments(std::env::args_os()));

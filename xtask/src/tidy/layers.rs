@@ -6,7 +6,9 @@ use crate::metadata::Package;
 
 /// Layer of every crate of the workspace. `None` marks crates for tests and tools: they may use every crate, and none may use them.
 pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
-    ("proconsul", Some(8)),
+    ("proconsul", Some(9)),
+    ("proconsul-config", Some(8)),
+    ("proconsul-telemetry", Some(7)),
     ("proconsul-server", Some(7)),
     ("proconsul-grpc", Some(6)),
     ("proconsul-admin", Some(6)),
@@ -23,7 +25,6 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-stream", Some(4)),
     ("proconsul-entries", Some(4)),
     ("proconsul-login", Some(3)),
-    ("proconsul-ca", Some(3)),
     ("proconsul-layers", Some(3)),
     ("proconsul-yamux", Some(3)),
     ("proconsul-tls", Some(3)),
@@ -37,6 +38,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-proto", Some(2)),
     ("proconsul-proto-public", Some(2)),
     ("proconsul-hil", Some(2)),
+    ("proconsul-ca", Some(2)),
     ("proconsul-bexpr", Some(1)),
     ("proconsul-hcl", Some(1)),
     ("proconsul-sockaddr", Some(1)),

@@ -1,0 +1,61 @@
+//! Addresses of the gossip pools.
+use proconsul_server::Config;
+use proconsul_sockaddr::expand;
+
+use super::Expansion;
+use crate::{error::PlacedProblem, gossip::Gossip, tls::Placed};
+
+impl Expansion<'_> {
+    /// Sets the addresses that the pools are bound to, tell others and join.
+    pub(super) fn pools(&mut self, server: &Config, gossip: &mut Gossip) {
+        let advertised = server.advertise.lan;
+        for (pool, bind, advertise, join) in [
+            (&mut gossip.lan, "serf_lan", advertised, "retry_join"),
+            (&mut gossip.wan, "serf_wan", server.advertise.wan.or(advertised), "retry_join_wan"),
+        ] {
+            pool.bind = self.ip(bind).unwrap_or(server.bind_addr);
+            // Members call the server port at the advertised gossip address, so it cannot be the address of `serf_lan`.
+            let bound_elsewhere = pool.bind != server.bind_addr;
+            pool.advertise = advertise.or_else(|| bound_elsewhere.then_some(server.bind_addr));
+            let addresses = self.members(join, &mut gossip.cloud_joins);
+            pool.retry_join.addresses = addresses;
+        }
+        self.gateways(server, gossip);
+    }
+
+    /// Sets the gateways by which the primary datacenter is reached, and its name if it is this one.
+    fn gateways(&mut self, server: &Config, gossip: &mut Gossip) {
+        let addresses = self.members("primary_gateways", &mut gossip.cloud_joins);
+        let config = &mut gossip.gateways.config;
+        if config.primary_datacenter.is_empty() {
+            config.primary_datacenter.clone_from(&server.datacenter);
+        }
+        let first = self.lists.get("primary_gateways").and_then(|gateways| gateways.first());
+        if let Some(Placed { place, key, .. }) = first.filter(|_| config.primary_datacenter == server.datacenter) {
+            let text =
+                "is for the other datacenters, and this is the primary one: set primary_datacenter, or remove it";
+            self.problems.push(PlacedProblem::new(place, key, text.to_owned()));
+        }
+        config.primary_gateways = addresses;
+    }
+
+    /// Expands the members to join, which may be host names. Cloud auto-join strings are put into `cloud`.
+    fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
+        let mut members = Vec::new();
+        for placed in self.lists.get(key).into_iter().flatten() {
+            let problem = |text| PlacedProblem::new(&placed.place, &placed.key, text);
+            if placed.value.contains("provider=") {
+                // The string may have credentials, so it is not shown. Consul's clients and servers take it.
+                let text = "has a cloud auto-join string (provider=...), which this server cannot look up: write DNS names or \
+                            addresses, or a configuration file that the cloud's own tooling fills with them";
+                cloud.push(PlacedProblem { fits_client: true, ..problem(text.to_owned()) });
+                continue;
+            }
+            match expand(&placed.value, self.machine) {
+                Ok(text) => members.extend(text.split_whitespace().map(str::to_owned)),
+                Err(error) => self.problems.push(problem(format!("has {:?}: {error}", placed.value))),
+            }
+        }
+        members
+    }
+}

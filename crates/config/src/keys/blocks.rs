@@ -1,0 +1,412 @@
+//! Keys of an agent: the blocks.
+use super::{
+    Keys,
+    Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
+    key,
+};
+use crate::{addresses, auto_config, cluster, connect, dns, gateways, gossip, peering, settings as set};
+
+pub(super) static ADDRESSES: Keys = Keys(&[
+    key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
+    key("http", Text).checked(|to, value| addresses::store(to, "addresses.http", value)),
+    key("https", Text).checked(|to, value| addresses::store(to, "addresses.https", value)),
+    key("grpc", Text).sets(
+        |to, value| addresses::store(to, "addresses.grpc", value),
+        "addresses of the gRPC port, in place of `client_addr`; also unix sockets (`unix:///run/grpc.sock`)",
+    ),
+    key("grpc_tls", Text).sets(
+        |to, value| addresses::store(to, "addresses.grpc_tls", value),
+        "addresses of the gRPC TLS port, in place of `client_addr`; also unix sockets",
+    ),
+]);
+
+pub(super) static AUTO_CONFIG: Keys = Keys(&[
+    key("enabled", Bool),
+    key("intro_token", Text),
+    key("intro_token_file", Text),
+    key("server_addresses", Texts),
+    key("dns_sans", Texts),
+    key("ip_sans", Texts),
+    key("authorization", Table(&AUTHORIZATION)),
+]);
+
+pub(super) static AUTOPILOT: Keys = Keys(&[
+    key("cleanup_dead_servers", Bool).default("true").sets(
+        |to, value| cluster::switch(to, value, |all| &mut all.autopilot.cleanup_dead_servers),
+        "remove failed servers from Raft. A cluster's first leader stores the `autopilot` block; afterwards use `operator \
+         autopilot set-config`",
+    ),
+    key("last_contact_threshold", Duration).default("200ms").sets(
+        |to, value| cluster::autopilot_time(to, value, |all| &mut all.last_contact_threshold),
+        "longest time without contact to the leader for which a server counts as healthy",
+    ),
+    key("max_trailing_logs", Int).default("250").sets(
+        |to, value| cluster::autopilot_count(to, value, |all| &mut all.max_trailing_logs),
+        "most log entries by which a healthy server may trail the leader",
+    ),
+    key("min_quorum", Uint).sets(
+        |to, value| cluster::autopilot_count(to, value, |all| &mut all.min_quorum),
+        "number of voters below which no failed server is removed",
+    ),
+    key("server_stabilization_time", Duration).default("10s").sets(
+        |to, value| cluster::autopilot_time(to, value, |all| &mut all.server_stabilization_time),
+        "time for which a new server must be healthy before it is promoted to voter",
+    ),
+    key("disable_upgrade_migration", Bool).enterprise(),
+    key("redundancy_zone_tag", Text).enterprise(),
+    key("upgrade_version_tag", Text).enterprise(),
+]);
+
+pub(super) static CACHE: Keys = Keys(&[key("entry_fetch_max_burst", Int), key("entry_fetch_rate", Float)]);
+
+pub(super) static CLOUD: Keys = Keys(&[
+    key("resource_id", Text),
+    key("client_id", Text),
+    key("client_secret", Text),
+    key("hostname", Text),
+    key("auth_url", Text),
+    key("scada_address", Text),
+]);
+
+pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)
+    .sets(crate::entries::bootstrap, "config entries that each new leader creates if they are missing")]);
+
+pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
+    key("tls", Bool).client_only(),
+    key("dns_san", Texts),
+    key("ip_san", Texts),
+    key("allow_tls", Bool)
+        .default("false")
+        .sets(connect::allow_tls, "issue TLS certificates to agents from the mesh's CA; implies `connect.enabled`"),
+]);
+
+pub(super) static CONNECT: Keys = Keys(&[
+    key("enabled", Bool)
+        .default("true")
+        .sets(connect::enabled, "the service mesh, with its [certificate authority](connect-ca.md)"),
+    key("ca_provider", Text)
+        .default("consul")
+        .sets(connect::ca_provider, "CA provider of a new cluster; only `consul` is supported"),
+    key("ca_config", Free).sets(connect::ca_config, "[CA configuration](connect-ca.md#configuration) of a new cluster"),
+    key("enable_mesh_gateway_wan_federation", Bool)
+        .default("false")
+        .sets(gateways::enable, "send WAN gossip through mesh gateways; needs the certificates of `tls.internal_rpc`"),
+    key("test_ca_leaf_root_change_spread", Duration),
+]);
+
+pub(super) static DNS_CONFIG: Keys = Keys(&[
+    key("allow_stale", Bool).default("true"),
+    key("a_record_limit", Int)
+        .default("0")
+        .sets(dns::a_record_limit, "most address records in a response; 0: no limit"),
+    key("disable_compression", Bool)
+        .default("false")
+        .sets(dns::disable_compression, "do not compress names in responses"),
+    key("enable_truncate", Bool)
+        .default("false")
+        .sets(dns::enable_truncate, "set the truncated flag on responses that omit records"),
+    key("max_stale", Duration).default("87600h"),
+    key("node_ttl", Duration).default("0s").sets(dns::node_ttl, "TTL of node records"),
+    key("only_passing", Bool)
+        .default("false")
+        .sets(dns::only_passing, "omit instances in the warning state too, not only critical instances"),
+    key("recursor_strategy", Text),
+    key("recursor_timeout", Duration).default("2s"),
+    key("service_ttl", TextMap).sets(dns::service_ttl, "TTL of service records, by service name or prefix (`web-*`)"),
+    key("udp_answer_limit", Int)
+        .default("3")
+        .sets(dns::udp_answer_limit, "most records in a UDP response to a client without EDNS; never more than 8"),
+    key("enable_additional_node_meta_txt", Bool)
+        .default("true")
+        .sets(dns::node_meta_txt, "add node metadata to responses as TXT records"),
+    key("soa", Table(&SOA)),
+    key("use_cache", Bool),
+    key("cache_max_age", Duration),
+    key("prefer_namespace", Bool).enterprise(),
+]);
+
+pub(super) static HTTP_CONFIG: Keys = Keys(&[
+    key("block_endpoints", Texts),
+    key("allow_write_http_from", Texts),
+    key("response_headers", TextMap),
+    key("use_cache", Bool),
+    key("max_header_bytes", Int),
+]);
+
+pub(super) static LIMITS: Keys = Keys(&[
+    key("grpc_max_conns_per_client", Int).default("100").sets(
+        set::grpc_max_conns_per_client,
+        "connections to each gRPC port that one client address may hold; 0: no limit. Consul has the key since 2.0.3",
+    ),
+    key("http_max_conns_per_client", Int).default("200"),
+    key("https_handshake_timeout", Duration).default("5s"),
+    key("request_limits", Table(&REQUEST_LIMITS)),
+    key("rpc_client_timeout", Duration).default("60s").sets(
+        set::rpc_client_timeout,
+        "timeout of an RPC to another server, unless it is a blocking query; 0: no limit",
+    ),
+    key("rpc_handshake_timeout", Duration).default("5s").sets(
+        set::rpc_handshake_timeout,
+        "time in which a new connection to the server port must select its protocol; 0: no limit",
+    ),
+    key("rpc_max_burst", Int).default("1000"),
+    key("rpc_max_conns_per_client", Int).default("100").sets(
+        set::rpc_max_conns_per_client,
+        "connections to the server port that one client address may hold; 0: no limit",
+    ),
+    key("rpc_rate", Float).default("-1").harmful("calls are not limited"),
+    key("kv_max_value_size", Uint).default("524288"),
+    key("txn_max_req_len", Uint).default("524288"),
+]);
+
+pub(super) static PEERING: Keys = Keys(&[
+    key("enabled", Bool).default("true").sets(peering::enabled, "allow cluster peering"),
+    key("test_allow_peer_registrations", Bool),
+]);
+
+pub(super) static LOCALITY: Keys = Keys(&[
+    key("region", Text).sets(peering::region, "region that is reported to peered clusters"),
+    key("zone", Text).sets(peering::zone, "zone that is reported to peered clusters"),
+]);
+
+pub(super) static PERFORMANCE: Keys = Keys(&[
+    key("leave_drain_time", Duration).default("5s").sets(
+        |to, value| cluster::time(to, value, |all| &mut all.leave_drain_time),
+        "time for which a server still serves requests after it has left; 0: the default",
+    ),
+    key("raft_multiplier", Int)
+        .default("5")
+        .sets(cluster::raft_multiplier, "multiplier of Raft's timeouts, 1 to 10; 1 detects a failed leader fastest"),
+    key("rpc_hold_timeout", Duration).default("7s").sets(
+        set::rpc_hold_timeout,
+        "time for which an RPC is held while there is no leader, and retried if that is safe",
+    ),
+    key("grpc_keepalive_interval", Duration).default("30s"),
+    key("grpc_keepalive_timeout", Duration).default("20s"),
+    key("enable_xds_load_balancing", Bool).default("true"),
+]);
+
+pub(super) static PORTS: Keys = Keys(&[
+    key("dns", Int).default("8600"),
+    key("http", Int).default("8500"),
+    key("https", Int).default("-1"),
+    key("serf_lan", Int).default("8301").sets(
+        gossip::lan_port,
+        "LAN gossip port, TCP and UDP; 0: the operating system chooses. If the default port is in use, `--dev` runs without LAN gossip",
+    ),
+    key("serf_wan", Int)
+        .default("8302")
+        .sets(gossip::wan_port, "WAN gossip port, TCP and UDP; 0 or -1: none. If the default port is in use, the server runs without WAN gossip"),
+    key("server", Int)
+        .default("8300")
+        .sets(set::server_port, "server RPC port; 0: the operating system chooses"),
+    key("grpc", Int).default("8502").sets(
+        set::grpc_port,
+        "plaintext gRPC port, for data planes and other clients; 0 or -1: none. If the default port is in use, the server runs \
+         without it",
+    ),
+    key("grpc_tls", Int).default("8503").sets(
+        set::grpc_tls_port,
+        "gRPC port with [TLS](#tls), configured by `tls.grpc`; 0 or -1: none. If the default port is in use, the server runs \
+         without it",
+    ),
+    key("admin", Int).default("8310").sets(
+        set::admin_port,
+        "proconsul only: port of the [admin listener](#the-admin-listener) on 127.0.0.1; -1: none, 0: the operating system \
+         chooses. If the default port is in use, the server runs without it",
+    ),
+    key("proxy_min_port", Int).default("20000"),
+    key("proxy_max_port", Int).default("20255"),
+    key("sidecar_min_port", Int).default("21000"),
+    key("sidecar_max_port", Int).default("21255"),
+    key("expose_min_port", Int).default("21500"),
+    key("expose_max_port", Int).default("21755"),
+]);
+
+pub(super) static TELEMETRY: Keys = Keys(&[
+    key("circonus_api_app", Text),
+    key("circonus_api_token", Text),
+    key("circonus_api_url", Text),
+    key("circonus_broker_id", Text),
+    key("circonus_broker_select_tag", Text),
+    key("circonus_check_display_name", Text),
+    key("circonus_check_force_metric_activation", Text),
+    key("circonus_check_id", Text),
+    key("circonus_check_instance_id", Text),
+    key("circonus_check_search_tag", Text),
+    key("circonus_check_tags", Text),
+    key("circonus_submission_interval", Text),
+    key("circonus_submission_url", Text),
+    key("disable_hostname", Bool),
+    key("disable_per_tenancy_usage_metrics", Bool),
+    key("enable_host_metrics", Bool),
+    key("dogstatsd_addr", Text),
+    key("dogstatsd_tags", Texts),
+    key("retry_failed_connection", Bool).default("true"),
+    key("filter_default", Bool).default("true"),
+    key("prefix_filter", Texts).default("[]"),
+    key("metrics_prefix", Text).default("consul"),
+    key("prometheus_retention_time", Duration),
+    key("statsd_address", Text),
+    key("statsite_address", Text),
+]);
+
+pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).default("250")]);
+
+pub(super) static UI_CONFIG: Keys = Keys(&[
+    key("enabled", Bool),
+    key("dir", Text),
+    key("content_path", Text),
+    key("metrics_provider", Text),
+    key("metrics_provider_files", Texts),
+    key("metrics_provider_options_json", Text),
+    key("metrics_proxy", Table(&UI_METRICS_PROXY)),
+    key("dashboard_url_templates", TextMap),
+]);
+
+pub(super) static UNIX_SOCKETS: Keys = Keys(&[key("group", Text), key("mode", Text), key("user", Text)]);
+
+pub(super) static RPC: Keys = Keys(&[
+    key("enable_streaming", Bool),
+    key("http2_preface", Bool).default("true").sets(
+        set::http2_preface,
+        "proconsul only: serve internal gRPC to HTTP/2 clients of the server port, detected by the preface or by ALPN `h2`; \
+         false: reject them, as Consul does",
+    ),
+]);
+
+pub(super) static RAFT_LOGSTORE: Keys = Keys(&[
+    key("backend", Text),
+    key("disable_log_cache", Bool),
+    key("verification", Table(&RAFT_VERIFICATION)),
+    key("boltdb", Table(&RAFT_BOLTDB)),
+    key("wal", Table(&RAFT_WAL)),
+]);
+
+pub(super) static CONSUL: Keys = Keys(&[
+    key("coordinate", Table(&CONSUL_COORDINATE)),
+    key("raft", Table(&CONSUL_RAFT)),
+    key("server", Table(&CONSUL_SERVER)),
+]);
+
+pub(super) static AUDIT: Keys =
+    Keys(&[key("enabled", Bool), key("sink", Named(&AUDIT_SINK)), key("rpc_enabled", Bool)]);
+
+pub(super) static SEGMENT: Keys =
+    Keys(&[key("advertise", Text), key("bind", Text), key("name", Text), key("port", Int), key("rpc_listener", Bool)]);
+
+pub(super) static REPORTING: Keys = Keys(&[key("license", Table(&LICENSE))]);
+
+pub(super) static OLD_RAFT_BOLTDB: Keys = Keys(&[key("nofreelistsync", Bool)]);
+
+static AUTHORIZATION: Keys = Keys(&[
+    key("enabled", Bool)
+        .default("false")
+        .sets(auto_config::enabled, "give agents that present a valid JWT their configuration, certificate and token"),
+    key("static", Table(&AUTHORIZER)),
+]);
+
+static SOA: Keys = Keys(&[
+    key("refresh", Uint).default("3600").sets(dns::soa_refresh, "refresh interval of the SOA record, in seconds"),
+    key("retry", Uint).default("600").sets(dns::soa_retry, "retry interval of the SOA record, in seconds"),
+    key("expire", Uint).default("86400").sets(dns::soa_expire, "expiry time of the SOA record, in seconds"),
+    key("min_ttl", Uint).default("0").sets(
+        dns::soa_min_ttl,
+        "minimum TTL of the SOA record, in seconds: how long the absence of a name may be cached",
+    ),
+]);
+
+static REQUEST_LIMITS: Keys = Keys(&[
+    key("mode", Text).default("disabled").sets(
+        set::request_limits_mode,
+        "action on net/rpc and gRPC requests above the rates: `disabled` (none), `permissive` (count and log) or `enforcing` \
+         (also reject). SIGHUP reloads `request_limits`",
+    ),
+    key("read_rate", Float).default("-1").sets(
+        set::request_limits_read_rate,
+        "reads per second from all clients together, with bursts of ten times that number; negative: no limit",
+    ),
+    key("write_rate", Float).default("-1").sets(set::request_limits_write_rate, "writes per second from all clients together, with bursts of ten times that number; negative: no limit"),
+]);
+
+static UI_METRICS_PROXY: Keys =
+    Keys(&[key("base_url", Text), key("add_headers", Tables(&UI_HEADER)), key("path_allowlist", Texts)]);
+
+static RAFT_VERIFICATION: Keys = Keys(&[key("enabled", Bool), key("interval", Duration)]);
+
+static RAFT_BOLTDB: Keys = Keys(&[key("no_freelist_sync", Bool)]);
+
+static RAFT_WAL: Keys = Keys(&[key("segment_size_mb", Int).default("64")]);
+
+static CONSUL_COORDINATE: Keys =
+    Keys(&[key("update_batch_size", Int), key("update_max_batches", Int), key("update_period", Duration)]);
+
+static CONSUL_RAFT: Keys = Keys(&[
+    key("election_timeout", Duration),
+    key("heartbeat_timeout", Duration),
+    key("leader_lease_timeout", Duration),
+]);
+
+static CONSUL_SERVER: Keys = Keys(&[key("health_interval", Duration)]);
+
+static AUDIT_SINK: Keys = Keys(&[
+    key("type", Text),
+    key("format", Text),
+    key("path", Text),
+    key("delivery_guarantee", Text),
+    key("mode", Text),
+    key("rotate_bytes", Int),
+    key("rotate_duration", Text),
+    key("rotate_max_files", Int),
+    key("name", Text).obsolete(),
+]);
+
+static LICENSE: Keys = Keys(&[key("enabled", Bool).enterprise()]);
+
+static AUTHORIZER: Keys = Keys(&[
+    key("claim_assertions", Texts).sets(
+        auto_config::assertions,
+        "selectors that the claims must all satisfy; `${node}` is the node name that the agent requests",
+    ),
+    key("allow_reuse", Bool),
+    key("jwt_supported_algs", Texts).sets(
+        |to, value| auto_config::list(to, value, "JWTSupportedAlgs"),
+        "accepted signing algorithms; applies with `oidc_discovery_url` only",
+    ),
+    key("bound_audiences", Texts).sets(
+        |to, value| auto_config::list(to, value, "BoundAudiences"),
+        "the `aud` claim must contain one of these values",
+    ),
+    key("claim_mappings", TextMap)
+        .sets(|to, value| auto_config::map(to, value, "ClaimMappings"), "claims that assertions see as `value.NAME`"),
+    key("list_claim_mappings", TextMap).sets(
+        |to, value| auto_config::map(to, value, "ListClaimMappings"),
+        "claims that assertions see as `list.NAME`",
+    ),
+    key("oidc_discovery_url", Text)
+        .sets(|to, value| auto_config::single(to, value, "OIDCDiscoveryURL"), "OpenID provider that signs the JWTs"),
+    key("oidc_discovery_ca_cert", Text).sets(
+        |to, value| auto_config::single(to, value, "OIDCDiscoveryCACert"),
+        "CA certificates for `oidc_discovery_url`, in PEM",
+    ),
+    key("jwks_url", Text)
+        .sets(|to, value| auto_config::single(to, value, "JWKSURL"), "URL of the keys that sign the JWTs"),
+    key("jwks_ca_cert", Text)
+        .sets(|to, value| auto_config::single(to, value, "JWKSCACert"), "CA certificates for `jwks_url`, in PEM"),
+    key("jwt_validation_pub_keys", Texts)
+        .sets(|to, value| auto_config::list(to, value, "JWTValidationPubKeys"), "public keys of the signers, in PEM"),
+    key("bound_issuer", Text)
+        .sets(|to, value| auto_config::single(to, value, "BoundIssuer"), "value that `iss` must have"),
+    key("expiration_leeway", Duration).sets(
+        |to, value| auto_config::leeway(to, value, "ExpirationLeeway"),
+        "lifetime of a JWT without `exp`; 0: 150s",
+    ),
+    key("not_before_leeway", Duration).sets(
+        |to, value| auto_config::leeway(to, value, "NotBeforeLeeway"),
+        "lifetime of a JWT with only `exp`; 0: 150s",
+    ),
+    key("clock_skew_leeway", Duration)
+        .sets(|to, value| auto_config::leeway(to, value, "ClockSkewLeeway"), "tolerated clock skew; 0: 60s"),
+]);
+
+static UI_HEADER: Keys = Keys(&[key("name", Text), key("value", Text)]);

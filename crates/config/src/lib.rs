@@ -1,0 +1,281 @@
+#![doc = include_str!("../README.md")]
+
+mod acl; // setters of the `acl` block
+mod addresses; // keys that hold addresses
+mod admin; // listeners of the admin interface
+mod auto_config; // auto_config.authorization
+mod check; // checks a file's content by the table of keys
+mod cluster; // keys, defaults and rules of a server without --dev
+mod connect; // setters for the certificate authority
+mod definitions; // rules for definitions of services and checks
+mod dns; // setters for the keys of dns_config
+mod duration; // durations in Go's notation
+mod elsewhere; // certificates on another machine
+mod entries; // config entries in files
+mod error; // errors and warnings
+mod files; // list of files, their language and their text
+mod flags; // flags that set a key
+mod from_hcl; // HCL to a tree
+mod from_hcl2; // HCL 2 to a tree
+mod from_json; // JSON to a tree
+mod gateways; // setters for the way through mesh gateways
+mod gossip; // gossip: setters, and the configuration of the pools
+mod keys; // the table of keys, which defines loading, errors, warnings and the reference pages
+mod nearest; // the known key nearest to a misspelt one
+mod node; // setters for the keys about this node
+mod peering; // the `peering` and `locality` blocks
+mod settings; // setters for the other keys in effect
+mod start; // from a loaded configuration to the arguments that start a server
+mod tls; // the tls stanza
+mod tree; // a file's content, in any language
+
+use std::path::{Path, PathBuf};
+
+use proconsul_server::{Config, Features, GossipConfig};
+use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, Tls};
+
+pub use {
+    admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin, AdminPort},
+    cluster::{Clustered, Mode},
+    error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning},
+    files::{FILE_BYTES_MAX, Format},
+    gossip::LeaveOn,
+};
+// For the command line of the `proconsul` binary.
+#[doc(hidden)]
+pub use {
+    duration::{DurationError, parse as parse_duration},
+    entries::parse_entry,
+    flags::{FLAGS, Flag, Flags, Form, parse_bool},
+    nearest::distance,
+};
+
+use files::Directory;
+use settings::Settings;
+
+/// Configuration that was read from files and flags.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Loaded {
+    /// Settings of the server, without its admin listeners: [`Loaded::server_config`] adds them.
+    pub server: Config,
+    /// Settings of ACLs and of the service mesh.
+    pub features: Features,
+    /// `limits.grpc_max_conns_per_client`; `None`: the default.
+    pub grpc_max_conns_per_client: Option<usize>,
+    /// Settings of the gossip pools.
+    pub gossip: GossipConfig,
+    /// Settings of the cluster, in [`Mode::Clustered`].
+    pub cluster: Option<Clustered>,
+    /// Signals on which the server leaves its cluster.
+    pub leave: LeaveOn,
+    /// `log_level` as a level of `tracing`: trace, debug, info, warn or error. The flag may also give a filter.
+    pub log_level: String,
+    /// Settings of the admin listeners.
+    pub admin: Admin,
+    /// Warnings, in the order of the files.
+    pub warnings: Vec<Warning>,
+    /// The files set `server = true`.
+    pub is_server: bool,
+    /// Values of the `tls` stanza with their places in the files.
+    tls: tls::Stanza,
+    /// Cloud auto-join strings.
+    cloud_joins: Vec<PlacedProblem>,
+}
+
+/// Reads a server's configuration as `proconsul server` does, and checks that a server can start with it.
+///
+/// Each path is a file or a directory of files; later files win. In [`Mode::Clustered`] the environment variable
+/// `PROCONSUL_MIXED_CLUSTER_ROLE` wins over the files. Nothing is written.
+///
+/// # Errors
+/// Any error of [`load`], [`Loaded::check_joins`] or [`Loaded::check_certificates`].
+pub fn read(paths: &[PathBuf], mode: Mode) -> Result<Loaded, ConfigError> {
+    read_with(paths, Flags { mode, ..Flags::default() })
+}
+
+/// Does the same as [`read`], with flags, which win over every file.
+#[doc(hidden)]
+pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigError> {
+    if flags.mode == Mode::Clustered {
+        flags.read_environment(std::env::var_os);
+    }
+    let loaded = load_with(paths, &flags, Config::dev())?;
+    loaded.check_joins()?;
+    loaded.check_certificates()?;
+    Ok(loaded)
+}
+
+/// Parses configuration files and directories in [`Mode::Dev`], without opening the certificates that they name. Later files win; a
+/// key that no file sets keeps its value in `base`. To start a server, use [`read`].
+///
+/// # Errors
+/// A file cannot be read, has an extension other than `.hcl` or `.json`, has a syntax error, or has an unknown key or an invalid
+/// value; or keys contradict each other. The error lists all problems.
+pub fn load(paths: &[PathBuf], base: Config) -> Result<Loaded, ConfigError> {
+    load_with(paths, &Flags::default(), base)
+}
+
+/// Does the same as [`load`], with flags, which win over every file.
+///
+/// # Errors
+/// The same as for [`load`]. A problem with a flag names the flag.
+#[doc(hidden)]
+pub fn load_with(paths: &[PathBuf], flags: &Flags, base: Config) -> Result<Loaded, ConfigError> {
+    let (loaded, mut errors) = examine(paths, flags, base);
+    match errors.len() {
+        0 => Ok(loaded),
+        1 => Err(errors.remove(0)),
+        _ => Err(ConfigError::Several { errors }),
+    }
+}
+
+/// Does the same as [`load_with`], but continues after errors: returns the configuration as far as it is valid, and all errors.
+#[doc(hidden)]
+pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<ConfigError>) {
+    let mut settings = Settings::new(base);
+    settings.enter(flags.mode);
+    let mut warnings = Vec::new();
+    let mut errors = Vec::new();
+    for path in paths {
+        let listed = if path.is_dir() { Directory::list(path, flags.format) } else { Ok(Directory::of_one(path)) };
+        let directory = listed.unwrap_or_else(|error| {
+            errors.push(error);
+            Directory::default()
+        });
+        warnings.extend(directory.others.into_iter().map(Warning::unread_file));
+        for file in &directory.files {
+            errors.extend(examine_file(file, flags.format, &mut settings, &mut warnings).err());
+            settings.tls.take(&mut settings.current_file);
+        }
+    }
+    flags.apply(&mut settings, &mut warnings, &mut errors);
+    let mut problems = Vec::new();
+    settings.server.tls = settings.tls.build(&mut problems);
+    settings.default_bind();
+    settings.expand_addresses(&mut problems, &mut warnings);
+    settings.gossip.check_ports(&settings.server, &mut problems);
+    auto_config::check(&settings, &mut problems);
+    connect::finish(&mut settings, &mut problems, &mut warnings);
+    gateways::check(&settings, &mut problems);
+    let cluster = settings.clustered(&mut problems, &mut warnings);
+    if !problems.is_empty() {
+        errors.push(ConfigError::Together { problems });
+    }
+    let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
+        settings;
+    let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
+    let gossip = gossip.build(cluster.as_ref().map(|cluster| cluster.config.data_dir.clone()), &mut warnings);
+    (
+        Loaded {
+            server,
+            features,
+            grpc_max_conns_per_client,
+            gossip,
+            cluster,
+            leave,
+            log_level,
+            admin,
+            warnings,
+            is_server,
+            tls,
+            cloud_joins,
+        },
+        errors,
+    )
+}
+
+impl Loaded {
+    /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] does
+    /// not check this, so that tools can still read the files of Consul's servers.
+    ///
+    /// # Errors
+    /// There are cloud auto-join strings. The error lists them all.
+    pub fn check_joins(&self) -> Result<(), ConfigError> {
+        if self.cloud_joins.is_empty() {
+            return Ok(());
+        }
+        Err(ConfigError::Together { problems: self.cloud_joins.clone() })
+    }
+
+    /// Reads the certificates that the `tls` stanza names, as the server does at its start, and returns when they expire.
+    ///
+    /// # Errors
+    /// The server would not start. The error lists the first fault of each listener, with the line of the key.
+    pub fn check_certificates(&self) -> Result<Vec<Expiry>, ConfigError> {
+        self.check(self.server.tls.clone())
+    }
+
+    /// Reads the certificates of `tls`, which is the whole stanza or a part of it.
+    fn check(&self, tls: TlsSettings) -> Result<Vec<Expiry>, ConfigError> {
+        // Each listener is loaded alone, so that both report their faults; a fault in the defaults is reported once.
+        let mut problems: Vec<PlacedProblem> = Vec::new();
+        for listener in [Listener::InternalRpc, Listener::Grpc] {
+            let Err(error) = Tls::load(self.alone(&tls, listener)) else { continue };
+            let problem = self.tls.problem(&error, &tls, "cannot be used");
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+        match Tls::load(self.named(tls)) {
+            Ok(tls) if problems.is_empty() => Ok(tls.expires()),
+            _ => Err(ConfigError::Together { problems }),
+        }
+    }
+
+    /// Copies the settings of one listener; the other listener gets none.
+    fn alone(&self, tls: &TlsSettings, listener: Listener) -> TlsSettings {
+        let mut alone = self.named(tls.clone());
+        let other = if listener == Listener::Grpc { &mut alone.internal_rpc } else { &mut alone.grpc };
+        *other = Policy::default();
+        alone
+    }
+
+    /// Adds this server's datacenter, node name and domain to the settings.
+    fn named(&self, tls: TlsSettings) -> TlsSettings {
+        TlsSettings {
+            datacenter: self.server.datacenter.clone(),
+            node_name: self.server.node_name.clone(),
+            domain: self.server.domain.clone(),
+            ..tls
+        }
+    }
+}
+
+fn examine_file(
+    file: &Path,
+    format: Option<Format>,
+    settings: &mut Settings,
+    warnings: &mut Vec<Warning>,
+) -> Result<(), ConfigError> {
+    let format = format.or(Format::of(file)).ok_or_else(|| ConfigError::Extension { file: file.to_owned() })?;
+    apply(file, format, &files::read(file)?, settings, warnings)
+}
+
+fn apply(
+    file: &Path,
+    format: Format,
+    text: &str,
+    settings: &mut Settings,
+    warnings: &mut Vec<Warning>,
+) -> Result<(), ConfigError> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text); // a byte order mark, which some editors write
+    if text.trim().is_empty() {
+        return Ok(()); // an empty file is valid in both languages
+    }
+    let parsed = match format {
+        Format::Hcl => from_hcl::parse(text),
+        Format::Json => from_json::parse(text),
+    };
+    let root = parsed.map_err(|syntax| ConfigError::Syntax { file: file.to_owned(), syntax })?;
+    let mut checker = check::Checker { file, settings, problems: Vec::new(), warnings: Vec::new() };
+    checker.object(&keys::TOP, "", "", &root);
+    warnings.append(&mut checker.warnings);
+    if !checker.problems.is_empty() {
+        return Err(ConfigError::Invalid { file: file.to_owned(), problems: checker.problems });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,60 @@
+//! Setters for the keys about this node.
+use proconsul_types::is_uuid;
+
+use super::{
+    settings::{Settings, entries, text},
+    tree::Value,
+};
+
+/// Most pairs in `node_meta`; the next two are the longest name and value in bytes.
+const PAIRS_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 128;
+const VALUE_BYTES_MAX: usize = 512;
+
+pub(super) fn node_name(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let name = text(value).trim();
+    if name.is_empty() {
+        return Ok(()); // the same as no key
+    }
+    if name.len() > 63 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        to.note(
+            "is not valid in DNS, so DNS lookups will not find this node: use up to 63 letters, digits and dashes"
+                .to_owned(),
+        );
+    }
+    to.server.node_name = name.to_owned();
+    Ok(())
+}
+
+pub(super) fn node_id(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let id = text(value).to_ascii_lowercase();
+    if !id.is_empty() && !is_uuid(id.as_bytes()) {
+        return Err(format!("is {id:?}, which is no UUID: write it like \"1f2e3d4c-5b6a-4978-8796-a5b4c3d2e1f0\""));
+    }
+    to.server.node_id = (!id.is_empty()).then_some(id);
+    Ok(())
+}
+
+/// Setter of `node_meta`. The pairs of all files are joined.
+pub(super) fn node_meta(to: &mut Settings, value: &Value) -> Result<(), String> {
+    for entry in entries(value) {
+        let (name, value) = (&entry.name, text(&entry.node.value));
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(fits) {
+            return Err(format!(
+                "has {name:?}: a name has letters, digits, - and _, at least one and at most {NAME_BYTES_MAX}"
+            ));
+        }
+        if name.starts_with("consul-") {
+            return Err(format!("has {name:?}: names that begin with consul- are Consul's own"));
+        }
+        if value.len() > VALUE_BYTES_MAX {
+            return Err(format!("has {name:?}, whose value has {} bytes: it may have {VALUE_BYTES_MAX}", value.len()));
+        }
+        to.server.node_meta.insert(name.clone(), value.to_owned());
+    }
+    match to.server.node_meta.len() {
+        ..=PAIRS_MAX => Ok(()),
+        pairs => Err(format!("has {pairs} pairs: it may have {PAIRS_MAX}")),
+    }
+}
