@@ -2,7 +2,7 @@
 use x509_parser::extensions::X509Extension;
 use yasna::{DERWriter, Tag, models::ObjectIdentifier};
 
-use crate::Names;
+use crate::{Names, names::DNS};
 
 /// Last arcs of the identifiers below 2.5.29.
 const SUBJECT_KEY_ID: u64 = 14;
@@ -18,11 +18,13 @@ const EXTENDED_KEY_USAGE: u64 = 37;
 const OF_SUBJECT: [u64; 7] =
     [SUBJECT_KEY_ID, KEY_USAGE, SUBJECT_ALT_NAME, BASIC_CONSTRAINTS, NAME_CONSTRAINTS, POLICIES, EXTENDED_KEY_USAGE];
 
-const SERVER_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
-const CLIENT_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
+pub(crate) const SERVER_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
+pub(crate) const CLIENT_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 
 /// Key usage of a leaf: digital signature, key encipherment, data encipherment, key agreement.
 const LEAF_USAGE: u8 = 0b1011_1000;
+/// Key usage of an agent's certificate: digital signature, key encipherment.
+const AGENT_USAGE: u8 = 0b1010_0000;
 /// Key usage of a CA: digital signature, certificate signing, CRL signing.
 const CA_USAGE: u8 = 0b1000_0110;
 
@@ -35,7 +37,10 @@ pub(crate) enum Role {
     Root,
     /// Signs leaves only.
     Intermediate,
+    /// Leaf of the mesh.
     Leaf,
+    /// Leaf for the TLS of an agent.
+    Agent,
 }
 
 #[derive(Clone, Debug)]
@@ -58,12 +63,16 @@ impl Extension {
     }
 
     pub(crate) fn key_usage(role: Role) -> Self {
-        let bits = if role == Role::Leaf { LEAF_USAGE } else { CA_USAGE };
+        let bits = match role {
+            Role::Root | Role::Intermediate => CA_USAGE,
+            Role::Leaf => LEAF_USAGE,
+            Role::Agent => AGENT_USAGE,
+        };
         Self::new(KEY_USAGE, true, |out| out.write_bitvec_bytes(&[bits], 8 - bits.trailing_zeros() as usize))
     }
 
-    pub(crate) fn client_and_server() -> Self {
-        let usages = [CLIENT_AUTH, SERVER_AUTH].map(ObjectIdentifier::from_slice);
+    pub(crate) fn extended_key_usage(usages: [&[u64]; 2]) -> Self {
+        let usages = usages.map(ObjectIdentifier::from_slice);
         Self::new(EXTENDED_KEY_USAGE, false, |out| {
             out.write_sequence(|out| usages.iter().for_each(|usage| out.next().write_oid(usage)));
         })
@@ -72,13 +81,28 @@ impl Extension {
     pub(crate) fn basic_constraints(role: Role) -> Self {
         Self::new(BASIC_CONSTRAINTS, true, |out| {
             out.write_sequence(|out| {
-                if role != Role::Leaf {
+                if matches!(role, Role::Root | Role::Intermediate) {
                     out.next().write_bool(true);
                 }
                 if role == Role::Intermediate {
                     out.next().write_u8(0);
                 }
             });
+        })
+    }
+
+    /// Restricts a CA to these DNS names and their subdomains.
+    pub(crate) fn permitted_names(domains: &[String]) -> Self {
+        let subtree = |out: DERWriter<'_>, domain: &str| {
+            out.write_sequence(|out| {
+                out.next().write_tagged_implicit(Tag::context(DNS), |out| out.write_bytes(domain.as_bytes()));
+            });
+        };
+        let subtrees = |out: DERWriter<'_>| {
+            out.write_sequence(|out| domains.iter().for_each(|domain| subtree(out.next(), domain)))
+        };
+        Self::new(NAME_CONSTRAINTS, true, |out| {
+            out.write_sequence(|out| out.next().write_tagged_implicit(Tag::context(0), subtrees));
         })
     }
 

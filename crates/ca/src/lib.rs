@@ -1,8 +1,10 @@
 //! Certificates of the service mesh: roots, intermediates and leaves with SPIFFE names.
 //!
-//! Start at [`Signer`]. Rights, serial numbers, rate limits and the rotation of roots are `proconsul-services`'.
+//! Start at [`Signer`]. Permissions, serial numbers, rate limits and the rotation of roots belong to `proconsul-services`.
 #![doc = include_str!("../README.md")]
 
+#[doc(hidden)]
+pub mod agent; // certificates of agents, for proconsul-tls
 mod certificate; // facts of a certificate
 mod csr; // certificate signing requests
 mod error; // refusals

@@ -1,15 +1,19 @@
-//! Subject alternative names.
+//! Names in a certificate: distinguished names and subject alternative names.
 use std::net::IpAddr;
 
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
-use yasna::{DERWriter, Tag};
+use yasna::{
+    DERWriter, Tag,
+    models::ObjectIdentifier,
+    tags::{TAG_PRINTABLESTRING, TAG_UTF8STRING},
+};
 
 use crate::Error;
 
 /// Tags of `GeneralName`: RFC 5280, section 4.2.1.6.
 const EMAIL: u64 = 1;
-const DNS: u64 = 2;
+pub(crate) const DNS: u64 = 2;
 const URI: u64 = 6;
 const IP: u64 = 7;
 
@@ -75,4 +79,31 @@ impl Names {
             self.uris.iter().for_each(|name| write(URI, name.as_bytes()));
         });
     }
+}
+
+/// Attribute of a distinguished name, with the last arc of its identifier below 2.5.4.
+#[derive(Clone, Copy)]
+pub(crate) enum Attribute {
+    CommonName = 3,
+    Country = 6,
+    Locality = 7,
+    Province = 8,
+    Street = 9,
+    Organization = 10,
+    PostalCode = 17,
+}
+
+/// Encodes a distinguished name as Go does: each value as a PrintableString if its characters allow that, else as a UTF8String.
+pub(crate) fn distinguished_name(attributes: &[(Attribute, &str)]) -> Vec<u8> {
+    let is_printable = |byte: u8| byte.is_ascii_alphanumeric() || b" '()+,-./:=?".contains(&byte);
+    let write = |out: DERWriter<'_>, (attribute, value): (Attribute, &str)| {
+        let tag = if value.bytes().all(is_printable) { TAG_PRINTABLESTRING } else { TAG_UTF8STRING };
+        out.write_sequence(|out| {
+            out.next().write_oid(&ObjectIdentifier::from_slice(&[2, 5, 4, attribute as u64]));
+            out.next().write_tagged_implicit(tag, |out| out.write_bytes(value.as_bytes()));
+        });
+    };
+    yasna::construct_der(|out| {
+        out.write_sequence(|out| attributes.iter().for_each(|one| out.next().write_set(|out| write(out.next(), *one))));
+    })
 }

@@ -5,7 +5,7 @@ use aws_lc_rs::{
     encoding::AsDer,
     rand::SystemRandom,
     rsa::KeySize,
-    signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair, RsaKeyPair},
+    signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaKeyPair},
 };
 use yasna::{DERWriter, DERWriterSeq, models::ObjectIdentifier};
 
@@ -16,6 +16,8 @@ use crate::{
 };
 
 const PKCS8: &str = "PRIVATE KEY";
+
+const ED25519: &[u64] = &[1, 3, 101, 112];
 
 /// Curves, each with the signature algorithm that its keys use and the identifier of that.
 const CURVES: [(KeyKind, &EcdsaSigningAlgorithm, &[u64]); 3] = [
@@ -33,6 +35,17 @@ enum Pair {
     /// With the identifier of its signature algorithm.
     Ec(EcdsaKeyPair, &'static [u64]),
     Rsa(RsaKeyPair),
+    /// Never a key of the mesh: only [`PrivateKey::from_der`] accepts it.
+    Ed25519(Ed25519KeyPair),
+}
+
+impl Pair {
+    /// Reads an EC key in PKCS #8 or SEC 1.
+    fn ec(der: &[u8]) -> Option<Self> {
+        let on_curve =
+            |(_, algorithm, id)| Some(Self::Ec(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?, id));
+        CURVES.into_iter().find_map(on_curve)
+    }
 }
 
 impl PrivateKey {
@@ -58,16 +71,21 @@ impl PrivateKey {
     pub fn parse(pem: &[u8]) -> Result<Self, Error> {
         let block = text::first_block(pem)?;
         let der = block.contents();
-        let on_curve =
-            |(_, algorithm, id)| Some(Pair::Ec(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?, id));
-        let ec = || CURVES.into_iter().find_map(on_curve);
         let pair = match block.tag() {
-            "EC PRIVATE KEY" => ec(),
+            "EC PRIVATE KEY" => Pair::ec(der),
             "RSA PRIVATE KEY" => RsaKeyPair::from_der(der).ok().map(Pair::Rsa),
-            PKCS8 => ec().or_else(|| RsaKeyPair::from_pkcs8(der).ok().map(Pair::Rsa)),
+            PKCS8 => Pair::ec(der).or_else(|| RsaKeyPair::from_pkcs8(der).ok().map(Pair::Rsa)),
             other => return Err(Error::KeyLabel(other.to_owned())),
         };
         pair.map(Self).ok_or(Error::UnsupportedKey)
+    }
+
+    /// Reads a key in PKCS #8, SEC 1 or PKCS #1. Unlike [`parse`](Self::parse) it accepts Ed25519, which TLS allows and the mesh does not.
+    #[doc(hidden)]
+    pub fn from_der(der: &[u8]) -> Result<Self, Error> {
+        let ed25519 = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok().map(Pair::Ed25519);
+        let rsa = || RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok().map(Pair::Rsa);
+        ed25519.or_else(|| Pair::ec(der)).or_else(rsa).map(Self).ok_or(Error::UnsupportedKey)
     }
 
     /// Returns the key as PEM, in PKCS #8.
@@ -75,18 +93,27 @@ impl PrivateKey {
     /// # Errors
     /// [`Error::Crypto`].
     pub fn reveal_pem(&self) -> Result<String, Error> {
-        let pem = match &self.0 {
-            Pair::Ec(pair, _) => pair.to_pkcs8v1().map(|der| text::encode(PKCS8, der.as_ref())),
-            Pair::Rsa(pair) => pair.as_der().map(|der| text::encode(PKCS8, der.as_ref())),
+        Ok(text::encode(PKCS8, self.reveal_pkcs8()?))
+    }
+
+    /// Returns the key as DER, in PKCS #8.
+    #[doc(hidden)]
+    pub fn reveal_pkcs8(&self) -> Result<Vec<u8>, Error> {
+        let der = match &self.0 {
+            Pair::Ec(pair, _) => pair.to_pkcs8v1().map(|der| der.as_ref().to_vec()),
+            Pair::Rsa(pair) => pair.as_der().map(|der| der.as_ref().to_vec()),
+            Pair::Ed25519(pair) => pair.to_pkcs8v1().map(|der| der.as_ref().to_vec()),
         };
-        pem.map_err(|_| Error::Crypto)
+        der.map_err(|_| Error::Crypto)
     }
 
     /// Returns the `SubjectPublicKeyInfo` as DER.
-    pub(crate) fn public_info(&self) -> Result<Vec<u8>, Error> {
+    #[doc(hidden)]
+    pub fn public_info(&self) -> Result<Vec<u8>, Error> {
         let der = match &self.0 {
             Pair::Ec(pair, _) => pair.public_key().as_der(),
             Pair::Rsa(pair) => pair.public_key().as_der(),
+            Pair::Ed25519(pair) => pair.public_key().as_der(),
         };
         der.map(|der| der.as_ref().to_vec()).map_err(|_| Error::Crypto)
     }
@@ -99,6 +126,7 @@ impl PrivateKey {
                 out.next().write_oid(&ObjectIdentifier::from_slice(RSA_SHA256));
                 out.next().write_null();
             }
+            Pair::Ed25519(_) => out.next().write_oid(&ObjectIdentifier::from_slice(ED25519)),
         });
     }
 
@@ -124,6 +152,7 @@ impl PrivateKey {
                 let mut out = vec![0; pair.public_modulus_len()];
                 pair.sign(&signature::RSA_PKCS1_SHA256, &random, message, &mut out).map(|()| out)
             }
+            Pair::Ed25519(pair) => pair.try_sign(message).map(|signature| signature.as_ref().to_vec()),
         };
         signature.map_err(|_| Error::Crypto)
     }

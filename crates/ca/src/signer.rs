@@ -1,20 +1,21 @@
 //! A CA's certificate with its key, and the certificates that it issues.
 //!
 //! Names and keys are copied as DER, as verifiers compare them byte for byte. rcgen would drop repeated attributes of a name.
+use std::ops::RangeInclusive;
+
 use time::OffsetDateTime;
 use yasna::{
-    DERWriterSeq, Tag,
-    models::{GeneralizedTime, ObjectIdentifier, UTCTime},
+    Tag,
+    models::{GeneralizedTime, UTCTime},
 };
 
 use crate::{
     Certificate, Error, Names, PrivateKey, VerifiedCsr,
-    extension::{EMPTY_NAME, Extension, Role},
+    extension::{CLIENT_AUTH, EMPTY_NAME, Extension, Role, SERVER_AUTH},
+    names::{Attribute, distinguished_name},
     public_key::key_id,
     text,
 };
-
-const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
 
 /// Serial number and validity of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +112,7 @@ impl Subject {
     fn new(role: Role, name: &[u8], key: &[u8], names: &Names) -> Self {
         let extensions = [
             Some(Extension::key_usage(role)),
-            (role == Role::Leaf).then(Extension::client_and_server),
+            (role == Role::Leaf).then(|| Extension::extended_key_usage([CLIENT_AUTH, SERVER_AUTH])),
             Some(Extension::basic_constraints(role)),
             Some(Extension::subject_key_id(&key_id(key))),
             Extension::names(names, name),
@@ -120,21 +121,30 @@ impl Subject {
     }
 }
 
-struct Issuer<'a> {
-    name: &'a [u8],
-    key_id: &'a [u8],
-    key: &'a PrivateKey,
+/// The CA that signs a certificate.
+#[derive(Clone, Copy, Debug)]
+pub struct Issuer<'a> {
+    /// Subject of the CA's certificate, as DER.
+    pub name: &'a [u8],
+    /// Subject key identifier of the CA's certificate; empty if it has none.
+    pub key_id: &'a [u8],
+    /// The CA's key.
+    pub key: &'a PrivateKey,
 }
 
 impl Issuer<'_> {
-    /// Signs a `TBSCertificate`: RFC 5280, section 4.1.
     fn issue(&self, subject: &Subject, terms: Terms) -> Result<String, Error> {
-        let (from, until) = time(terms.not_before).zip(time(terms.not_after)).ok_or(Error::Malformed("validity"))?;
+        self.sign(subject, terms.serial.into(), terms.not_before..=terms.not_after)
+    }
+
+    /// Signs a `TBSCertificate`: RFC 5280, section 4.1. The validity is in Unix time.
+    pub(crate) fn sign(&self, subject: &Subject, serial: u128, validity: RangeInclusive<i64>) -> Result<String, Error> {
+        let (from, until) = time(*validity.start()).zip(time(*validity.end())).ok_or(Error::Malformed("validity"))?;
         let authority = (!self.key_id.is_empty()).then(|| Extension::authority_key_id(self.key_id));
         let extensions = subject.extensions.iter().chain(&authority);
         self.key.seal(text::CERTIFICATE, |out| {
             out.next().write_tagged(Tag::context(0), |out| out.write_u8(2)); // version 3
-            out.next().write_u64(terms.serial);
+            out.next().write_bigint_bytes(&serial.to_be_bytes(), true);
             self.key.write_algorithm(out.next());
             out.next().write_der(self.name);
             out.next().write_sequence(|out| [from, until].iter().for_each(|time| out.next().write_der(time)));
@@ -160,11 +170,5 @@ fn root_name(trust_domain: &str) -> Result<Vec<u8>, Error> {
     aws_lc_rs::rand::fill(&mut random).map_err(|_| Error::Crypto)?;
     let cluster: String = trust_domain.chars().take_while(char::is_ascii_alphanumeric).take(8).collect();
     let name = format!("pri-{:08x}.consul.ca.{cluster}.consul", u32::from_be_bytes(random));
-    let attribute = |out: &mut DERWriterSeq<'_>| {
-        out.next().write_oid(&ObjectIdentifier::from_slice(COMMON_NAME));
-        out.next().write_printable_string(&name);
-    };
-    Ok(yasna::construct_der(|out| {
-        out.write_sequence(|out| out.next().write_set(|out| out.next().write_sequence(attribute)));
-    }))
+    Ok(distinguished_name(&[(Attribute::CommonName, &name)]))
 }

@@ -159,8 +159,6 @@ fn unusable_kind(leaf: &X509Certificate<'_>) -> Option<String> {
         ("1.2.840.10040.4.1", "DSA keys are not used in TLS"),
         ("1.3.101.113", "Ed448 keys are not taken here, nor by Consul"),
         ("1.2.840.113549.1.1.10", "RSA keys for PSS alone are not taken here, nor by Consul"),
-        #[cfg(not(feature = "aws-lc"))]
-        ("1.3.132.0.35", "EC keys on P-521 need a build with the feature aws-lc, which this one has not"),
         ("1.3.132.0.33", "EC keys on P-224 are too weak"),
         ("1.3.132.0.10", "EC keys on secp256k1 are not used in TLS"),
     ];

@@ -3,21 +3,16 @@ use std::sync::{Arc, LazyLock};
 
 use rustls::{
     SupportedCipherSuite, SupportedProtocolVersion, TicketRotator,
-    crypto::{CryptoProvider, GetRandomFailed},
+    crypto::{CryptoProvider, GetRandomFailed, aws_lc_rs},
     server::ProducesTickets,
     version,
 };
 
 use crate::{MinVersion, error::Fault};
 
-#[cfg(feature = "aws-lc")]
-use rustls::crypto::aws_lc_rs as backend;
-#[cfg(not(feature = "aws-lc"))]
-use rustls::crypto::ring as backend;
-
 /// Returns the cryptographic provider of every configuration here, created once.
 pub fn provider() -> &'static Arc<CryptoProvider> {
-    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(backend::default_provider()));
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
     &PROVIDER
 }
 
@@ -27,7 +22,7 @@ pub const TICKET_SECS_MAX: u32 = 60 * 60;
 /// Creates an encrypter of session tickets with its own keys: no other can decrypt its tickets.
 pub(crate) fn ticketer() -> Result<Arc<dyn ProducesTickets>, rustls::Error> {
     // A key encrypts for half of the time, and only decrypts for the other half.
-    let rotator = TicketRotator::new(TICKET_SECS_MAX / 2, || match backend::Ticketer::new() {
+    let rotator = TicketRotator::new(TICKET_SECS_MAX / 2, || match aws_lc_rs::Ticketer::new() {
         Ok(ticketer) => Ok(Box::new(Boxed(ticketer))),
         Err(_) => Err(GetRandomFailed),
     })?;

@@ -15,8 +15,9 @@ const OID_P256: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 
 /// `rsaEncryption` and its NULL, with tags and lengths.
 const RSA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00];
 
-/// Converts a P-256 key from PKCS #8 to SEC 1, with curve and public key, as Go writes it. `None` if `pkcs8` is malformed.
-pub(crate) fn sec1_of_p256(pkcs8: &[u8], public: &[u8]) -> Option<Vec<u8>> {
+/// Converts a P-256 key from PKCS #8 to SEC 1, with curve and public key, as Go writes it. `public_info` is the key's
+/// `SubjectPublicKeyInfo`. `None` if either is malformed.
+pub(crate) fn sec1_of_p256(pkcs8: &[u8], public_info: &[u8]) -> Option<Vec<u8>> {
     let (pkcs8, _) = take(SEQUENCE, pkcs8)?;
     let (_version, rest) = take(INTEGER, pkcs8)?;
     let (_algorithm, rest) = take(SEQUENCE, rest)?;
@@ -24,12 +25,14 @@ pub(crate) fn sec1_of_p256(pkcs8: &[u8], public: &[u8]) -> Option<Vec<u8>> {
     let (inner, _) = take(SEQUENCE, inner)?;
     let (_version, rest) = take(INTEGER, inner)?;
     let (secret, _) = take(OCTETS, rest)?;
-    let public = [&[0], public].concat(); // no unused bits
+    let (public_info, _) = take(SEQUENCE, public_info)?;
+    let (_algorithm, rest) = take(SEQUENCE, public_info)?;
+    let (public, _) = take(BITS, rest)?;
     let parts = [
         value(INTEGER, &[1]),
         value(OCTETS, secret),
         value(CONTEXT_0, OID_P256),
-        value(CONTEXT_1, &value(BITS, &public)),
+        value(CONTEXT_1, &value(BITS, public)),
     ];
     Some(value(SEQUENCE, &parts.concat()))
 }

@@ -1,16 +1,17 @@
-//! Builds and signs certificates.
+//! Checks a request, and has `proconsul-ca` write and sign its certificate.
 use std::{
     net::Ipv4Addr,
+    ops::RangeInclusive,
     time::{Duration, SystemTime},
 };
 
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, GeneralSubtree,
-    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType, SerialNumber,
+use proconsul_ca::{
+    KeyKind, Names, PrivateKey,
+    agent::{Draft, Holder, Issuer},
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
 use time::OffsetDateTime;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::{CaRequest, CertRequest, CreateError, Kind, Pair, keys};
 use crate::{
@@ -30,120 +31,88 @@ use crate::{
 /// # Errors
 /// [`CreateError`]: a name that is not valid in a certificate, or too many days.
 pub fn ca(request: &CaRequest) -> Result<Pair, CreateError> {
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = PrivateKey::generate(KeyKind::P256).map_err(failed)?;
     let serial = serial()?;
-    let mut params = params(&key, &serial, request.now, if request.days == 0 { 365 } else { request.days })?;
-    let default_name = || format!("Consul Agent CA {}", u128::from_be_bytes(serial));
-    params.distinguished_name =
-        subject(request.common_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(default_name));
-    if let Some(id) = request.cluster_id.as_ref().filter(|id| !id.is_empty()) {
-        let uri = format!("spiffe://{}", format!("{id}.{}", request.domain).to_lowercase());
-        params.subject_alt_names = vec![SanType::URI(uri.clone().try_into().map_err(|_| CreateError::Name(uri))?)];
-    }
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.use_authority_key_identifier_extension = true;
+    let validity = validity(request.now, if request.days == 0 { 365 } else { request.days })?;
+    let default_name = || format!("Consul Agent CA {serial}");
+    let common_name = request.common_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(default_name);
+    let names = match request.cluster_id.as_ref().filter(|id| !id.is_empty()) {
+        Some(id) => Names::of_uri(ascii(format!("spiffe://{id}.{}", request.domain).to_lowercase())?),
+        None => Names::default(),
+    };
+    let mut permitted = Vec::new();
     if request.name_constraint {
-        let names = request.constraints.iter().map(String::as_str).chain([request.domain.as_str(), "localhost"]);
-        let permitted = names.map(|name| GeneralSubtree::DnsName(name.into())).collect();
-        params.name_constraints =
-            Some(NameConstraints { permitted_subtrees: permitted, excluded_subtrees: Vec::new() });
+        let domains = request.constraints.iter().cloned().chain([request.domain.clone(), "localhost".into()]);
+        permitted = domains.map(ascii).collect::<Result<_, _>>()?;
     }
-    let certificate = params.self_signed(&key).map_err(failed)?;
-    Ok(Pair { cert_pem: certificate.pem(), key_pem: key_pem(&key)? })
+    let draft = Draft { serial, validity, common_name: &common_name, names, key: &key };
+    Ok(Pair { cert_pem: draft.self_signed_ca(&permitted).map_err(failed)?, key_pem: key_pem(&key)? })
 }
 
 /// Creates a certificate signed by a CA, which is given as the PEM texts of its two files, and verifies it as a peer would.
 ///
 /// # Errors
-/// [`CreateError`]: an invalid CA or the key of another one, names that are not valid in a certificate or that the CA may not
-/// sign.
+/// [`CreateError`]: an invalid CA or the key of another CA, names that are not valid in a certificate or that the CA may not sign.
 pub fn cert(request: &CertRequest, ca_pem: &str, ca_key_pem: &str) -> Result<Pair, CreateError> {
     let ca = Pem::read(ca_pem.as_bytes());
     let block = ca.blocks.iter().find(|block| block.label == CERTIFICATE);
     let missing = || CreateError::Ca(why_none(ca_pem.as_bytes(), &ca, Wanted::Certificate));
-    let issuer = issuer(&CertificateDer::from(block.ok_or_else(missing)?.der.as_slice()), ca_key_pem)?;
-    let key = KeyPair::generate().map_err(failed)?;
-    let mut params = params(&key, &serial()?, request.now, request.days)?;
+    let ca_der = &block.ok_or_else(missing)?.der;
+    let (_, ca) = X509Certificate::from_der(ca_der).map_err(|_| CreateError::Ca(DAMAGED.into()))?;
+    let ca_key = signing_key(ca_key_pem, ca_der)?;
+    if ca_key.public_info().map_err(failed)? != ca.public_key().raw {
+        return Err(CreateError::NotTheCasKey);
+    }
+    let key = PrivateKey::generate(KeyKind::P256).map_err(failed)?;
     let name = request.name();
-    params.distinguished_name.push(DnType::CommonName, text(&name));
-    params.subject_alt_names = alternative_names(request)?;
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-    params.extended_key_usages = match request.kind {
-        Kind::Server { .. } => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
-        Kind::Client => vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth],
-        Kind::Cli => Vec::new(),
+    let draft = Draft {
+        serial: serial()?,
+        validity: validity(request.now, request.days)?,
+        common_name: &name,
+        names: alternative_names(request)?,
+        key: &key,
     };
-    params.use_authority_key_identifier_extension = true;
-    let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
-    check(ca_pem, certificate.der(), &name, request.now)?;
-    Ok(Pair { cert_pem: certificate.pem(), key_pem: key_pem(&key)? })
+    let holder = match request.kind {
+        Kind::Server { .. } => Holder::Server,
+        Kind::Client => Holder::Client,
+        Kind::Cli => Holder::Cli,
+    };
+    let issuer = Issuer { name: ca.subject().as_raw(), key_id: key_id(&ca), key: &ca_key };
+    let cert_pem = draft.leaf(holder, issuer).map_err(failed)?;
+    let leaf = CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(failed)?;
+    check(ca_pem, &leaf, &name, request.now)?;
+    Ok(Pair { cert_pem, key_pem: key_pem(&key)? })
 }
 
-fn failed(error: rcgen::Error) -> CreateError {
+fn failed(error: impl std::error::Error) -> CreateError {
     CreateError::Failed(error.to_string())
 }
 
-/// Returns the parameters that CAs and other certificates have in common.
-fn params(key: &KeyPair, serial: &[u8], now: SystemTime, days: u32) -> Result<CertificateParams, CreateError> {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    params.serial_number = Some(SerialNumber::from_slice(serial));
-    params.key_identifier_method = KeyIdMethod::PreSpecified(key_id(key)?);
-    let end = now.checked_add(Duration::from_secs(u64::from(days) * 24 * 60 * 60)).ok_or(CreateError::Days(days))?;
-    (params.not_before, params.not_after) = (date(now, days)?, date(end, days)?);
-    Ok(params)
-}
-
-/// Converts a time to a date in a certificate: up to the year 9999.
-fn date(moment: SystemTime, days: u32) -> Result<OffsetDateTime, CreateError> {
-    let since = moment.duration_since(SystemTime::UNIX_EPOCH).map_err(|_| CreateError::Days(days))?;
-    let seconds = i64::try_from(since.as_secs()).map_err(|_| CreateError::Days(days))?;
-    OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| CreateError::Days(days))
+/// Returns the first and last second of validity, in Unix time. A certificate's dates end with the year 9999.
+fn validity(now: SystemTime, days: u32) -> Result<RangeInclusive<i64>, CreateError> {
+    let unix_secs = |moment: SystemTime| {
+        let secs = i64::try_from(moment.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs()).ok()?;
+        OffsetDateTime::from_unix_timestamp(secs).is_ok().then_some(secs)
+    };
+    let end = now.checked_add(Duration::from_secs(u64::from(days) * 24 * 60 * 60));
+    let (first, last) = unix_secs(now).zip(end.and_then(unix_secs)).ok_or(CreateError::Days(days))?;
+    Ok(first..=last)
 }
 
 /// Returns 128 random bits.
-fn serial() -> Result<[u8; 16], CreateError> {
+fn serial() -> Result<u128, CreateError> {
     let mut serial = [0; 16];
     let random = provider().secure_random.fill(&mut serial);
     random.map_err(|_| CreateError::Failed("the system gives no random bytes".into()))?;
-    Ok(serial)
+    Ok(u128::from_be_bytes(serial))
 }
 
-/// Returns the SHA-256 of the public key with its algorithm, as Consul does. RFC 5280 proposes other methods.
-fn key_id(key: &KeyPair) -> Result<Vec<u8>, CreateError> {
-    let suites = provider().cipher_suites.iter().filter_map(|suite| suite.tls13());
-    let hash = suites.map(|suite| suite.common.hash_provider).find(|hash| hash.output_len() == 32);
-    let hash = hash.ok_or_else(|| CreateError::Failed("the provider has no SHA-256".into()))?;
-    Ok(hash.hash(&key.subject_public_key_info()).as_ref().to_vec())
+/// Checks that a DNS name or URI is ASCII, as X.509 requires.
+fn ascii(name: String) -> Result<String, CreateError> {
+    if name.is_ascii() { Ok(name) } else { Err(CreateError::Name(name)) }
 }
 
-/// Returns the subject of Consul's CAs.
-fn subject(common_name: String) -> DistinguishedName {
-    const STREET: &[u64] = &[2, 5, 4, 9];
-    const POSTAL_CODE: &[u64] = &[2, 5, 4, 17];
-    let mut name = DistinguishedName::new();
-    for (kind, value) in [
-        (DnType::CountryName, "US"),
-        (DnType::StateOrProvinceName, "CA"),
-        (DnType::LocalityName, "San Francisco"),
-        (DnType::CustomDnType(STREET.into()), "101 Second Street"),
-        (DnType::CustomDnType(POSTAL_CODE.into()), "94105"),
-        (DnType::OrganizationName, "HashiCorp Inc."),
-        (DnType::CommonName, &common_name),
-    ] {
-        name.push(kind, text(value));
-    }
-    name
-}
-
-/// Encodes a text as Go does: as PrintableString if its characters allow that, else as UTF8String.
-fn text(value: &str) -> DnValue {
-    value.try_into().map_or_else(|_| DnValue::Utf8String(value.into()), DnValue::PrintableString)
-}
-
-fn alternative_names(request: &CertRequest) -> Result<Vec<SanType>, CreateError> {
+fn alternative_names(request: &CertRequest) -> Result<Names, CreateError> {
     let given = request.dns_names.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
     let mut dns: Vec<String> = match request.kind {
         Kind::Cli => Vec::new(),
@@ -153,27 +122,27 @@ fn alternative_names(request: &CertRequest) -> Result<Vec<SanType>, CreateError>
         dns.push(names::node_server_name(node, &request.dc, &request.domain));
     }
     dns.extend([request.name(), "localhost".into()]);
-    let mut all = Vec::new();
-    for name in dns {
-        all.push(SanType::DnsName(name.clone().try_into().map_err(|_| CreateError::Name(name))?));
-    }
-    all.extend(request.addresses.iter().copied().map(SanType::IpAddress));
+    let mut ips = request.addresses.clone();
     if !matches!(request.kind, Kind::Cli) {
-        all.push(SanType::IpAddress(Ipv4Addr::LOCALHOST.into()));
+        ips.push(Ipv4Addr::LOCALHOST.into());
     }
-    Ok(all)
+    Ok(Names { dns: dns.into_iter().map(ascii).collect::<Result<_, _>>()?, ips, ..Names::default() })
 }
 
-fn issuer(ca: &CertificateDer<'_>, key_pem: &str) -> Result<Issuer<'static, KeyPair>, CreateError> {
-    let (_, parsed) = X509Certificate::from_der(ca).map_err(|_| CreateError::Ca(DAMAGED.into()))?;
-    let unusable = || CreateError::CaKey(unusable_key(ca));
+/// Reads the CA's key. The CA's certificate only serves to explain a failure.
+fn signing_key(key_pem: &str, ca: &[u8]) -> Result<PrivateKey, CreateError> {
     let key = read_key(key_pem.as_bytes(), ca).map_err(CreateError::CaKey)?;
-    let key = keys::pkcs8(&key).ok_or_else(unusable)?;
-    let key = KeyPair::try_from(&key).map_err(|_| unusable())?;
-    if key.subject_public_key_info() != parsed.public_key().raw {
-        return Err(CreateError::NotTheCasKey);
-    }
-    Issuer::from_ca_cert_der(ca, key).map_err(|error| CreateError::Ca(error.to_string()))
+    let key = keys::pkcs8(&key).and_then(|key| PrivateKey::from_der(key.secret_pkcs8_der()).ok());
+    key.ok_or_else(|| CreateError::CaKey(unusable_key(ca)))
+}
+
+/// Returns a certificate's subject key identifier; empty if it has none.
+fn key_id<'a>(certificate: &X509Certificate<'a>) -> &'a [u8] {
+    let found = certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
+        _ => None,
+    });
+    found.unwrap_or_default()
 }
 
 fn check(ca_pem: &str, leaf: &CertificateDer<'_>, name: &str, now: SystemTime) -> Result<(), CreateError> {
@@ -186,8 +155,44 @@ fn check(ca_pem: &str, leaf: &CertificateDer<'_>, name: &str, now: SystemTime) -
 }
 
 /// Encodes a key as Consul does: SEC 1, in a PEM block `EC PRIVATE KEY`.
-fn key_pem(key: &KeyPair) -> Result<String, CreateError> {
-    let sec1 = keys::sec1_of_p256(key.serialized_der(), key.public_key_raw());
+fn key_pem(key: &PrivateKey) -> Result<String, CreateError> {
+    let (private, public) = (key.reveal_pkcs8().map_err(failed)?, key.public_info().map_err(failed)?);
+    let sec1 = keys::sec1_of_p256(&private, &public);
     let sec1 = sec1.ok_or_else(|| CreateError::Failed("the new key is no P-256 key".into()))?;
     Ok(keys::pem("EC PRIVATE KEY", &sec1))
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+    use super::*;
+
+    /// `cert` verifies each leaf with webpki before it returns it.
+    #[test]
+    fn a_ca_with_any_key_that_tls_allows_signs_a_valid_certificate() {
+        for algorithm in [
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+            &rcgen::PKCS_ECDSA_P384_SHA384,
+            &rcgen::PKCS_ECDSA_P521_SHA512,
+            &rcgen::PKCS_ED25519,
+            &rcgen::PKCS_RSA_SHA256,
+        ] {
+            let key = KeyPair::generate_for(algorithm).unwrap();
+            let mut params = CertificateParams::default();
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let ca = params.self_signed(&key).unwrap();
+            let made = cert(&CertRequest::default(), &ca.pem(), &key.serialize_pem());
+            assert!(made.is_ok(), "{algorithm:?}: {made:?}");
+        }
+    }
+
+    /// OpenSSL made the CA, with the name `DC=com, DC=example, CN=Test CA`.
+    #[test]
+    fn a_ca_whose_name_repeats_an_attribute_signs_a_valid_certificate() {
+        let (ca, key) = (include_str!("repeated-attribute.pem"), include_str!("repeated-attribute-key.pem"));
+        let (_, block) = x509_parser::pem::parse_x509_pem(ca.as_bytes()).unwrap();
+        let now = block.parse_x509().unwrap().validity().not_before.to_datetime().into();
+        cert(&CertRequest { now, ..CertRequest::default() }, ca, key).unwrap();
+    }
 }

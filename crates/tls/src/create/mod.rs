@@ -3,7 +3,7 @@
 //!
 //! Source: `command/tls` and `tlsutil/generate.go` of Consul 1.21, and certificates that it made.
 pub(crate) mod keys; // converts private keys between the forms in PEM files
-mod make; // builds and signs certificates
+mod make; // checks requests, and has their certificates signed
 
 use std::{fmt, net::IpAddr, time::SystemTime};
 
