@@ -11,6 +11,8 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use claims::Payload;
 pub(crate) use jws::Jws;
+#[cfg(test)]
+pub(crate) use key::CONFIGURABLE_ALGORITHMS;
 use proconsul_msgpack::{GoStr, Value};
 use settings::{Keys, Settings};
 

@@ -1,4 +1,5 @@
 mod aws;
+mod jose;
 mod jwt;
 mod kubernetes;
 mod stand_in;

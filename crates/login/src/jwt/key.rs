@@ -10,7 +10,7 @@ use x509_parser::{
 use crate::gotext;
 
 /// Names that `JWTSupportedAlgs` may have.
-pub(super) const CONFIGURABLE_ALGORITHMS: [&str; 9] =
+pub(crate) const CONFIGURABLE_ALGORITHMS: [&str; 9] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"];
 
 /// Algorithm that is verified although `JWTSupportedAlgs` cannot name it.
