@@ -1,9 +1,9 @@
 //! The table of metrics: every metric that is emitted anywhere is here, and `docs/metrics.md` is made of it.
 //!
-//! Consul's names are an interface, for dashboards and alerts are built on them; they stand here without its prefix
-//! `consul.`. A crate that emits takes the name from its row: `metrics::counter!(metric::RPC_REQUEST.name)`. No label holds
-//! bytes that a peer chose, so that a peer cannot make series. Only names of datacenters and servers come from gossip, and their
-//! number has a bound.
+//! Consul's names are an interface, since dashboards and alerts are built on them; they appear here without the prefix `consul.`.
+//! A crate that emits a metric takes the name from its row: `metrics::counter!(metric::RPC_REQUEST.name)`. No label holds bytes that
+//! a client chose, so that a client cannot create series. Only names of datacenters and servers come from gossip, and their number is
+//! limited.
 
 use std::fmt;
 
@@ -93,115 +93,115 @@ macro_rules! metrics {
 
 metrics! {
     ACL_RESOLVE_TOKEN = "acl.ResolveToken", Histogram, Milliseconds, [],
-        "from a token to its rights, for tokens whose rights were not kept";
+        "time to resolve a token whose permissions were not cached";
     ACL_AUTHMETHOD_DELETE = "acl.authmethod.delete", Histogram, Milliseconds, [],
-        "from a call of `ACL.AuthMethodDelete` to its answer";
+        "duration of `ACL.AuthMethodDelete` requests";
     ACL_AUTHMETHOD_UPSERT = "acl.authmethod.upsert", Histogram, Milliseconds, [],
-        "from a call of `ACL.AuthMethodSet` to its answer";
+        "duration of `ACL.AuthMethodSet` requests";
     ACL_BINDINGRULE_DELETE = "acl.bindingrule.delete", Histogram, Milliseconds, [],
-        "from a call of `ACL.BindingRuleDelete` to its answer";
+        "duration of `ACL.BindingRuleDelete` requests";
     ACL_BINDINGRULE_UPSERT = "acl.bindingrule.upsert", Histogram, Milliseconds, [],
-        "from a call of `ACL.BindingRuleSet` to its answer";
+        "duration of `ACL.BindingRuleSet` requests";
     ACL_DRY_RUN_DENIED = "acl.dry_run.denied", Counter, Count, ["permission"],
-        "accesses that `acl.dry_run` let pass, and that a default policy of `deny` would refuse";
+        "accesses that `acl.dry_run` allowed, and that a default policy of `deny` would reject";
     ACL_LOGIN = "acl.login", Histogram, Milliseconds, [],
-        "from a call of `ACL.Login` to its answer";
+        "duration of `ACL.Login` requests";
     ACL_LOGOUT = "acl.logout", Histogram, Milliseconds, [],
-        "from a call of `ACL.Logout` to its answer";
+        "duration of `ACL.Logout` requests";
     ACL_POLICY_DELETE = "acl.policy.delete", Histogram, Milliseconds, [],
-        "from a call of `ACL.PolicyDelete` to its answer";
+        "duration of `ACL.PolicyDelete` requests";
     ACL_POLICY_UPSERT = "acl.policy.upsert", Histogram, Milliseconds, [],
-        "from a call of `ACL.PolicySet` to its answer";
+        "duration of `ACL.PolicySet` requests";
     ACL_ROLE_DELETE = "acl.role.delete", Histogram, Milliseconds, [],
-        "from a call of `ACL.RoleDelete` to its answer";
+        "duration of `ACL.RoleDelete` requests";
     ACL_ROLE_UPSERT = "acl.role.upsert", Histogram, Milliseconds, [],
-        "from a call of `ACL.RoleSet` to its answer";
+        "duration of `ACL.RoleSet` requests";
     ACL_TOKEN_CACHE_HIT = "acl.token.cache_hit", Counter, Count, [],
-        "tokens of another server that were taken from the cache";
+        "remotely resolved tokens that were found in the cache";
     ACL_TOKEN_CACHE_MISS = "acl.token.cache_miss", Counter, Count, [],
-        "tokens that were asked of the leader or of the primary datacenter";
+        "tokens that were fetched from the leader or the primary datacenter";
     ACL_TOKEN_CLONE = "acl.token.clone", Histogram, Milliseconds, [],
-        "from a call of `ACL.TokenClone` to its answer";
+        "duration of `ACL.TokenClone` requests";
     ACL_TOKEN_DELETE = "acl.token.delete", Histogram, Milliseconds, [],
-        "from a call of `ACL.TokenDelete` to its answer";
+        "duration of `ACL.TokenDelete` requests";
     ACL_TOKEN_UPSERT = "acl.token.upsert", Histogram, Milliseconds, [],
-        "from a call of `ACL.TokenSet` to its answer";
+        "duration of `ACL.TokenSet` requests";
     AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener"],
-        "until the certificate that a listener shows expires, or the first of its chain; below zero once it has";
+        "time until the first certificate in a listener's chain expires; negative once it has expired";
     AUTOPILOT_FAILURE_TOLERANCE = "autopilot.failure_tolerance", Gauge, Count, [],
-        "voters that may fail without a loss of the quorum";
+        "voters that can fail without loss of quorum";
     AUTOPILOT_HEALTHY = "autopilot.healthy", Gauge, Count, [],
         "1 while every server is healthy, else 0";
     CATALOG_CONNECT_QUERY = "catalog.connect.query", Counter, Count, [],
-        "calls of `Catalog.ServiceNodes` for what the mesh reaches, other than refused ones";
+        "`Catalog.ServiceNodes` requests for mesh-capable instances, excluding rejected requests";
     CATALOG_DEREGISTER = "catalog.deregister", Histogram, Milliseconds, [],
-        "from a call of `Catalog.Deregister` to its answer";
+        "duration of `Catalog.Deregister` requests";
     CATALOG_REGISTER = "catalog.register", Histogram, Milliseconds, [],
-        "from a call of `Catalog.Register` to its answer";
+        "duration of `Catalog.Register` requests";
     CATALOG_SERVICE_QUERY = "catalog.service.query", Counter, Count, [],
-        "calls of `Catalog.ServiceNodes` for a service or an address, other than refused ones";
+        "`Catalog.ServiceNodes` requests for a service or an address, excluding rejected requests";
     CONFIG_ENTRY_APPLY = "config_entry.apply", Histogram, Milliseconds, [],
-        "from a call of `ConfigEntry.Apply` to its answer";
+        "duration of `ConfigEntry.Apply` requests";
     CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],
-        "from a call of `ConfigEntry.Delete` to its answer";
+        "duration of `ConfigEntry.Delete` requests";
     FEDERATION_STATE_APPLY = "federation_state.apply", Histogram, Milliseconds, [],
-        "from a call of `FederationState.Apply` to its answer";
+        "duration of `FederationState.Apply` requests";
     GRPC_SERVER_CONNECTION_COUNT = "grpc.server.connection.count", Counter, Count, ["server_type"],
         "gRPC connections opened";
     GRPC_SERVER_CONNECTIONS = "grpc.server.connections", Gauge, Count, ["server_type"],
-        "gRPC connections that are open now";
+        "open gRPC connections";
     GRPC_SERVER_REQUEST_COUNT = "grpc.server.request.count", Counter, Count, ["server_type"],
-        "gRPC requests received, refused ones included";
+        "gRPC requests received, including rejected requests";
     GRPC_SERVER_STREAM_COUNT = "grpc.server.stream.count", Counter, Count, ["server_type"],
-        "gRPC calls begun in which either side sends any number of messages";
+        "streaming gRPC calls started";
     GRPC_SERVER_STREAMS = "grpc.server.streams", Gauge, Count, ["server_type"],
-        "gRPC calls of that kind that are open now";
+        "open streaming gRPC calls";
     HEALTH_CONNECT_QUERY = "health.connect.query", Counter, Count, [],
-        "calls of `Health.ServiceNodes` for what the mesh reaches, other than refused ones";
+        "`Health.ServiceNodes` requests for mesh-capable instances, excluding rejected requests";
     HEALTH_INGRESS_QUERY = "health.ingress.query", Counter, Count, [],
-        "calls of `Health.ServiceNodes` for a service's ingress gateways, other than refused ones";
+        "`Health.ServiceNodes` requests for a service's ingress gateways, excluding rejected requests";
     HEALTH_SERVICE_QUERY = "health.service.query", Counter, Count, [],
-        "calls of `Health.ServiceNodes` for a service, other than refused ones";
+        "`Health.ServiceNodes` requests for a service, excluding rejected requests";
     INTENTION_APPLY = "intention.apply", Histogram, Milliseconds, [],
-        "from a call of `Intention.Apply` to its answer";
+        "duration of `Intention.Apply` requests";
     KVS_APPLY = "kvs.apply", Histogram, Milliseconds, [],
-        "from a call of `KVS.Apply` to its answer";
+        "duration of `KVS.Apply` requests";
     LEADER_BARRIER = "leader.barrier", Histogram, Milliseconds, [],
-        "from an election won to the start of the leader's duties";
+        "time from winning an election to the start of the leader tasks";
     LEADER_RECONCILE = "leader.reconcile", Histogram, Milliseconds, [],
-        "time to compare all gossip members with the catalog";
+        "time to reconcile all gossip members with the catalog";
     LEADER_REPLICATION_ACL_POLICIES_INDEX = "leader.replication.acl-policies.index", Gauge, Count, [],
         "index of the primary datacenter up to which policies are replicated";
     LEADER_REPLICATION_ACL_POLICIES_STATUS = "leader.replication.acl-policies.status", Gauge, Count, [],
-        "1 if the last round of the replication of policies succeeded, else 0";
+        "1 if the last replication of policies succeeded, else 0";
     LEADER_REPLICATION_ACL_ROLES_INDEX = "leader.replication.acl-roles.index", Gauge, Count, [],
         "index of the primary datacenter up to which roles are replicated";
     LEADER_REPLICATION_ACL_ROLES_STATUS = "leader.replication.acl-roles.status", Gauge, Count, [],
-        "1 if the last round of the replication of roles succeeded, else 0";
+        "1 if the last replication of roles succeeded, else 0";
     LEADER_REPLICATION_ACL_TOKENS_INDEX = "leader.replication.acl-tokens.index", Gauge, Count, [],
         "index of the primary datacenter up to which tokens are replicated";
     LEADER_REPLICATION_ACL_TOKENS_STATUS = "leader.replication.acl-tokens.status", Gauge, Count, [],
-        "1 if the last round of the replication of tokens succeeded, else 0";
+        "1 if the last replication of tokens succeeded, else 0";
     LEADER_REPLICATION_CONFIG_ENTRIES_INDEX = "leader.replication.config-entries.index", Gauge, Count, [],
         "index of the primary datacenter up to which config entries are replicated";
     LEADER_REPLICATION_CONFIG_ENTRIES_STATUS = "leader.replication.config-entries.status", Gauge, Count, [],
-        "1 if the last round of the replication of config entries succeeded, else 0";
+        "1 if the last replication of config entries succeeded, else 0";
     LEADER_REPLICATION_FEDERATION_STATE_INDEX = "leader.replication.federation-state.index", Gauge, Count, [],
         "index of the primary datacenter up to which federation states are replicated";
     LEADER_REPLICATION_FEDERATION_STATE_STATUS = "leader.replication.federation-state.status", Gauge, Count, [],
-        "1 if the last round of the replication of federation states succeeded, else 0";
+        "1 if the last replication of federation states succeeded, else 0";
     LOG_DROPPED = "log.dropped", Counter, Count, [],
-        "lines of the log that were dropped, because its reader had stalled or was gone";
+        "log lines dropped because the log's reader had stalled or exited";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
-        "health score of this member: 0 is good; above it, its probes take longer";
+        "health score of this member: 0 is healthy, and a higher score lengthens its probe timeouts";
     MEMBERLIST_MSG_ALIVE = "memberlist.msg.alive", Counter, Count, ["network"],
-        "announcements of members that were news";
+        "alive messages that changed a member's state";
     MEMBERLIST_MSG_DEAD = "memberlist.msg.dead", Counter, Count, ["network"],
-        "failures and leaves of members that were news";
+        "failure and leave messages that changed a member's state";
     MEMBERLIST_MSG_SUSPECT = "memberlist.msg.suspect", Counter, Count, ["network"],
-        "suspicions of members that were news";
+        "suspect messages that changed a member's state";
     MEMBERLIST_TCP_ACCEPT = "memberlist.tcp.accept", Counter, Count, ["network"],
-        "gossip streams that others opened";
+        "gossip streams that other members opened";
     MEMBERLIST_TCP_CONNECT = "memberlist.tcp.connect", Counter, Count, ["network"],
         "gossip streams that this member opened";
     MEMBERLIST_TCP_SENT = "memberlist.tcp.sent", Counter, Count, ["network"],
@@ -211,119 +211,119 @@ metrics! {
     MEMBERLIST_UDP_SENT = "memberlist.udp.sent", Counter, Count, ["network"],
         "bytes sent in gossip packets";
     MESH_ACTIVE_ROOT_CA_EXPIRY = "mesh.active-root-ca.expiry", Gauge, Seconds, [],
-        "until the active root certificate expires; the leader reports it";
+        "time until the active root certificate expires; reported by the leader";
     MESH_ACTIVE_SIGNING_CA_EXPIRY = "mesh.active-signing-ca.expiry", Gauge, Seconds, [],
-        "until the certificate that signs leaves expires; the leader reports it";
+        "time until the certificate that signs leaves expires; reported by the leader";
     PEERING_EXPORTED_SERVICES = "peering.exported_services", Gauge, Count, ["peer_name", "peer_id"],
         "services that are exported to a peer";
     PEERING_HEALTHY = "peering.healthy", Gauge, Count, ["peer_name", "peer_id"],
         "1 while the stream of a peering makes progress, else 0";
     PREPARED_QUERY_APPLY = "prepared-query.apply", Histogram, Milliseconds, [],
-        "from a call of `PreparedQuery.Apply` to its answer";
+        "duration of `PreparedQuery.Apply` requests";
     PREPARED_QUERY_EXECUTE = "prepared-query.execute", Histogram, Milliseconds, [],
-        "from a call of `PreparedQuery.Execute` to its answer";
+        "duration of `PreparedQuery.Execute` requests";
     PREPARED_QUERY_EXECUTE_REMOTE = "prepared-query.execute_remote", Histogram, Milliseconds, [],
-        "from a call of `PreparedQuery.ExecuteRemote` to its answer";
+        "duration of `PreparedQuery.ExecuteRemote` requests";
     PREPARED_QUERY_EXPLAIN = "prepared-query.explain", Histogram, Milliseconds, [],
-        "from a call of `PreparedQuery.Explain` to its answer";
+        "duration of `PreparedQuery.Explain` requests";
     RAFT_APPLIED_INDEX = "raft.applied_index", Gauge, Count, [],
-        "index of the last entry that the store shows";
+        "index of the last entry that was applied to the state store";
     RAFT_APPLY = "raft.apply", Counter, Count, [],
         "commands that this server proposed as the leader";
     RAFT_COMMIT_TIME = "raft.commitTime", Histogram, Milliseconds, [],
-        "from a command's proposal until it is applied, on the leader";
+        "time from a command's proposal until it is applied, on the leader";
     RAFT_FSM_APPLY = "raft.fsm.apply", Histogram, Milliseconds, [],
         "time to apply a batch of committed entries";
     RAFT_LAST_INDEX = "raft.last_index", Gauge, Count, [],
         "index of the last entry in the log";
     RAFT_LEADER_LAST_CONTACT = "raft.leader.lastContact", Histogram, Milliseconds, [],
-        "time since a quorum last answered this leader, sampled with each heartbeat";
+        "time since a quorum last responded to this leader, sampled with each heartbeat";
     RAFT_RPC_APPEND_ENTRIES = "raft.rpc.appendEntries", Histogram, Milliseconds, [],
-        "time to store and answer a leader's entries";
+        "time to store and acknowledge a leader's entries";
     RAFT_RPC_INSTALL_SNAPSHOT = "raft.rpc.installSnapshot", Histogram, Milliseconds, [],
         "time to receive and install a leader's snapshot";
     RAFT_SNAPSHOT_PERSIST = "raft.snapshot.persist", Histogram, Milliseconds, [],
         "time to write a snapshot to disk";
     RAFT_SNAPSHOT_ROLLBACKS = "raft.snapshot.rollbacks", Counter, Count, [],
-        "restores and recoveries that this server had and the cluster did not take";
+        "restores and recoveries that this server rolled back because the cluster did not adopt them";
     RAFT_STATE_CANDIDATE = "raft.state.candidate", Counter, Count, [],
-        "elections that this server began";
+        "elections that this server started";
     RAFT_STATE_LEADER = "raft.state.leader", Counter, Count, [],
         "elections that this server won";
     RAFT_STORE_COMPARED = "raft.store.compared", Counter, Count, [],
-        "comparisons of another server's store with this leader's";
+        "comparisons of another server's state store with this leader's";
     RAFT_STORE_DIFFERING = "raft.store.differing", Gauge, Count, [],
-        "servers whose store differed from most others at the last comparison; alert above 0";
+        "servers whose state store differed from the majority at the last comparison; alert above 0";
     RAFT_STRANGERS_REFUSED = "raft.strangers.refused", Counter, Count, [],
-        "requests of a leader that showed no entry and no voter of this cluster";
+        "requests rejected from a leader that showed no entry and no voter of this cluster";
     RAFT_WAL_LOG_APPENDS = "raft.wal.log_appends", Counter, Count, [],
-        "groups of entries written to the log, each with one `fdatasync`";
+        "batches of entries written to the log, each with one `fdatasync`";
     RAFT_WAL_LOG_ENTRIES_WRITTEN = "raft.wal.log_entries_written", Counter, Count, [],
         "entries written to the log";
     RAFT_WAL_WRITE_ERRORS = "raft.wal.write_errors", Counter, Count, [],
-        "writes to the log that failed, as on a full disk";
+        "failed writes to the log, for example on a full disk";
     ROUTER_CALL = "router.call", Histogram, Milliseconds, ["datacenter", "server"],
-        "from a call to another server to its answer, one sample per attempt; 256 servers have labels, the others are `other`";
+        "duration of an RPC to another server, one sample per attempt; 256 servers get their own label, the rest are `other`";
     ROUTER_FAILED = "router.failed", Counter, Count, ["datacenter", "server"],
-        "attempts to call another server that it did not answer, or refused as it has too much to do";
+        "RPC attempts to another server that got no response, or were rejected because of overload";
     RPC_ACCEPT_CONN = "rpc.accept_conn", Counter, Count, [],
         "connections accepted";
     RPC_ACCEPT_FAILED = "rpc.accept_failed", Counter, Count, [],
-        "accepts that failed, for example for want of descriptors";
+        "failed accepts, for example when file descriptors run out";
     RPC_CONN_CLOSED = "rpc.conn.closed", Counter, Count, ["reason"],
-        "connections that were refused or ended, by reason";
+        "connections that were rejected or closed, by reason";
     RPC_CONSISTENT_READ = "rpc.consistentRead", Histogram, Milliseconds, [],
         "time to confirm leadership for a consistent read";
     RPC_COSTLY_CALLS = "rpc.costly_calls", Counter, Count, ["method"],
         "net/rpc calls that were started on the pool for costly calls";
     RPC_CROSS_DC = "rpc.cross-dc", Counter, Count, ["datacenter"],
-        "calls passed on to another datacenter, one per attempt";
+        "RPCs forwarded to another datacenter, one per attempt";
     RPC_QUERIES_BLOCKING = "rpc.queries_blocking", Gauge, Count, [],
-        "queries that are parked now";
+        "blocking queries in flight";
     RPC_QUERY = "rpc.query", Counter, Count, [],
-        "reads that may wait, whether they did or not";
+        "reads that support blocking, whether they blocked or not";
     RPC_RAFT_HANDOFF = "rpc.raft_handoff", Counter, Count, [],
         "connections handed to Raft";
     RPC_RATE_LIMIT_EXCEEDED = "rpc.rate_limit.exceeded", Counter, Count, ["limit_type", "op", "mode"],
-        "calls beyond a rate of `limits.request_limits`; in mode `permissive` they were answered all the same";
+        "requests above a rate of `limits.request_limits`; in mode `permissive` they were still served";
     RPC_REQUEST = "rpc.request", Counter, Count, [],
-        "net/rpc calls answered, with an error or without; a parked call counts when it is answered";
+        "net/rpc requests served, with or without an error; a blocking query counts when it returns";
     RPC_REQUEST_ERROR = "rpc.request_error", Counter, Count, [],
-        "connections that ended for a fault of the peer: what is no request, broken yamux, too slow, gone without a word";
+        "connections closed for a fault of the peer: a malformed request, a yamux violation, too slow, or silently gone";
     RPC_ROUTE_UNSERVED = "rpc.route.unserved", Counter, Count, ["route"],
-        "connections on routes that nobody serves yet";
+        "connections on routes that this server does not serve";
     RPC_SERVER_CALL = "rpc.server.call", Histogram, Milliseconds, ["method", "errored", "request_type", "rpc_type", "leader"],
-        "from a call's first byte to its answer, one sample per answered call; a parked call counts when it is answered";
+        "time from a request's first byte to its response; a blocking query counts when it returns";
     RPC_STREAM_RESET = "rpc.stream.reset", Counter, Count, ["cause"],
-        "streams given up so that the others of their session go on: `unread` answers, `unfinished` requests";
+        "streams reset so that the rest of their session can continue: `unread` responses, `unfinished` requests";
     SERF_EVENTS = "serf.events", Counter, Count, ["network"],
-        "user events taken, each once";
+        "user events received, without duplicates";
     SERF_MEMBER_FAILED = "serf.member.failed", Counter, Count, ["network"],
         "members that failed";
     SERF_MEMBER_JOIN = "serf.member.join", Counter, Count, ["network"],
-        "members that joined or came back";
+        "members that joined or rejoined";
     SERF_MEMBER_LEFT = "serf.member.left", Counter, Count, ["network"],
         "members that left";
     SERF_MEMBER_UPDATE = "serf.member.update", Counter, Count, ["network"],
         "members whose tags or address changed";
     SERF_QUERIES = "serf.queries", Counter, Count, ["network"],
-        "queries taken, each once";
+        "gossip queries received, without duplicates";
     SERVER_IS_LEADER = "server.isLeader", Gauge, Count, [],
-        "1 while this server leads, else 0";
+        "1 while this server is the leader, else 0";
     SESSION_APPLY = "session.apply", Histogram, Milliseconds, [],
-        "from a call of `Session.Apply` to its answer";
+        "duration of `Session.Apply` requests";
     SESSION_RENEW = "session.renew", Histogram, Milliseconds, [],
-        "from a call of `Session.Renew` to its answer";
+        "duration of `Session.Renew` requests";
     SESSION_TTL_ACTIVE = "session_ttl.active", Gauge, Count, [],
-        "sessions with a time to live; the leader counts them";
+        "sessions with a TTL; reported by the leader";
     SESSION_TTL_INVALIDATE = "session_ttl.invalidate", Histogram, Milliseconds, [],
-        "from the end of a session's time to the log's answer to its removal, one sample per attempt";
+        "time from the expiry of a session's TTL until Raft has applied its removal, one sample per attempt";
     TLS_RELOAD = "tls.reload", Counter, Count, ["outcome"],
-        "reloads of certificates that came to something: `swapped`, or `failed`, which the watch tries again until files are right";
+        "certificate reloads, by outcome: `swapped`, or `failed`, which is retried until the files are valid";
     TXN_APPLY = "txn.apply", Histogram, Milliseconds, [],
-        "from a call of `Txn.Apply` to its answer";
+        "duration of `Txn.Apply` requests";
     TXN_READ = "txn.read", Histogram, Milliseconds, [],
-        "from a call of `Txn.Read` to its answer";
+        "duration of `Txn.Read` requests";
 }
 
 /// The row of the metric called `name`.
