@@ -13,7 +13,7 @@ use std::{
 use http::{Request, Response};
 use metrics::Counter;
 use proconsul_budget::Work;
-use proconsul_layers::{RequestLimits, RpcType, SlowCalls, Stack, stack};
+use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, stack};
 use proconsul_types::{CallInfo, GrpcListener, GrpcRow, metric};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_service::Service;
@@ -105,6 +105,13 @@ impl Surface {
         }
     }
 
+    /// Creates a surface without services, for the methods of the table `rows`. It limits no request rates, and shares its list of slow
+    /// calls with nobody; [`with_methods`](Self::with_methods) takes both.
+    pub fn without_rate_limits(rows: impl IntoIterator<Item = &'static GrpcRow>, listener: GrpcListener) -> Self {
+        let limits = RequestLimits::new(RequestRates::default(), || true);
+        Self::with_methods(rows, listener, Arc::default(), Arc::new(limits))
+    }
+
     /// Returns the listener whose connections it serves.
     pub fn listener(&self) -> GrpcListener {
         self.listener
@@ -143,7 +150,7 @@ impl Surface {
         self.register(service, &[])
     }
 
-    /// Registers a service some of whose methods are not implemented yet: those named in `waiting`. They answer UNIMPLEMENTED, whatever
+    /// Registers a service without the methods that `waiting` names. They answer UNIMPLEMENTED, whatever
     /// they check before, and [`served`](Self::served) leaves them out.
     ///
     /// # Panics

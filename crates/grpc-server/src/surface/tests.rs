@@ -1,5 +1,3 @@
-use proconsul_layers::RequestRates;
-
 use super::*;
 
 #[test]
