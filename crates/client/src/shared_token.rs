@@ -1,7 +1,9 @@
 //! Token that may change while a program runs.
-use std::{borrow::Cow, sync::Arc};
+use std::{
+    borrow::Cow,
+    sync::{Arc, PoisonError, RwLock},
+};
 
-use parking_lot::RwLock;
 use proconsul_msgpack::{Decoder, GoStr, encode_into};
 use proconsul_structs::Token;
 
@@ -9,6 +11,8 @@ use proconsul_structs::Token;
 ///
 /// A client that has one in its [`Options`](crate::Options) sends it with every request without a token of its own, also with those
 /// of watches, sessions and locks.
+// The standard library's lock, because `Options` must stay `UnwindSafe`, which `parking_lot`'s is not. A poisoned lock still holds a
+// whole token, as the only write is one assignment.
 #[derive(Clone, Debug, Default)]
 pub struct SharedToken(Arc<RwLock<Token>>);
 
@@ -20,12 +24,12 @@ impl SharedToken {
 
     /// Replaces the token, from the next request on.
     pub fn set(&self, secret: impl Into<GoStr>) {
-        *self.0.write() = Token::new(secret);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Token::new(secret);
     }
 
     /// Returns the current token.
     pub fn get(&self) -> Token {
-        self.0.read().clone()
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Adds the token to an encoded request, if its field for it is empty.

@@ -5,6 +5,7 @@ use std::{
     fmt,
     future::{Future, poll_fn},
     net::SocketAddr,
+    panic::UnwindSafe,
     pin::pin,
     sync::{
         Arc,
@@ -55,6 +56,10 @@ pub struct Connection {
     stop: watch::Sender<Stop>,
     unfinished: Arc<UnfinishedMessages>,
 }
+
+// Version 0.1.0 promised this trait. The filter is only read, and the other fields are counters and lists that guards keep in order
+// while a panic unwinds.
+impl UnwindSafe for Connection {}
 
 struct CallRecord {
     row: &'static GrpcRow,
