@@ -14,6 +14,7 @@ mod metadata; // the workspace's packages, from `cargo metadata`
 mod released; // public APIs compared with those of a released version
 mod routes; // the routing diagram
 mod run; // child processes
+mod shapes; // records the public types of a released version
 mod sim; // simulated clusters with faults
 mod tidy; // rules that no compiler checks
 
@@ -38,6 +39,7 @@ const COMMANDS: &[Command] = &[
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
     command("released", "public APIs beside those of a released version", released::run),
+    command("shapes", "COMMIT: records the public types of a released version, for a test", shapes::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),

@@ -1,0 +1,191 @@
+//! `cargo xtask shapes`: records the public structs and enums of a released version, for `tests/tests/shapes.rs` to hold.
+use std::{
+    collections::{HashSet, VecDeque},
+    fs,
+    path::Path,
+};
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+
+use crate::{
+    interop::servers::workspace_root,
+    run::{command, succeed},
+};
+
+/// Help text of `cargo xtask shapes`.
+const USAGE: &str = "\
+cargo xtask shapes COMMIT [FOLDER]
+
+Writes tests/released/COMMIT/types.in: the fields, variants and auto traits of every public struct and enum of that commit.
+It runs rustdoc on the commit's sources, unless FOLDER holds rustdoc's JSON files already.";
+
+/// The auto traits that a stable compiler lets a program name.
+const AUTO_TRAITS: [&str; 5] = ["Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"];
+
+/// Packages that no program depends on.
+const INTERNAL: [&str; 4] = ["proconsul", "proconsul-testkit", "proconsul-tests", "xtask"];
+
+/// Structs that gained fields after a release, which `docs/compatibility.md` lists. The next release holds their whole shape.
+const GAINED_FIELDS: &[(&str, &str)] = &[
+    ("346c00b", "proconsul_client::Options"),
+    ("346c00b", "proconsul_server::Config"),
+    ("346c00b", "proconsul_services::Context"),
+];
+
+/// Arguments for type parameters with these bounds. Any other parameter gets its default, or `()`.
+const STAND_INS: &[(&str, &str)] = &[
+    ("Topic", "proconsul_client::views::ServiceNames"),
+    ("Fold", "<proconsul_client::views::ServiceNames as proconsul_client::views::Topic>::Fold"),
+];
+
+/// Runs the command with the arguments that follow `cargo xtask shapes`.
+///
+/// # Errors
+/// The commit is not in this checkout, rustdoc fails, or its JSON has an unknown format.
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let (commit, folder) = match args {
+        [help] if help == "-h" || help == "--help" => {
+            println!("{USAGE}");
+            return Ok(());
+        }
+        [commit] => (commit, document(commit, scratch.path()).map(|()| scratch.path().join("target/doc"))?),
+        [commit, folder] => (commit, folder.into()),
+        _ => bail!("name a released commit\n\n{USAGE}"),
+    };
+    let mut lines = Vec::new();
+    for entry in fs::read_dir(&folder).with_context(|| format!("reading {}", folder.display()))? {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "json") {
+            let json: Value = serde_json::from_slice(&fs::read(&file)?)?;
+            for (path, item) in public_types(&json) {
+                let gained_fields = GAINED_FIELDS.contains(&(commit, &path));
+                lines.push(describe(&json, &path, item, gained_fields).with_context(|| format!("reading {path}"))?);
+            }
+        }
+    }
+    if lines.is_empty() {
+        bail!("{} has no public type in a format of rustdoc that this command knows", folder.display());
+    }
+    lines.sort();
+    let release = workspace_root().join("tests/released").join(commit);
+    fs::create_dir_all(&release)?;
+    let header = format!("// Written by `cargo xtask shapes {commit}`. Do not edit: change the type back instead.");
+    fs::write(release.join("types.in"), format!("{header}\nreleased! {{\n{}\n}}\n", lines.join("\n")))?;
+    println!("{commit} has {} public structs and enums", lines.len());
+    Ok(())
+}
+
+/// Unpacks the commit into `folder`, and has rustdoc write its libraries as JSON to `target/doc` there.
+fn document(commit: &str, folder: &Path) -> Result<()> {
+    let archive = folder.join("sources.tar");
+    succeed(command("git", &["archive", commit, "--output"]).arg(&archive))?;
+    succeed(command("tar", &["-xf"]).arg(&archive).current_dir(folder))?;
+    let mut rustdoc = command("cargo", &["doc", "--workspace", "--lib", "--no-deps", "--all-features"]);
+    rustdoc.args(["--target-dir", "target"]).args(INTERNAL.iter().flat_map(|name| ["--exclude", name]));
+    // Rustdoc's JSON is unstable. This variable lets the stable compiler, whose auto traits count, write it.
+    rustdoc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", "-Zunstable-options --output-format json");
+    succeed(rustdoc.current_dir(folder))
+}
+
+fn item<'j>(json: &'j Value, id: &Value) -> &'j Value {
+    &json["index"][id.to_string()]
+}
+
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns each struct and enum that the crate defines and exports, with its shortest public path. The search is breadth-first.
+fn public_types(json: &Value) -> Vec<(String, &Value)> {
+    let root = item(json, &json["root"]);
+    let mut queue = VecDeque::from([(root["name"].as_str().unwrap_or_default().to_owned(), root)]);
+    let (mut seen, mut types) = (HashSet::new(), Vec::new());
+    while let Some((path, next)) = queue.pop_front() {
+        let inner = &next["inner"];
+        if inner["struct"].is_object() || inner["enum"].is_object() {
+            if next["crate_id"] == 0 && seen.insert(next["id"].to_string()) {
+                types.push((path, next));
+            }
+            continue;
+        }
+        // A glob may lead back to a module above it, so each module is read once.
+        if !inner["module"].is_object() || !seen.insert(next["id"].to_string()) {
+            continue;
+        }
+        for child in elements(&inner["module"]["items"]).map(|id| item(json, id)) {
+            let import = &child["inner"]["use"];
+            let (name, target) = match import["name"].as_str() {
+                Some(name) => (name, item(json, &import["id"])),
+                None => (child["name"].as_str().unwrap_or_default(), child),
+            };
+            if import["is_glob"] != true {
+                queue.push_back((format!("{path}::{name}"), target));
+            } else if target["inner"]["module"].is_object() {
+                queue.push_front((path.clone(), target));
+            }
+        }
+    }
+    types
+}
+
+/// Returns the line of one type, in the grammar of the macro `released!`.
+fn describe(json: &Value, path: &str, ty: &Value, gained_fields: bool) -> Result<String> {
+    let is_struct = ty["inner"]["struct"].is_object();
+    let body = &ty["inner"][if is_struct { "struct" } else { "enum" }];
+    let impls = elements(&body["impls"]).map(|id| &item(json, id)["inner"]["impl"]);
+    let positive: Vec<_> = impls.filter(|block| block["is_negative"] == false).collect();
+    let has = |name: &&str| positive.iter().any(|block| block["trait"]["path"] == *name);
+    let traits = AUTO_TRAITS.into_iter().filter(has).collect::<Vec<_>>().join(" ");
+    let is_open = gained_fields || is_non_exhaustive(ty);
+    let shape = if is_struct {
+        let kind = &body["kind"];
+        format!("struct {}", fields(json, &kind["plain"], &kind["tuple"], is_open)?)
+    } else {
+        let mut variants = Vec::new();
+        for variant in elements(&body["variants"]).map(|id| item(json, id)) {
+            let kind = &variant["inner"]["variant"]["kind"];
+            let fields = fields(json, &kind["struct"], &kind["tuple"], is_non_exhaustive(variant))?;
+            variants.push(format!("{} {fields}", identifier(variant)?));
+        }
+        format!("enum {}", braces(variants, is_open || body["has_stripped_variants"] == true))
+    };
+    Ok(format!("{path}{}: [{traits}] {shape};", arguments(&body["generics"])))
+}
+
+fn is_non_exhaustive(item: &Value) -> bool {
+    elements(&item["attrs"]).any(|attribute| attribute == "non_exhaustive")
+}
+
+/// Returns the public fields of a struct or variant, by name or by position. Rustdoc has `null` for a private field of a tuple.
+fn fields(json: &Value, named: &Value, tuple: &Value, is_open: bool) -> Result<String> {
+    let ids = || elements(&named["fields"]).chain(elements(tuple));
+    let names = ids().filter(|id| !id.is_null()).map(|id| identifier(item(json, id))).collect::<Result<_>>()?;
+    Ok(braces(names, is_open || named["has_stripped_fields"] == true || ids().any(Value::is_null)))
+}
+
+/// Returns `{ a b }`, or `{ .. a b }` if members may be added.
+fn braces(members: Vec<String>, is_open: bool) -> String {
+    let members: Vec<_> = is_open.then(|| "..".to_owned()).into_iter().chain(members).collect();
+    if members.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", members.join(" ")) }
+}
+
+/// Returns the item's name as source code spells it: `r#type` for a keyword.
+fn identifier(item: &Value) -> Result<String> {
+    let name = item["name"].as_str().context("a member has no name")?;
+    let is_plain = name.parse::<usize>().is_ok() || syn::parse_str::<syn::Ident>(name).is_ok();
+    Ok(if is_plain { name.to_owned() } else { format!("r#{name}") })
+}
+
+/// Returns generic arguments with which a program can name the type.
+fn arguments(generics: &Value) -> String {
+    let argument = |parameter: &Value| {
+        let ty = &parameter["kind"]["type"];
+        let is_bound = |name: &str| elements(&ty["bounds"]).any(|bound| bound["trait_bound"]["trait"]["path"] == name);
+        let stand_in = STAND_INS.iter().find(|(bound, _)| is_bound(bound)).map_or("()", |(_, stand_in)| stand_in);
+        if ty.is_null() { Some("'static") } else { ty["default"].is_null().then_some(stand_in) }
+    };
+    let arguments: Vec<_> = elements(&generics["params"]).filter_map(argument).collect();
+    if arguments.is_empty() { String::new() } else { format!("<{}>", arguments.join(", ")) }
+}
