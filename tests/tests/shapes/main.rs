@@ -1,7 +1,7 @@
 //! Public structs and enums keep what released versions promised (`docs/compatibility.md`).
 //!
 //! The compiler makes the first check. `tests/released/COMMIT/types.in` has a line for each type of a release, and [`released!`] turns
-//! that line into what a dependent program may contain: a pattern without `..`, a `match` without a wildcard, and a bound for each auto
+//! that line into what a dependent program may contain: a struct literal, a `match` without a wildcard, and a bound for each auto
 //! trait. If this test does not compile, a released type has lost an auto trait, or has lost or gained a field or a variant. Change the
 //! type back, and put what is new into a new type or behind a method.
 //!
@@ -37,9 +37,11 @@ macro_rules! released {
     };
 }
 
-/// Takes a value of the type `Released` apart, as completely as its release allowed.
+/// Builds the type `Released`, or takes a value of it apart, as completely as its release allowed.
 macro_rules! shape {
-    ($value:ident struct $fields:tt) => { let pattern!([Released] $fields) = $value; };
+    ($value:ident struct { .. $($field:tt)* }) => { let Released { $($field: _,)* .. } = $value; };
+    // A literal rather than a pattern, because the compiler's error then names the struct and its new field.
+    ($value:ident struct { $($field:tt)* }) => { let _ = ($value, Released { $($field: any(),)* }); };
     ($value:ident enum { .. $($variant:ident $fields:tt)* }) => {
         #[allow(unreachable_patterns, reason = "the type may have become exhaustive")]
         match $value { $(pattern!([Released::$variant] $fields) => {})* _ => {} }
@@ -50,6 +52,10 @@ macro_rules! shape {
 macro_rules! pattern {
     ([$($path:tt)*] { .. $($field:tt)* }) => { $($path)* { $($field: _,)* .. } };
     ([$($path:tt)*] { $($field:tt)* }) => { $($path)* { $($field: _,)* } };
+}
+
+fn any<T>() -> T {
+    unreachable!("the functions that call this one are only compiled")
 }
 
 mod v0_1_0 {
