@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt};
 
-/// Place in the queue: messages that were sent less often come first, then longer ones, then newer ones.
-type Place = (u32, Reverse<usize>, Reverse<u64>);
+/// Sort key of the queue: messages that were sent less often come first, then longer ones, then newer ones.
+type QueueKey = (u32, Reverse<usize>, Reverse<u64>);
 
 /// Subjects for which an index keeps memory.
 const SUBJECTS_KEPT: usize = 8;
@@ -24,8 +24,8 @@ struct Queued {
 /// Messages to gossip, each until it was sent often enough for the size of the pool.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
-    queue: BTreeMap<Place, Queued>,
-    by_subject: HashMap<Arc<str>, Place>,
+    queue: BTreeMap<QueueKey, Queued>,
+    by_subject: HashMap<Arc<str>, QueueKey>,
     queued: u64,
     finished: Vec<Ticket>,
 }
@@ -53,23 +53,23 @@ impl Broadcasts {
         self.insert((0, Reverse(message.len()), Reverse(self.queued)), Queued { message, subject, ticket });
     }
 
-    fn insert(&mut self, place: Place, queued: Queued) {
+    fn insert(&mut self, key: QueueKey, queued: Queued) {
         if let Some(subject) = &queued.subject {
-            self.by_subject.insert(Arc::clone(subject), place);
+            self.by_subject.insert(Arc::clone(subject), key);
         }
-        self.queue.insert(place, queued);
+        self.queue.insert(key, queued);
     }
 
-    fn remove(&mut self, place: Place) -> Option<Queued> {
-        let queued = self.queue.remove(&place)?;
+    fn remove(&mut self, key: QueueKey) -> Option<Queued> {
+        let queued = self.queue.remove(&key)?;
         if let Some(subject) = &queued.subject {
             self.by_subject.remove(subject);
         }
         Some(queued)
     }
 
-    fn finish(&mut self, place: Place) {
-        let ticket = self.remove(place).and_then(|queued| queued.ticket);
+    fn finish(&mut self, key: QueueKey) {
+        let ticket = self.remove(key).and_then(|queued| queued.ticket);
         self.finished.extend(ticket);
     }
 
@@ -82,21 +82,21 @@ impl Broadcasts {
         while tier <= last {
             let Some(free) = bytes_max.checked_sub(used + overhead).filter(|free| *free > 0) else { break };
             let fitting = (tier, Reverse(free), Reverse(u64::MAX))..(tier + 1, Reverse(usize::MAX), Reverse(u64::MAX));
-            let Some(place) = self.queue.range(fitting).next().map(|(place, _)| *place) else {
+            let Some(key) = self.queue.range(fitting).next().map(|(key, _)| *key) else {
                 tier += 1;
                 continue;
             };
-            let Some(queued) = self.remove(place) else { break };
+            let Some(queued) = self.remove(key) else { break };
             used += overhead + queued.message.len();
             out.push(queued.message.clone());
-            if place.0 + 1 >= limit {
+            if key.0 + 1 >= limit {
                 self.finished.extend(queued.ticket);
             } else {
-                again.push(((place.0 + 1, place.1, place.2), queued));
+                again.push(((key.0 + 1, key.1, key.2), queued));
             }
         }
-        for (place, queued) in again {
-            self.insert(place, queued);
+        for (key, queued) in again {
+            self.insert(key, queued);
         }
         self.release();
         used
@@ -113,7 +113,7 @@ impl Broadcasts {
     /// Drops the messages that were sent most often until `keep` are left.
     pub(crate) fn prune(&mut self, keep: usize) {
         while self.queue.len() > keep {
-            let Some(last) = self.queue.last_key_value().map(|(place, _)| *place) else { return };
+            let Some(last) = self.queue.last_key_value().map(|(key, _)| *key) else { return };
             self.finish(last);
         }
     }

@@ -12,15 +12,15 @@ mod ids; // whole ids from their first characters
 mod json; // records as Consul's commands print them in JSON
 mod policy; // acl policy
 mod role; // acl role
-mod sheet; // records as text
 mod templated_policy; // acl templated-policy
+mod text_output; // records as text
 mod token; // acl token and acl bootstrap
 
 use anyhow::Result;
 use clap::Subcommand;
 use tokio::runtime;
 
-pub(crate) use sheet::go_time;
+pub(crate) use text_output::go_time;
 
 /// Subcommands of `proconsul acl`.
 #[derive(Debug, Subcommand)]

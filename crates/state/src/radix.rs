@@ -14,7 +14,7 @@ mod tests;
 
 pub use cursor::{Cursor, Values};
 pub use differences::Differences;
-use differences::Place;
+use differences::TreePosition;
 use label::{Label, shared_prefix};
 use std::mem;
 use std::sync::Arc;
@@ -163,11 +163,11 @@ impl<V> Radix<V> {
 
     /// Compares the keys that begin with `prefix` with those of an earlier version of this tree.
     pub fn since<'a>(&'a self, before: &'a Radix<V>, prefix: &[u8]) -> Differences<'a, V> {
-        let place = |tree: &'a Radix<V>| {
+        let position = |tree: &'a Radix<V>| {
             let (node, beyond) = tree.subtree(prefix)?;
-            Some(Place { node, passed: node.label.bytes().len() - beyond.len() })
+            Some(TreePosition { node, passed: node.label.bytes().len() - beyond.len() })
         };
-        Differences::new(place(before), place(self))
+        Differences::new(position(before), position(self))
     }
 
     /// True if any key begins with `prefix`.

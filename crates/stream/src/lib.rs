@@ -4,7 +4,7 @@
 //! decides when to compare states and publish; a [`Subscription`] is polled by any runtime. A subscriber folds what it receives into a
 //! [`View`].
 //!
-//! Not here: topics and what their events mean, rights, how messages travel.
+//! Not here: topics and what their events mean, permissions, how messages travel.
 mod history; // latest batches of a subject, and their bounds
 mod limits; // named bounds, with their defaults
 mod message; // what subscribers receive
@@ -19,7 +19,9 @@ mod wakes; // tasks to wake
 pub use limits::{Limits, RESUMABLE_SNAPSHOTS_MAX};
 pub use message::{Batch, End, Message, Snapshot};
 pub use publisher::{Counts, Publisher};
-pub use subscription::{Ender, Subscription};
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use subscription::Ender;
+pub use subscription::{CancelHandle, Subscription};
 pub use view::{BATCH_BYTES, Effect, Events, Fold, Reading, SNAPSHOT_BYTES_MAX, View, Violation};
 pub use wakes::Wakes;
 

@@ -60,10 +60,16 @@ impl<B: Batch> Subscription<B> {
 }
 
 impl<B: Send + Sync + 'static> Subscription<B> {
-    /// Returns a handle that ends this subscription from elsewhere.
-    pub fn ender(&self) -> Ender {
+    /// Returns a handle that cancels this subscription from another task.
+    pub fn cancel_handle(&self) -> CancelHandle {
         let subject: Weak<Subject<B>> = Arc::downgrade(&self.subject);
-        Ender { subject, key: self.key }
+        CancelHandle { subject, key: self.key }
+    }
+
+    /// Former name of [`cancel_handle`](Self::cancel_handle).
+    #[deprecated(note = "renamed to `cancel_handle`")]
+    pub fn ender(&self) -> CancelHandle {
+        self.cancel_handle()
     }
 }
 
@@ -80,15 +86,19 @@ impl<B> fmt::Debug for Subscription<B> {
     }
 }
 
-/// Handle that ends one subscription. It keeps nothing of the subscription in memory.
+/// Handle that cancels one subscription. It holds a weak reference, so it keeps no events in memory.
 #[derive(Clone)]
-pub struct Ender {
+pub struct CancelHandle {
     subject: Weak<dyn Endable>,
     key: SlotKey,
 }
 
-impl Ender {
-    /// Ends the subscription and wakes its task. It does nothing if the subscription has ended.
+/// Former name of [`CancelHandle`].
+#[deprecated(note = "renamed to `CancelHandle`")]
+pub type Ender = CancelHandle;
+
+impl CancelHandle {
+    /// Cancels the subscription for the reason `why`, and wakes its task. It does nothing if the subscription has ended.
     pub fn end(&self, why: End) {
         if let Some(subject) = self.subject.upgrade() {
             subject.end(self.key, why);
@@ -101,9 +111,9 @@ impl Ender {
     }
 }
 
-impl fmt::Debug for Ender {
+impl fmt::Debug for CancelHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ender").field("is_open", &self.is_open()).finish()
+        f.debug_struct("CancelHandle").field("is_open", &self.is_open()).finish()
     }
 }
 

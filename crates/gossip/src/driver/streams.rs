@@ -44,14 +44,14 @@ impl Streams {
     }
 }
 
-/// Place of a stream within the bounds, until it is dropped.
-struct Place {
+/// Permit for one incoming stream: counts the stream and its bytes against the limits until it is dropped.
+struct StreamPermit {
     shared: Arc<Shared>,
     peer: IpAddr,
     bytes: usize,
 }
 
-impl Place {
+impl StreamPermit {
     fn take(shared: &Arc<Shared>, peer: IpAddr) -> Option<Self> {
         let mut by_peer = shared.streams.by_peer.lock();
         let open = by_peer.values().sum::<usize>();
@@ -71,7 +71,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.shared.streams.bytes.fetch_sub(self.bytes, Relaxed);
         let mut by_peer = self.shared.streams.by_peer.lock();
@@ -104,10 +104,10 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
 
 /// Answers the message of a stream.
 pub(super) async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(shared: Arc<Shared>, mut stream: IO, from: SocketAddr) {
-    let Some(mut place) = Place::take(&shared, from.ip()) else { return };
+    let Some(mut permit) = StreamPermit::take(&shared, from.ip()) else { return };
     shared.counters.tcp_accepted.fetch_add(1, Relaxed);
     let limit = shared.streams.timeout;
-    let read = timeout(limit, read(&mut stream, |bytes| place.hold(bytes))).await;
+    let read = timeout(limit, read(&mut stream, |bytes| permit.hold(bytes))).await;
     let message = match read {
         Ok(Ok(message)) => message,
         Ok(Err(ReadError::Refused(refusal))) => return shared.serf.lock().refuse(from, refusal, Instant::now()),

@@ -16,7 +16,7 @@ pub(super) enum GoAway {
         ping: PingId,
         until: Instant,
     },
-    Known,
+    Acknowledged,
 }
 
 impl GoAway {
@@ -27,27 +27,27 @@ impl GoAway {
                 session.announce_go_away();
                 *self = Self::Sent { ping: session.ping(now), until: now + GO_AWAY_ANSWER_MAX };
             }
-            Self::Sent { until, .. } if until <= now => self.known(session),
-            Self::Sent { .. } | Self::Known => {}
+            Self::Sent { until, .. } if until <= now => self.acknowledge(session),
+            Self::Sent { .. } | Self::Acknowledged => {}
         }
     }
 
-    pub(super) fn answered<T>(&mut self, session: &mut Session<T>, answered: PingId) {
-        if matches!(*self, Self::Sent { ping, .. } if ping == answered) {
-            self.known(session);
+    pub(super) fn on_pong<T>(&mut self, session: &mut Session<T>, pong: PingId) {
+        if matches!(*self, Self::Sent { ping, .. } if ping == pong) {
+            self.acknowledge(session);
         }
     }
 
-    fn known<T>(&mut self, session: &mut Session<T>) {
+    fn acknowledge<T>(&mut self, session: &mut Session<T>) {
         session.refuse_streams();
-        *self = Self::Known;
+        *self = Self::Acknowledged;
     }
 
     /// Returns when the wait for the answer ends.
     pub(super) fn deadline(self) -> Option<Instant> {
         match self {
             Self::Sent { until, .. } => Some(until),
-            Self::NotSent | Self::Known => None,
+            Self::NotSent | Self::Acknowledged => None,
         }
     }
 }

@@ -61,15 +61,15 @@ pub struct SessionServer<IO, S, F> {
     /// Bytes held by all streams together.
     held: usize,
     /// Streams whose requests wait until the peer reads its answers, or for the next turn, in order of arrival.
-    put_off: VecDeque<StreamKey>,
+    blocked_on_peer: VecDeque<StreamKey>,
     /// Costly reads do not start, because too many answers are unread.
     holds_reads: bool,
     /// Streams whose next answer may be large, in order of arrival. They wait for room, or for the next turn.
-    postponed: VecDeque<StreamKey>,
-    /// The newest entry of `postponed` was served last, so the oldest is next.
+    large_pending: VecDeque<StreamKey>,
+    /// The newest entry of `large_pending` was served last, so the oldest is next.
     served_newest: bool,
-    /// Earliest time at which a stream of `postponed` is served.
-    postponed_until: Instant,
+    /// Earliest time at which a stream of `large_pending` is served.
+    large_paused_until: Instant,
     /// Streams with an incomplete request, ordered by the time when it began. At most one entry a stream.
     slow: VecDeque<(Instant, StreamKey)>,
     /// The session ends once its output is written.
@@ -90,10 +90,10 @@ struct StreamEntry {
     ended: bool,
     /// The stream has an entry in [`SessionServer::slow`].
     in_slow: bool,
-    /// The stream has an entry in [`SessionServer::put_off`].
-    put_off: bool,
-    /// The stream has an entry in [`SessionServer::postponed`].
-    postponed: bool,
+    /// The stream has an entry in [`SessionServer::blocked_on_peer`].
+    blocked_on_peer: bool,
+    /// The stream has an entry in [`SessionServer::large_pending`].
+    large_pending: bool,
     /// Last arrival of bytes that were not used at once, in milliseconds since the connection began.
     last_data_ms: u32,
 }
@@ -114,11 +114,11 @@ impl<S> Server<S> {
             unsent: Unsent::default(),
             timer: Timer::default(),
             held: 0,
-            put_off: VecDeque::new(),
+            blocked_on_peer: VecDeque::new(),
             holds_reads: false,
-            postponed: VecDeque::new(),
+            large_pending: VecDeque::new(),
             served_newest: false,
-            postponed_until: Instant::now(),
+            large_paused_until: Instant::now(),
             slow: VecDeque::new(),
             closing: false,
             go_away: GoAway::default(),
@@ -212,7 +212,7 @@ where
         self.take_answers(now, cx);
         for read in 0.. {
             self.flush(now, cx)?;
-            self.serve_put_off(now, cx);
+            self.serve_blocked(now, cx);
             if self.closing || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
                 break;
             }
@@ -236,7 +236,7 @@ where
                 return Poll::Ready(Err(error));
             }
         }
-        self.serve_postponed(now, cx);
+        self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.flush(now, cx)?;
         if (self.closing || self.is_drained()) && self.unsent.len() == 0 {
@@ -298,7 +298,7 @@ where
                 Event::Finished(stream) => self.finished(stream, now, cx),
                 Event::Reset(stream) => self.reset(stream),
                 Event::Writable(stream) => self.writable(stream, now, cx),
-                Event::Pong { id, .. } => self.go_away.answered(&mut self.session, id),
+                Event::Pong { id, .. } => self.go_away.on_pong(&mut self.session, id),
                 Event::Opened(_) | Event::Acked(_) | Event::GoAway(_) => {}
             }
         }
@@ -373,14 +373,14 @@ where
 
     /// Serves the bytes that a stream holds, then `bytes`. Puts the stream off while the peer does not read its answers.
     fn serve(&mut self, key: StreamKey, bytes: &[u8], now: Instant, cx: &mut Context<'_>) {
-        let Some(place) = self.session.get_mut(key) else { return };
-        if place.stream.is_closed() {
+        let Some(slot) = self.session.get_mut(key) else { return };
+        if slot.stream.is_closed() {
             // Dropped, but returned to the window: a peer that blocks on writing would never read the error that closed the
             // stream.
             self.session.consumed(key, bytes.len());
             return;
         }
-        let mut entry = std::mem::take(place);
+        let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
         let credit = bytes.len() as u32;
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
@@ -405,10 +405,10 @@ where
             entry.last_data_ms = self.millis(now);
         }
         // Requests that wait for the stream's own window are served when that opens.
-        if after == After::PutOff && (self.is_behind() || connection_turn_is_over()) && !entry.put_off {
-            entry.put_off = true;
+        if after == After::PutOff && (self.is_behind() || connection_turn_is_over()) && !entry.blocked_on_peer {
+            entry.blocked_on_peer = true;
             self.forget_closed_streams();
-            self.put_off.push_back(key);
+            self.blocked_on_peer.push_back(key);
         }
         if let Some(since) = entry.stream.since()
             && !entry.in_slow
@@ -417,12 +417,12 @@ where
             self.forget_closed_streams();
             self.slow.push_back((since, key));
         }
-        if let Some(place) = self.session.get_mut(key) {
-            *place = entry;
+        if let Some(slot) = self.session.get_mut(key) {
+            *slot = entry;
         }
         match after {
             After::Close => self.close(key),
-            After::Postponed => self.postpone(key),
+            After::Postponed => self.queue_large(key),
             After::Wait | After::PutOff | After::Pending(_) => {}
         }
         self.after_answer(key, now);
@@ -448,20 +448,20 @@ where
         if self.slow.len() > most {
             self.slow.retain(|(_, key)| session.get(*key).is_some_and(|entry| entry.in_slow));
         }
-        if self.put_off.len() > most {
-            self.put_off.retain(|key| session.get(*key).is_some_and(|entry| entry.put_off));
+        if self.blocked_on_peer.len() > most {
+            self.blocked_on_peer.retain(|key| session.get(*key).is_some_and(|entry| entry.blocked_on_peer));
         }
-        if self.postponed.len() > most {
-            self.postponed.retain(|key| session.get(*key).is_some_and(|entry| entry.postponed));
+        if self.large_pending.len() > most {
+            self.large_pending.retain(|key| session.get(*key).is_some_and(|entry| entry.large_pending));
         }
     }
 
     /// Returns true once the peer knows that the server goes away, and everything that it sent before is answered.
     fn is_drained(&self) -> bool {
-        self.go_away == GoAway::Known
+        self.go_away == GoAway::Acknowledged
             && self.turn.calls.len() == 0
-            && self.put_off.is_empty()
-            && self.postponed.is_empty()
+            && self.blocked_on_peer.is_empty()
+            && self.large_pending.is_empty()
             && self.session.backlog_bytes_total() == 0
             && !self.has_partial_requests()
             && self.session.iter().all(|(_, entry)| entry.begun)
@@ -479,13 +479,13 @@ where
     }
 
     /// Serves the streams that were put off, as far as the peer reads the answers.
-    fn serve_put_off(&mut self, now: Instant, cx: &mut Context<'_>) {
+    fn serve_blocked(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.is_behind()
             && !connection_turn_is_over()
-            && let Some(key) = self.put_off.pop_front()
+            && let Some(key) = self.blocked_on_peer.pop_front()
         {
             if let Some(entry) = self.session.get_mut(key) {
-                entry.put_off = false;
+                entry.blocked_on_peer = false;
                 self.serve(key, &[], now, cx);
             }
         }

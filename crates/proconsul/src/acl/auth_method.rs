@@ -17,7 +17,7 @@ use proconsul_structs::{
 use super::{
     flags::{Common, Switch, assign},
     json::ApiJson,
-    sheet::Sheet,
+    text_output::TextOutput,
 };
 use crate::{config::parse_duration, input::inline_or_file, operator::Output, print};
 
@@ -159,29 +159,29 @@ fn parse_config(text: &str) -> Result<Map<Value>> {
 fn output(common: &Common, method: &AclAuthMethod) -> Result<Output> {
     let json = method.api_json()?;
     let config = print::go_json(&json["Config"], "  ");
-    Ok(common.output(json, |sheet| {
-        sheet.width = 15;
-        sheet.field("Name", &method.name);
-        summary(sheet, &method.into());
+    Ok(common.output(json, |out| {
+        out.width = 15;
+        out.field("Name", &method.name);
+        summary(out, &method.into());
         if method.max_token_ttl.positive().is_some() {
-            sheet.field("MaxTokenTTL", method.max_token_ttl);
+            out.field("MaxTokenTTL", method.max_token_ttl);
         }
-        sheet.optional("TokenLocality", &(&method.token_locality).into());
-        sheet.meta(None, method.raft_index);
-        sheet.line("Config:");
-        sheet.verbatim(config);
+        out.optional("TokenLocality", &(&method.token_locality).into());
+        out.meta(None, method.raft_index);
+        out.line("Config:");
+        out.verbatim(config);
     }))
 }
 
-fn describe_listed(sheet: &mut Sheet, method: &AclAuthMethodListStub) {
-    sheet.under(format!("{}:", method.name), |sheet| {
-        summary(sheet, method);
-        sheet.meta(None, method.raft_index);
+fn describe_listed(out: &mut TextOutput, method: &AclAuthMethodListStub) {
+    out.under(format!("{}:", method.name), |out| {
+        summary(out, method);
+        out.meta(None, method.raft_index);
     });
 }
 
-fn summary(sheet: &mut Sheet, method: &AclAuthMethodListStub) {
-    sheet.field("Type", &method.method_type);
-    sheet.optional("DisplayName", &method.display_name);
-    sheet.field("Description", &method.description);
+fn summary(out: &mut TextOutput, method: &AclAuthMethodListStub) {
+    out.field("Type", &method.method_type);
+    out.optional("DisplayName", &method.display_name);
+    out.field("Description", &method.description);
 }

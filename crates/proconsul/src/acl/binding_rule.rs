@@ -14,7 +14,7 @@ use proconsul_structs::{
 use super::{
     flags::{Common, Switch, assign},
     grants, ids,
-    sheet::{Sheet, variable},
+    text_output::{TextOutput, variable},
 };
 use crate::operator::Output;
 
@@ -137,23 +137,23 @@ async fn store(common: &Common, mut rule: AclBindingRule, fields: &Fields) -> Re
     common.one(&common.remote.call::<BindingRuleSet>(&request).await?, describe)
 }
 
-fn describe(sheet: &mut Sheet, rule: &AclBindingRule) {
-    sheet.field("ID", &rule.id);
-    details(sheet, rule, "     -");
+fn describe(out: &mut TextOutput, rule: &AclBindingRule) {
+    out.field("ID", &rule.id);
+    details(out, rule, "     -");
 }
 
-fn describe_listed(sheet: &mut Sheet, rule: &AclBindingRule) {
-    sheet.under(format!("{}:", rule.id), |sheet| details(sheet, rule, "   -"));
+fn describe_listed(out: &mut TextOutput, rule: &AclBindingRule) {
+    out.under(format!("{}:", rule.id), |out| details(out, rule, "   -"));
 }
 
-fn details(sheet: &mut Sheet, rule: &AclBindingRule, bullet: &str) {
-    sheet.field("AuthMethod", &rule.auth_method);
-    sheet.field("Description", &rule.description);
-    sheet.field("BindType", &rule.bind_type);
-    sheet.field("BindName", &rule.bind_name);
+fn details(out: &mut TextOutput, rule: &AclBindingRule, bullet: &str) {
+    out.field("AuthMethod", &rule.auth_method);
+    out.field("Description", &rule.description);
+    out.field("BindType", &rule.bind_type);
+    out.field("BindName", &rule.bind_name);
     if let Some(name) = variable(&rule.bind_vars) {
-        sheet.field("BindVars", format!("\n{bullet} Name: {name}"));
+        out.field("BindVars", format!("\n{bullet} Name: {name}"));
     }
-    sheet.field("Selector", &rule.selector);
-    sheet.meta(None, rule.raft_index);
+    out.field("Selector", &rule.selector);
+    out.meta(None, rule.raft_index);
 }

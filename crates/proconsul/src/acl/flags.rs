@@ -8,7 +8,7 @@ use proconsul_structs::{
 };
 use serde_json::{Value, json};
 
-use super::{json::ApiJson, sheet::Sheet};
+use super::{json::ApiJson, text_output::TextOutput};
 use crate::{
     operator::{Output, Remote, boolean},
     print,
@@ -53,26 +53,30 @@ impl Common {
     }
 
     /// Output of one record.
-    pub(super) fn one<T: ApiJson>(&self, record: &T, describe: impl FnOnce(&mut Sheet, &T)) -> Result<Output> {
-        Ok(self.output(record.api_json()?, |sheet| describe(sheet, record)))
+    pub(super) fn one<T: ApiJson>(&self, record: &T, describe: impl FnOnce(&mut TextOutput, &T)) -> Result<Output> {
+        Ok(self.output(record.api_json()?, |out| describe(out, record)))
     }
 
     /// Output of a list of records.
-    pub(super) fn all<T: ApiJson>(&self, records: &List<Shared<T>>, describe: fn(&mut Sheet, &T)) -> Result<Output> {
+    pub(super) fn all<T: ApiJson>(
+        &self,
+        records: &List<Shared<T>>,
+        describe: fn(&mut TextOutput, &T),
+    ) -> Result<Output> {
         let json = records.iter().flatten().map(|record| record.api_json()).collect::<Result<_>>()?;
-        Ok(self.output(json, |sheet| records.iter().flatten().for_each(|record| describe(sheet, record))))
+        Ok(self.output(json, |out| records.iter().flatten().for_each(|record| describe(out, record))))
     }
 
     /// Output of a deletion.
     pub(super) fn deleted(&self, noun: &str, id: &GoStr) -> Output {
         let id = id.to_str_lossy();
-        self.output(json!({"Deleted": id}), |sheet| sheet.verbatim(format!("{noun} {id:?} deleted successfully")))
+        self.output(json!({"Deleted": id}), |out| out.verbatim(format!("{noun} {id:?} deleted successfully")))
     }
 
     /// Output in the chosen format.
-    pub(super) fn output(&self, json: Value, describe: impl FnOnce(&mut Sheet)) -> Output {
+    pub(super) fn output(&self, json: Value, describe: impl FnOnce(&mut TextOutput)) -> Output {
         let text = match self.format {
-            Format::Pretty => Sheet::filled(self.meta, describe),
+            Format::Pretty => TextOutput::filled(self.meta, describe),
             Format::Json => print::go_json(&json, "    "),
         };
         Output { text, json }

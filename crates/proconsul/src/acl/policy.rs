@@ -15,7 +15,7 @@ use proconsul_structs::{
 use super::{
     flags::{Common, One, Switch, assign},
     ids,
-    sheet::{Sheet, joined},
+    text_output::{TextOutput, joined},
 };
 use crate::{input::inline_or_file, operator::Output};
 
@@ -116,23 +116,23 @@ async fn store(common: &Common, mut policy: AclPolicy, fields: &Fields) -> Resul
     common.one(&common.remote.call::<PolicySet>(&request).await?, describe)
 }
 
-pub(super) fn describe(sheet: &mut Sheet, policy: &AclPolicy) {
-    sheet.field("ID", &policy.id);
-    sheet.field("Name", &policy.name);
-    details(sheet, &policy.into());
-    sheet.line("Rules:");
-    sheet.verbatim(&policy.rules);
+pub(super) fn describe(out: &mut TextOutput, policy: &AclPolicy) {
+    out.field("ID", &policy.id);
+    out.field("Name", &policy.name);
+    details(out, &policy.into());
+    out.line("Rules:");
+    out.verbatim(&policy.rules);
 }
 
-fn describe_listed(sheet: &mut Sheet, policy: &AclPolicyListStub) {
-    sheet.under(format!("{}:", policy.name), |sheet| {
-        sheet.field("ID", &policy.id);
-        details(sheet, policy);
+fn describe_listed(out: &mut TextOutput, policy: &AclPolicyListStub) {
+    out.under(format!("{}:", policy.name), |out| {
+        out.field("ID", &policy.id);
+        details(out, policy);
     });
 }
 
-fn details(sheet: &mut Sheet, policy: &AclPolicyListStub) {
-    sheet.field("Description", &policy.description);
-    sheet.field("Datacenters", joined(&policy.datacenters));
-    sheet.meta(policy.hash.as_ref(), policy.raft_index);
+fn details(out: &mut TextOutput, policy: &AclPolicyListStub) {
+    out.field("Description", &policy.description);
+    out.field("Datacenters", joined(&policy.datacenters));
+    out.meta(policy.hash.as_ref(), policy.raft_index);
 }

@@ -12,7 +12,7 @@ use super::{
     flags::{Common, One, Switch, assign},
     grants::{ChangedTemplated, Grants, NewTemplated, any_grant},
     ids,
-    sheet::Sheet,
+    text_output::TextOutput,
 };
 use crate::operator::Output;
 
@@ -118,22 +118,22 @@ async fn store(common: &Common, mut role: AclRole, fields: &Fields) -> Result<Ou
     common.one(&common.remote.call::<RoleSet>(&AclRoleSetRequest { role, datacenter, write_request }).await?, describe)
 }
 
-fn describe(sheet: &mut Sheet, role: &AclRole) {
-    sheet.field("ID", &role.id);
-    sheet.field("Name", &role.name);
-    details(sheet, role);
+fn describe(out: &mut TextOutput, role: &AclRole) {
+    out.field("ID", &role.id);
+    out.field("Name", &role.name);
+    details(out, role);
 }
 
-fn describe_listed(sheet: &mut Sheet, role: &AclRole) {
-    sheet.under(format!("{}:", role.name), |sheet| {
-        sheet.field("ID", &role.id);
-        details(sheet, role);
+fn describe_listed(out: &mut TextOutput, role: &AclRole) {
+    out.under(format!("{}:", role.name), |out| {
+        out.field("ID", &role.id);
+        details(out, role);
     });
 }
 
-fn details(sheet: &mut Sheet, role: &AclRole) {
-    sheet.field("Description", &role.description);
-    sheet.meta(role.hash.as_ref(), role.raft_index);
-    sheet.links("Policies", &role.policies);
-    sheet.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
+fn details(out: &mut TextOutput, role: &AclRole) {
+    out.field("Description", &role.description);
+    out.meta(role.hash.as_ref(), role.raft_index);
+    out.links("Policies", &role.policies);
+    out.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
 }

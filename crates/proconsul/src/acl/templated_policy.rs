@@ -9,7 +9,7 @@ use proconsul_services::acl::synthetic_policy;
 use proconsul_state::acl::check_variables;
 use serde_json::{Value, json};
 
-use super::{flags::Common, grants::Variables, policy, sheet::Sheet};
+use super::{flags::Common, grants::Variables, policy, text_output::TextOutput};
 use crate::operator::Output;
 
 /// JSON schema of the variables of a template that takes a name.
@@ -52,11 +52,11 @@ pub(super) fn run(command: &Command) -> Result<Output> {
     match command {
         Command::List(common) => {
             let all = TEMPLATES.iter().map(|template| (template.name, as_json(template))).collect();
-            Ok(common.output(all, |sheet| TEMPLATES.iter().for_each(|template| sheet.line(template.name))))
+            Ok(common.output(all, |out| TEMPLATES.iter().for_each(|template| out.line(template.name))))
         }
         Command::Read { name, common } => {
             let template = named(name)?;
-            Ok(common.output(as_json(template), |sheet| describe(sheet, template, common.meta)))
+            Ok(common.output(as_json(template), |out| describe(out, template, common.meta)))
         }
         Command::Preview(arguments) => preview(arguments),
     }
@@ -87,18 +87,18 @@ fn raw(template: &Template) -> String {
     synthetic_policy(template, &"{{.Name}}".into(), None).rules.to_string()
 }
 
-fn describe(sheet: &mut Sheet, template: &Template, meta: bool) {
+fn describe(out: &mut TextOutput, template: &Template, meta: bool) {
     let (variables, flag) =
         if template.takes_name { ("\n\tName: String - Required", " -var name:NAME") } else { (" None", "") };
-    sheet.width = 17;
-    sheet.field("Name", template.name);
-    sheet.field("Description", template.description);
-    sheet.line(format!("Input variables:{variables}"));
-    sheet.line(format!("Example usage:\n\tproconsul acl token create -templated-policy {}{flag}", template.name));
+    out.width = 17;
+    out.field("Name", template.name);
+    out.field("Description", template.description);
+    out.line(format!("Input variables:{variables}"));
+    out.line(format!("Example usage:\n\tproconsul acl token create -templated-policy {}{flag}", template.name));
     if meta && template.takes_name {
-        sheet.line(format!("Schema:\n{SCHEMA}\n"));
+        out.line(format!("Schema:\n{SCHEMA}\n"));
     }
     if meta {
-        sheet.line(format!("Raw Template:\n{}", raw(template)));
+        out.line(format!("Raw Template:\n{}", raw(template)));
     }
 }

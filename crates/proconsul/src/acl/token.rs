@@ -23,7 +23,7 @@ use super::{
     ids,
     json::ApiJson,
     policy, role,
-    sheet::{Sheet, go_time},
+    text_output::{TextOutput, go_time},
 };
 use crate::{input::file_or_stdin, operator::Output};
 
@@ -117,9 +117,9 @@ async fn show(Read { accessor_id, own, expanded, common }: &Read) -> Result<Outp
         return output(common, &token);
     }
     let parts = [more.api_json()?, token.api_json()?];
-    Ok(common.output(parts.iter().filter_map(Value::as_object).flat_map(Clone::clone).collect(), |sheet| {
-        head(sheet, &(&token).into());
-        expanded::describe(sheet, &token, &more);
+    Ok(common.output(parts.iter().filter_map(Value::as_object).flat_map(Clone::clone).collect(), |out| {
+        head(out, &(&token).into());
+        expanded::describe(out, &token, &more);
     }))
 }
 
@@ -159,26 +159,26 @@ fn output(common: &Common, token: &AclToken) -> Result<Output> {
     common.one(&token.into(), describe)
 }
 
-fn describe(sheet: &mut Sheet, token: &AclTokenListStub) {
-    sheet.gap();
-    head(sheet, token);
-    sheet.links("Policies", &token.policies);
-    sheet.links("Roles", &token.roles);
-    sheet.identities(&token.service_identities, &token.node_identities, &token.templated_policies);
+fn describe(out: &mut TextOutput, token: &AclTokenListStub) {
+    out.gap();
+    head(out, token);
+    out.links("Policies", &token.policies);
+    out.links("Roles", &token.roles);
+    out.identities(&token.service_identities, &token.node_identities, &token.templated_policies);
 }
 
-fn head(sheet: &mut Sheet, token: &AclTokenListStub) {
-    sheet.width = 18;
-    sheet.field("AccessorID", &token.accessor_id);
-    sheet.field("SecretID", token.secret_id.reveal());
-    sheet.field("Description", &token.description);
-    sheet.field("Local", token.local);
+fn head(out: &mut TextOutput, token: &AclTokenListStub) {
+    out.width = 18;
+    out.field("AccessorID", &token.accessor_id);
+    out.field("SecretID", token.secret_id.reveal());
+    out.field("Description", &token.description);
+    out.field("Local", token.local);
     if !token.auth_method.is_empty() {
-        sheet.field("Auth Method", format!("{} (Namespace: )", token.auth_method));
+        out.field("Auth Method", format!("{} (Namespace: )", token.auth_method));
     }
-    sheet.field("Create Time", go_time(token.create_time));
+    out.field("Create Time", go_time(token.create_time));
     if let Some(end) = token.expiration_time.filter(|end| !end.is_zero()) {
-        sheet.field("Expiration Time", go_time(end));
+        out.field("Expiration Time", go_time(end));
     }
-    sheet.meta(token.hash.as_ref(), token.raft_index);
+    out.meta(token.hash.as_ref(), token.raft_index);
 }

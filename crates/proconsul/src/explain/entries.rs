@@ -18,8 +18,8 @@ const TRAIL_MAX: usize = 16;
 /// Entries by kind and folded name.
 pub(super) struct Entries(HashMap<(Kind, GoStr), ConfigEntry>);
 
-/// Way from a splitter to one of its compiled splits.
-pub(super) struct Way<'a> {
+/// SplitPath from a splitter to one of its compiled splits.
+pub(super) struct SplitPath<'a> {
     /// Labels of the splitters that are passed, the outermost first.
     pub(super) splitters: Vec<String>,
     /// Service that the last of them names.
@@ -53,22 +53,22 @@ impl Entries {
 
     /// Ways to the `count` compiled splits of a service, in their order. `None`: the entries give another number, because some
     /// are hidden, have changed or are nested too deeply.
-    pub(super) fn ways<'a>(&'a self, service: &'a GoStr, count: usize) -> Option<Vec<Way<'a>>> {
-        let (mut ways, mut pending) = (Vec::new(), vec![(Way { splitters: Vec::new(), service }, true)]);
-        while let Some((mut way, may_split)) = pending.pop().filter(|_| ways.len() <= count) {
+    pub(super) fn split_paths<'a>(&'a self, service: &'a GoStr, count: usize) -> Option<Vec<SplitPath<'a>>> {
+        let (mut paths, mut pending) = (Vec::new(), vec![(SplitPath { splitters: Vec::new(), service }, true)]);
+        while let Some((mut path, may_split)) = pending.pop().filter(|_| paths.len() <= count) {
             let entry =
-                self.get(Kind::ServiceSplitter, way.service).filter(|_| may_split && way.splitters.len() < TRAIL_MAX);
+                self.get(Kind::ServiceSplitter, path.service).filter(|_| may_split && path.splitters.len() < TRAIL_MAX);
             let Some(ConfigEntry::ServiceSplitter(splitter)) = entry else {
-                ways.push(way);
+                paths.push(path);
                 continue;
             };
-            way.splitters.extend(self.label(Kind::ServiceSplitter, way.service));
+            path.splitters.extend(self.label(Kind::ServiceSplitter, path.service));
             for split in splitter.splits.as_ref().filter(|all| !all.is_empty())?.iter().rev() {
-                let service = if split.service.is_empty() { way.service } else { &split.service };
-                let may_split = service != way.service && split.service_subset.is_empty();
-                pending.push((Way { splitters: way.splitters.clone(), service }, may_split));
+                let service = if split.service.is_empty() { path.service } else { &split.service };
+                let may_split = service != path.service && split.service_subset.is_empty();
+                pending.push((SplitPath { splitters: path.splitters.clone(), service }, may_split));
             }
         }
-        (ways.len() == count).then_some(ways)
+        (paths.len() == count).then_some(paths)
     }
 }

@@ -97,9 +97,9 @@ impl<'a> Builder<'a> {
     }
 
     fn splits(&self, splits: &[DiscoverySplit], service: &GoStr) -> Vec<Step> {
-        let mut ways = self.entries.ways(service, splits.len()).into_iter().flatten();
+        let mut paths = self.entries.split_paths(service, splits.len()).into_iter().flatten();
         let step = |split: &DiscoverySplit| {
-            let (splitters, named) = ways.next().map(|way| (way.splitters, way.service)).unzip();
+            let (splitters, named) = paths.next().map(|path| (path.splitters, path.service)).unzip();
             let splitters =
                 splitters.unwrap_or_else(|| Vec::from_iter(self.entries.label(Kind::ServiceSplitter, service)));
             Step::new(format!("{} %", split.weight), splitters, self.end(&split.next_node, named))

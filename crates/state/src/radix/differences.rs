@@ -17,23 +17,23 @@ pub struct Differences<'a, V> {
 }
 
 /// Subtrees of both versions that begin at the same key.
-type Pair<'a, V> = (Option<Place<'a, V>>, Option<Place<'a, V>>);
+type Pair<'a, V> = (Option<TreePosition<'a, V>>, Option<TreePosition<'a, V>>);
 
 /// Position in a tree: a node, and the part of its label that is passed.
-pub(super) struct Place<'a, V> {
+pub(super) struct TreePosition<'a, V> {
     pub(super) node: &'a Node<V>,
     pub(super) passed: usize,
 }
 
-impl<V> Clone for Place<'_, V> {
+impl<V> Clone for TreePosition<'_, V> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<V> Copy for Place<'_, V> {}
+impl<V> Copy for TreePosition<'_, V> {}
 
-impl<'a, V> Place<'a, V> {
+impl<'a, V> TreePosition<'a, V> {
     /// The part of the label that is still ahead.
     fn label(self) -> &'a [u8] {
         &self.node.label.bytes()[self.passed..]
@@ -45,32 +45,32 @@ impl<'a, V> Place<'a, V> {
 
     /// Children by the first byte of their labels.
     fn children(self) -> impl Iterator<Item = (u8, Self)> {
-        let place = |(first, child): &'a (u8, Arc<Node<V>>)| (*first, Place { node: &**child, passed: 0 });
-        self.node.children.iter().map(place)
+        let position = |(first, child): &'a (u8, Arc<Node<V>>)| (*first, TreePosition { node: &**child, passed: 0 });
+        self.node.children.iter().map(position)
     }
 
     /// Moves on within the label. Returns the byte ahead, as for a child.
     fn beyond(self, bytes: usize) -> (u8, Self) {
-        (self.label()[bytes], Place { passed: self.passed + bytes, ..self })
+        (self.label()[bytes], TreePosition { passed: self.passed + bytes, ..self })
     }
 }
 
 impl<'a, V> Differences<'a, V> {
-    pub(super) fn new(before: Option<Place<'a, V>>, after: Option<Place<'a, V>>) -> Self {
+    pub(super) fn new(before: Option<TreePosition<'a, V>>, after: Option<TreePosition<'a, V>>) -> Self {
         Differences { ahead: vec![(before, after)] }
     }
 
     /// Queues subtrees of both versions, each in order of first bytes, before those that are still to compare.
     fn push(
         &mut self,
-        before: impl Iterator<Item = (u8, Place<'a, V>)>,
-        after: impl Iterator<Item = (u8, Place<'a, V>)>,
+        before: impl Iterator<Item = (u8, TreePosition<'a, V>)>,
+        after: impl Iterator<Item = (u8, TreePosition<'a, V>)>,
     ) {
         let start = self.ahead.len();
         let (mut before, mut after) = (before.peekable(), after.peekable());
         while let Some(first) = before.peek().into_iter().chain(after.peek()).map(|(first, _)| *first).min() {
-            let old = before.next_if(|(byte, _)| *byte == first).map(|(_, place)| place);
-            let new = after.next_if(|(byte, _)| *byte == first).map(|(_, place)| place);
+            let old = before.next_if(|(byte, _)| *byte == first).map(|(_, position)| position);
+            let new = after.next_if(|(byte, _)| *byte == first).map(|(_, position)| position);
             if !old.zip(new).is_some_and(|(old, new)| old.is(new)) {
                 self.ahead.push((old, new));
             }
@@ -78,8 +78,8 @@ impl<'a, V> Differences<'a, V> {
         self.ahead[start..].reverse();
     }
 
-    /// Compares two places, and queues what is below them. Returns the values of the key that ends first.
-    fn compare(&mut self, old: Place<'a, V>, new: Place<'a, V>) -> (Option<&'a V>, Option<&'a V>) {
+    /// Compares two positions, and queues what is below them. Returns the values of the key that ends first.
+    fn compare(&mut self, old: TreePosition<'a, V>, new: TreePosition<'a, V>) -> (Option<&'a V>, Option<&'a V>) {
         if old.is(new) {
             return (None, None);
         }

@@ -35,34 +35,34 @@ where
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
     /// Queues a stream whose next answer may be large.
-    pub(super) fn postpone(&mut self, key: StreamKey) {
+    pub(super) fn queue_large(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key)
-            && !std::mem::replace(&mut entry.postponed, true)
+            && !std::mem::replace(&mut entry.large_pending, true)
         {
             self.forget_closed_streams();
-            self.postponed.push_back(key);
+            self.large_pending.push_back(key);
         }
     }
 
     /// Serves postponed streams as far as this turn has room for large answers. It alternates between the newest, whose caller
     /// most likely still waits, and the oldest. With half of [`BACKLOG_BYTES_STOP_SERVING`] unread, a pause follows, because a
     /// large answer takes a core for milliseconds.
-    pub(super) fn serve_postponed(&mut self, now: Instant, cx: &mut Context<'_>) {
-        while !self.postponed.is_empty() && !self.is_behind() && self.postponed_until <= now {
+    pub(super) fn serve_large_pending(&mut self, now: Instant, cx: &mut Context<'_>) {
+        while !self.large_pending.is_empty() && !self.is_behind() && self.large_paused_until <= now {
             self.reset_unread(now);
             if !self.session.takes_large(self.turn.large_answers.in_turn()) {
                 return;
             }
             self.served_newest = !self.served_newest;
-            let next = if self.served_newest { self.postponed.pop_back() } else { self.postponed.pop_front() };
+            let next = if self.served_newest { self.large_pending.pop_back() } else { self.large_pending.pop_front() };
             if let Some(key) = next
                 && let Some(entry) = self.session.get_mut(key)
             {
-                entry.postponed = false;
+                entry.large_pending = false;
                 let began = Instant::now();
                 self.serve(key, &[], now, cx);
                 if self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING / 2 {
-                    self.postponed_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+                    self.large_paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
                 }
             }
         }
@@ -91,15 +91,15 @@ where
         if self.is_behind() {
             return None;
         }
-        if !self.put_off.is_empty() {
+        if !self.blocked_on_peer.is_empty() {
             return Some(now);
         }
-        if self.postponed.is_empty() {
+        if self.large_pending.is_empty() {
             return (self.holds_reads && reads_are_waiting()).then(|| now + RECHECK_INTERVAL);
         }
         // There may be room: this turn's share was used up, or the peer read its answers in the meantime.
         let has_room = self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING;
-        Some(if has_room { now.max(self.postponed_until) } else { now + RECHECK_INTERVAL })
+        Some(if has_room { now.max(self.large_paused_until) } else { now + RECHECK_INTERVAL })
     }
 
     /// Resets streams whose answers are not read, the longest unread first, until the session holds less than
@@ -148,12 +148,12 @@ where
 
     /// Answers the incomplete request with an error, and closes the stream.
     pub(super) fn refuse(&mut self, key: StreamKey, text: GoStr) {
-        let Some(place) = self.session.get_mut(key) else { return };
-        let mut entry = std::mem::take(place);
+        let Some(slot) = self.session.get_mut(key) else { return };
+        let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
         entry.stream.give_up(&mut self.turn, &mut self.session, key, text);
-        if let Some(place) = self.session.get_mut(key) {
-            *place = entry;
+        if let Some(slot) = self.session.get_mut(key) {
+            *slot = entry;
         }
         self.close(key);
     }

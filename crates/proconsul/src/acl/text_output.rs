@@ -12,7 +12,7 @@ use proconsul_structs::{
 use crate::print::printable;
 
 /// Text in the making. A server's words cannot control the terminal through it.
-pub(super) struct Sheet {
+pub(super) struct TextOutput {
     text: String,
     depth: usize,
     /// Hashes and indexes are shown.
@@ -23,12 +23,12 @@ pub(super) struct Sheet {
     pub(super) step: &'static str,
 }
 
-impl Sheet {
+impl TextOutput {
     /// Text that `fill` writes.
     pub(super) fn filled(meta: bool, fill: impl FnOnce(&mut Self)) -> String {
-        let mut sheet = Self { text: String::new(), depth: 0, meta, width: 14, step: "   " };
-        fill(&mut sheet);
-        sheet.text
+        let mut out = Self { text: String::new(), depth: 0, meta, width: 14, step: "   " };
+        fill(&mut out);
+        out.text
     }
 
     /// Adds text with its line breaks and tabs, and nothing behind it.
@@ -75,7 +75,7 @@ impl Sheet {
     /// Adds items under a heading, if there are any.
     pub(super) fn section<T>(&mut self, heading: &str, items: &List<T>, describe: impl Fn(&mut Self, &T)) {
         if let Some(items @ [_, ..]) = items.as_deref() {
-            self.under(format!("{heading}:"), |sheet| items.iter().for_each(|item| describe(sheet, item)));
+            self.under(format!("{heading}:"), |out| items.iter().for_each(|item| describe(out, item)));
         }
     }
 
@@ -92,7 +92,7 @@ impl Sheet {
     }
 
     pub(super) fn links(&mut self, heading: &str, links: &List<AclLink>) {
-        self.section(heading, links, |sheet, link| sheet.line(format!("{} - {}", link.id, link.name)));
+        self.section(heading, links, |out, link| out.line(format!("{} - {}", link.id, link.name)));
     }
 
     pub(super) fn identities(
@@ -101,10 +101,10 @@ impl Sheet {
         nodes: &List<AclNodeIdentity>,
         templated: &List<AclTemplatedPolicy>,
     ) {
-        self.section("Service Identities", services, |sheet, identity| sheet.line(service(identity)));
-        self.section("Node Identities", nodes, |sheet, identity| sheet.line(node(identity)));
-        self.section("Templated Policies", templated, |sheet, policy| {
-            sheet.under(&policy.template_name, |sheet| sheet.parameters(policy));
+        self.section("Service Identities", services, |out, identity| out.line(service(identity)));
+        self.section("Node Identities", nodes, |out, identity| out.line(node(identity)));
+        self.section("Templated Policies", templated, |out, policy| {
+            out.under(&policy.template_name, |out| out.parameters(policy));
         });
     }
 
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn layout_survives_and_control_characters_do_not() {
-        let text = Sheet::filled(false, |sheet| sheet.under("a:", |sheet| sheet.field("B", "\u{1b}[2J\r\n\tc\rd")));
+        let text = TextOutput::filled(false, |out| out.under("a:", |out| out.field("B", "\u{1b}[2J\r\n\tc\rd")));
         assert_eq!(text, "a:\n   B:            \u{fffd}[2J\n   \tc\u{fffd}d\n");
     }
 }
