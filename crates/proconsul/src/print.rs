@@ -40,7 +40,7 @@ pub(crate) fn try_line(text: &str) -> bool {
     false
 }
 
-/// Tells whether the output is a terminal that can be drawn on.
+/// Returns true if the output is a terminal that can be drawn on.
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
@@ -71,16 +71,21 @@ pub(crate) fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String
 
 /// Aligns rows in columns with two spaces between them.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+    spaced_columns(rows, 2, 0)
+}
+
+/// Aligns rows in columns that are `gap` spaces apart, and at least `width_min` wide including the gap.
+pub(crate) fn spaced_columns(rows: &[Vec<String>], gap: usize, width_min: usize) -> String {
     let mut widths = Vec::new();
     for row in rows {
-        widths.resize(widths.len().max(row.len()), 0);
+        widths.resize(widths.len().max(row.len()), width_min);
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
+            *width = (cell.chars().count() + gap).max(*width);
         }
     }
     let line = |row: &Vec<String>| {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        cells.join("  ").trim_end().to_owned()
+        let text: String = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        text.trim_end().to_owned()
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
@@ -91,7 +96,7 @@ pub(crate) fn columns_under<const N: usize>(header: [&str; N], rows: impl Iterat
     columns(&std::iter::once(header.map(str::to_owned)).chain(rows).map(Vec::from).collect::<Vec<_>>())
 }
 
-/// Prints our version and that of the compatible Consul.
+/// Prints the version of proconsul, and the Consul version that it is compatible with.
 pub(crate) fn version(json: bool) {
     let version = env!("CARGO_PKG_VERSION");
     if json {

@@ -224,20 +224,7 @@ const BETWEEN: usize = 6;
 const COLUMN_MIN: usize = 8;
 
 fn columns(rows: &[Vec<String>]) -> String {
-    let cells = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        let longest = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-        (longest.unwrap_or(0) + BETWEEN).max(COLUMN_MIN)
-    };
-    let widths: Vec<usize> = (0..cells).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let last = row.len().saturating_sub(1);
-        let cell = |(at, cell): (usize, &String)| {
-            if at == last { cell.clone() } else { format!("{cell:<width$}", width = widths[at]) }
-        };
-        row.iter().enumerate().map(cell).collect::<String>()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    print::spaced_columns(rows, BETWEEN, COLUMN_MIN)
 }
 
 /// Formats a number of bytes as Consul's command does.
