@@ -13,7 +13,7 @@ pub struct Options {
     pub address: String,
     /// Directory of log, vote and snapshots: `data_dir/raft`.
     pub directory: PathBuf,
-    /// Silence of the leader after which a follower may stand for election. Heartbeats go out ten times in it, and a leader
+    /// Silence of the leader after which a follower may start an election. Heartbeats go out ten times in it, and a leader
     /// that no quorum answers for half of it stops leading. Servers of one cluster may differ in it.
     pub heartbeat_timeout: Duration,
     /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.

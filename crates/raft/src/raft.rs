@@ -157,8 +157,8 @@ impl Raft {
         self.0.detach(Arc::clone(&self.0).transfer(to.map(str::to_owned))).await
     }
 
-    /// Leaves elections to the others. A reluctant server still stands after six heartbeat timeouts without a leader, since it may
-    /// be the only one whose log can win.
+    /// Leaves elections to the other servers. A reluctant server still campaigns after six heartbeat timeouts without a
+    /// leader, since it may be the only server whose log can win.
     pub fn set_reluctant(&self, reluctant: bool) {
         self.0.state().reluctant = reluctant;
     }

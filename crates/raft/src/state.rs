@@ -61,7 +61,7 @@ pub(crate) struct State {
     pub(crate) campaign_at: Instant,
     /// Elections that this server began since it last had a leader.
     pub(crate) elections: u32,
-    /// Term for which the leader asked this server to stand.
+    /// Term in which the leader asked this server to campaign, to transfer leadership.
     pub(crate) invited: u64,
     pub(crate) reluctant: bool,
     /// First commit index of the whole cluster that this server learnt since its start.
@@ -162,7 +162,8 @@ impl State {
             && !self.stopped
     }
 
-    /// True if this server has a vote, or its loss is not committed: it may be the only one whose log can win then.
+    /// Returns true if this server may campaign. A server whose removal as a voter is not committed yet still may,
+    /// because it may be the only server whose log can win.
     pub(crate) fn is_eligible(&self) -> bool {
         (self.configuration().is_voter(&self.own.id) || self.applied_servers.configuration.is_voter(&self.own.id))
             && self.tail.last() >= self.floor.position()
@@ -188,7 +189,8 @@ impl State {
         self.campaign_at = (self.now + after).max(self.inherited_lease) + self.jitter(spread);
     }
 
-    /// Sets the first campaign after a start. A pre-vote harms no living leader, so it need not wait for a timeout.
+    /// Schedules the first campaign after a start. A pre-vote cannot depose a healthy leader, so it need not wait for a
+    /// timeout.
     pub(crate) fn campaign_soon(&mut self, pre_vote: bool) {
         let wait = if pre_vote { self.timing.step * 2 } else { self.timing.timeout };
         if self.is_alone() {
@@ -281,12 +283,20 @@ impl State {
         self.tenure.is_none() && self.now >= self.contact.unwrap_or(self.started) + self.timing.reluctance
     }
 
-    /// True if a candidate may have this server's vote, provided that nobody else has it in that term.
-    /// `voter_id` is the voter that the candidate takes this server for; empty if it does not say, as Consul's servers do not.
+    /// Returns true if this server would grant a vote or pre-vote, provided that it has not voted for another server in
+    /// that term.
+    ///
+    /// The candidate must belong to this cluster, and its term and log must be at least as recent as this server's.
+    /// This server must be able to write the vote to disk, and must not have heard from another leader within
+    /// `Timing::promise`, unless that leader is transferring leadership.
+    ///
+    /// `voter_id` is the id that the candidate expects this server to have. Consul's servers send none, and it is empty
+    /// then.
     pub(crate) fn would_vote(&self, request: &VoteRequest, voter_id: &str) -> bool {
         let (candidate, last) = (&request.header.id, self.tail.last().max(self.floor.position()));
-        // A candidate may have got its vote in entries that this server lacks, and need this server for a quorum. The evidence is
-        // that its configuration has this server as a voter: another cluster on the same addresses has other ids.
+        // The candidate may have been promoted to voter by entries that this server lacks, and may need this server for
+        // a quorum. It proves its membership by knowing this server's id: another cluster on the same addresses has
+        // other ids.
         let is_vouched = voter_id == self.own.id
             && request.last() > last
             && (self.configuration().server(candidate).is_some() || self.is_long_without_leader());

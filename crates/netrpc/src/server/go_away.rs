@@ -1,13 +1,17 @@
-//! Tells a session's peer to start no more calls, and waits until it knows.
+//! Graceful shutdown of a session: sends yamux's `GoAway`, and waits until the peer has seen it.
 use std::time::{Duration, Instant};
 
 use proconsul_yamux::{PingId, Session};
 
-/// Time that a peer has to answer the ping behind a go-away.
+/// Time that a peer has to respond to the ping that follows a `GoAway`.
 pub const GO_AWAY_ANSWER_MAX: Duration = Duration::from_millis(500);
 
-/// State of a session's go-away. The answer to the ping behind it comes after all that the peer has sent before it knew. Until then
-/// its calls are answered, those on new streams included.
+/// Progress of a session's `GoAway`.
+///
+/// yamux has no acknowledgement for a `GoAway`, so the server sends a ping right after it. The peer sends its pong only
+/// after everything that it sent before it saw the `GoAway`, so the pong marks the peer's last request. Until the pong
+/// arrives, all calls are served, including calls on new streams. Otherwise a call that crossed the `GoAway` on the
+/// wire would fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum GoAway {
     #[default]
@@ -20,7 +24,7 @@ pub(super) enum GoAway {
 }
 
 impl GoAway {
-    /// Sends the go-away, or ends the wait for a peer that does not answer.
+    /// Sends the `GoAway` and the ping, or stops waiting for a peer that has not responded in time.
     pub(super) fn advance<T>(&mut self, session: &mut Session<T>, now: Instant) {
         match *self {
             Self::NotSent => {
@@ -43,7 +47,7 @@ impl GoAway {
         *self = Self::Acknowledged;
     }
 
-    /// Returns when the wait for the answer ends.
+    /// Returns the deadline for the pong.
     pub(super) fn deadline(self) -> Option<Instant> {
         match self {
             Self::Sent { until, .. } => Some(until),

@@ -1,4 +1,7 @@
-//! Limits large answers, so that small calls are not delayed.
+//! Limits large responses, so that they do not delay small calls.
+//!
+//! The size of a response is not known before its handler has run. So a connection remembers which methods have had a
+//! large response, and expects their next responses to be large too.
 use std::collections::HashSet;
 
 /// Size above which an answer is large: the initial window of a stream.

@@ -1,6 +1,10 @@
-//! Many streams over yamux: type byte 4.
+//! Serves many net/rpc streams on one yamux session (type byte 4).
+//!
+//! One task serves the whole connection. In each poll, called a turn, it writes the responses that have become ready,
+//! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
+//! `pressure` explains when a stream is queued, rejected or reset.
 mod describe; // description of a session
-mod pressure; // refuses and resets streams that hold too much memory
+mod pressure; // back pressure: queues, rejects and resets streams
 
 use std::{
     collections::VecDeque,
@@ -31,40 +35,43 @@ use super::{
 };
 use crate::{Answer, Fault};
 
-/// Bytes that a session holds of requests that are incomplete or wait behind a pending call. Beyond it, the requests that have
-/// stood still for the longest are refused. It has room for the full windows of a thousand streams.
+/// Limit on the bytes that a session buffers of requests that are incomplete or queued behind a pending call. Above it,
+/// the requests that have stalled for the longest time are rejected. It leaves room for the full windows of a thousand
+/// streams.
 pub const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Bytes waiting for streams' windows at which calls with large answers wait, and streams that are not read from are reset. All
-/// other calls go on.
+/// Limit on the response bytes that wait for their streams' windows. At this limit, calls with large responses wait,
+/// and streams that the client has abandoned are reset. All other calls continue.
 pub const BACKLOG_BYTES_STOP_SERVING: usize = 64 * 1024 * 1024;
 
-/// Size up to which a shared answer is copied behind its header; a larger one gets a frame of its own.
+/// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
-/// Length up to which lists of streams keep entries of streams that are gone.
+/// Length up to which the queues may keep entries of closed streams.
 const FORGET_FROM: usize = 64;
 
-/// Number of reads in one turn before other connections have theirs.
+/// Number of socket reads in one turn, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
 /// Type byte of gossip on a stream of a session; Consul's community edition refuses it.
 const GOSSIP: u8 = 6;
 
-/// A connection that carries many net/rpc streams: a future that ends when it does.
+/// A connection that carries many net/rpc streams. The future completes when the connection closes.
 pub struct SessionServer<IO, S, F> {
     io: IO,
     turn: Turn<S, F, StreamKey>,
     session: Session<StreamEntry>,
     unsent: Unsent,
     timer: Timer,
-    /// Bytes held by all streams together.
+    /// Request bytes that all streams together have buffered.
     held: usize,
-    /// Streams whose requests wait until the peer reads its answers, or for the next turn, in order of arrival.
+    /// Streams with buffered requests that wait until the socket accepts the output, or for the next turn. First in,
+    /// first out.
     blocked_on_peer: VecDeque<StreamKey>,
-    /// Costly reads do not start, because too many answers are unread.
+    /// Costly reads are kept from starting, because too many responses are unread.
     holds_reads: bool,
-    /// Streams whose next answer may be large, in order of arrival. They wait for room, or for the next turn.
+    /// Streams whose next response may be large, in order of arrival. They wait for the backlogs to shrink, or for the
+    /// next turn, and are served from both ends of the queue.
     large_pending: VecDeque<StreamKey>,
     /// The newest entry of `large_pending` was served last, so the oldest is next.
     served_newest: bool,
@@ -72,7 +79,7 @@ pub struct SessionServer<IO, S, F> {
     large_paused_until: Instant,
     /// Streams with an incomplete request, ordered by the time when it began. At most one entry a stream.
     slow: VecDeque<(Instant, StreamKey)>,
-    /// The session ends once its output is written.
+    /// The session closes once its output is written.
     closing: bool,
     go_away: GoAway,
     lingering_close: LingeringClose,
@@ -82,7 +89,7 @@ pub struct SessionServer<IO, S, F> {
 #[derive(Debug, Default)]
 struct StreamEntry {
     stream: Stream,
-    /// Received bytes not returned to the peer's window yet, because they wait behind the pending call.
+    /// Received bytes that are still buffered, and so have not been credited to the peer's window.
     uncredited: u32,
     /// The first byte has come: the stream is net/rpc.
     begun: bool,
@@ -231,7 +238,7 @@ where
                 return Poll::Ready(Ok(()));
             }
             if let Err(error) = self.receive(&mut chunk, now, cx) {
-                // Earlier answers are still sent, if the peer reads them.
+                // Responses to earlier requests are still sent, if the peer reads them.
                 self.flush(now, cx)?;
                 return Poll::Ready(Err(error));
             }
@@ -240,7 +247,7 @@ where
         self.make_room_for_held_reads(now);
         self.flush(now, cx)?;
         if (self.closing || self.is_drained()) && self.unsent.len() == 0 {
-            // Pending calls are dropped: their answers could not be sent any more.
+            // Pending calls are dropped: their responses could not be sent any more.
             self.turn.calls = Calls::default();
             return self.close_lingering(input, now, cx);
         }
@@ -258,7 +265,7 @@ where
         Ok(self.unsent.write(&mut self.io, self.session.output_mut(), now, cx)?)
     }
 
-    /// Writes the answers that came since the last turn.
+    /// Writes the responses that have become ready since the last turn.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
         for (number, answer) in self.turn.connection.take_answers() {
             if let Some(to) = self.turn.calls.answered(number, answer.is_ok()) {
@@ -321,8 +328,8 @@ where
         }
     }
 
-    /// Keeps a part of a frame. A frame is parsed only once it is complete, because Go's reader sees none of it earlier either.
-    /// The stream's window bounds the kept bytes.
+    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees none of it
+    /// earlier either. The stream's window limits the buffered bytes.
     fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
         let last_data_ms = self.millis(now);
         let Some(entry) = self.session.get_mut(key) else { return };
@@ -371,7 +378,8 @@ where
         self.closing |= !entry.begun;
     }
 
-    /// Serves the bytes that a stream holds, then `bytes`. Puts the stream off while the peer does not read its answers.
+    /// Serves the requests that a stream has buffered, then those in `bytes`. While the peer does not read earlier
+    /// responses, it only buffers `bytes`.
     fn serve(&mut self, key: StreamKey, bytes: &[u8], now: Instant, cx: &mut Context<'_>) {
         let Some(slot) = self.session.get_mut(key) else { return };
         if slot.stream.is_closed() {
@@ -380,6 +388,7 @@ where
             self.session.consumed(key, bytes.len());
             return;
         }
+        // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
         let credit = bytes.len() as u32;
@@ -391,7 +400,7 @@ where
         } else {
             let waits = entry.stream.pending().is_some();
             let after = entry.stream.serve(&mut self.turn, &mut self.session, key, bytes, now, cx);
-            // Bytes behind a pending call are not returned to the window, so that it bounds the memory that a peer can take up.
+            // Buffered bytes are not credited to the window, so the window limits the memory that a stream can occupy.
             if waits || matches!(after, After::PutOff | After::Postponed) {
                 entry.uncredited = entry.uncredited.saturating_add(credit);
             } else {
@@ -404,7 +413,7 @@ where
         if !bytes.is_empty() && entry.stream.held() > 0 {
             entry.last_data_ms = self.millis(now);
         }
-        // Requests that wait for the stream's own window are served when that opens.
+        // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
         if after == After::PutOff && (self.is_behind() || connection_turn_is_over()) && !entry.blocked_on_peer {
             entry.blocked_on_peer = true;
             self.forget_closed_streams();
@@ -429,10 +438,10 @@ where
         self.refuse_unfinished(now);
     }
 
-    /// Resets the stream if the session had no room for its answer, then applies the bound on unread answers.
+    /// Cleans up a stream that yamux reset for lack of room, then enforces the limit on unread responses.
     fn after_answer(&mut self, key: StreamKey, now: Instant) {
         if self.session.state(key) == Some(StreamState::Reset) {
-            // The session's backlog had no room for the answer.
+            // The session's backlog had no room for the response.
             self.report_reset(key, ResetCause::Unread, 0, Duration::ZERO);
             self.reset(key);
         }
@@ -456,7 +465,8 @@ where
         }
     }
 
-    /// Returns true once the peer knows that the server goes away, and everything that it sent before is answered.
+    /// Returns true once the peer has acknowledged the `GoAway`, and every request that it sent before has its
+    /// response.
     fn is_drained(&self) -> bool {
         self.go_away == GoAway::Acknowledged
             && self.turn.calls.len() == 0
@@ -473,12 +483,12 @@ where
         self.slow.iter().any(|(_, key)| begun(key))
     }
 
-    /// Returns true while so many bytes are unwritten that no further call is answered.
+    /// Returns true while so much output waits for the socket that no further call is served.
     fn is_behind(&self) -> bool {
         self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING
     }
 
-    /// Serves the streams that were put off, as far as the peer reads the answers.
+    /// Serves the streams of `blocked_on_peer` until the socket is full again or the turn is over.
     fn serve_blocked(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.is_behind()
             && !connection_turn_is_over()
@@ -491,7 +501,7 @@ where
         }
     }
 
-    /// Half-closes a stream after its last answer, cancels its pending call and frees its buffer.
+    /// Half-closes a stream after its last response, cancels its pending call and frees its buffer.
     fn close(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key) {
             self.held -= entry.stream.held();
@@ -523,7 +533,7 @@ where
         Poll::Pending
     }
 
-    /// Refuses requests that took longer than `limit` from their first byte. Returns the next deadline.
+    /// Rejects requests that are still incomplete `limit` after their first byte. Returns the next deadline.
     fn refuse_slow(&mut self, limit: Duration, now: Instant) -> Option<Instant> {
         while let Some((since, key)) = self.slow.front().copied() {
             if since + limit > now {

@@ -11,7 +11,7 @@ use proconsul_structs::{
 
 use crate::print::printable;
 
-/// Text in the making. A server's words cannot control the terminal through it.
+/// Builder of a command's text output. It replaces control characters, so that a server's data cannot control the terminal.
 pub(super) struct TextOutput {
     text: String,
     depth: usize,

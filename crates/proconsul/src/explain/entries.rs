@@ -1,4 +1,15 @@
-//! Config entries behind the steps of a chain. A compiled chain no longer shows its redirects and inner splitters.
+//! Finds the config entries that produced each step of a discovery chain.
+//!
+//! The compiler follows redirects and flattens nested splitters, so a compiled chain no longer shows them. This module
+//! repeats both walks over the config entries. For example, the splitter `web` sends 50 % to `web` and 50 % to `api`;
+//! the splitter `api` sends 80 % to `api` and 20 % to `old`; and the resolver `old` redirects to `new`. The chain has
+//! only three flat splits, and the entries behind them are:
+//!
+//! | compiled split | splitters | resolvers |
+//! |---|---|---|
+//! | 50 % to `web` | `web` | |
+//! | 40 % to `api` | `web`, `api` | |
+//! | 10 % to `new` | `web`, `api` | `old` |
 use std::{
     collections::{HashMap, HashSet},
     iter::successors,
@@ -12,17 +23,17 @@ use proconsul_types::fold::fold;
 pub(super) const KINDS: [Kind; 5] =
     [Kind::ProxyDefaults, Kind::ServiceDefaults, Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
-/// Most redirects, and most nested splitters, that are named for one step.
+/// Limit on the redirects, and on the nested splitters, that are listed for one step.
 const TRAIL_MAX: usize = 16;
 
-/// Entries by kind and folded name.
+/// Config entries by kind and lower-case name.
 pub(super) struct Entries(HashMap<(Kind, GoStr), ConfigEntry>);
 
-/// SplitPath from a splitter to one of its compiled splits.
+/// Path from a service's splitter, through nested splitters, to one compiled split.
 pub(super) struct SplitPath<'a> {
-    /// Labels of the splitters that are passed, the outermost first.
+    /// Labels of the splitters on the path, the outermost first.
     pub(super) splitters: Vec<String>,
-    /// Service that the last of them names.
+    /// Service to which the innermost splitter sends the traffic, before any redirect.
     pub(super) service: &'a GoStr,
 }
 
@@ -35,12 +46,13 @@ impl Entries {
         self.0.get(&(kind, GoStr::from(&*fold(name))))
     }
 
-    /// Label of an entry, if it exists.
+    /// Returns the label `kind/name` of an entry, if the entry exists.
     pub(super) fn label(&self, kind: Kind, name: &[u8]) -> Option<String> {
         self.get(kind, name).map(|entry| format!("{}/{}", entry.kind(), entry.name()))
     }
 
-    /// Labels of the resolvers that traffic for a service passes.
+    /// Returns the labels of a service's resolver and of the resolvers that its redirects lead to. The walk stops when
+    /// a name repeats, as it does after a redirect to another subset of the same service.
     pub(super) fn resolvers(&self, service: &GoStr) -> Vec<String> {
         let passed = successors(Some(service), |name| match self.get(Kind::ServiceResolver, name)? {
             ConfigEntry::ServiceResolver(resolver) => resolver.redirect.as_ref().map(|to| &to.service),
@@ -51,9 +63,13 @@ impl Entries {
         passed.filter_map(|name| self.label(Kind::ServiceResolver, name)).collect()
     }
 
-    /// Ways to the `count` compiled splits of a service, in their order. `None`: the entries give another number, because some
-    /// are hidden, have changed or are nested too deeply.
+    /// Returns the path to each of the `count` compiled splits of a service, in the order of the chain.
+    ///
+    /// Paths are matched to splits by position alone. So this returns `None` if the entries yield another number of
+    /// paths, which happens if the token may not read some entries, if they changed after the chain was compiled, or if
+    /// they nest too deeply.
     pub(super) fn split_paths<'a>(&'a self, service: &'a GoStr, count: usize) -> Option<Vec<SplitPath<'a>>> {
+        // A depth-first walk, like the compiler's. Splits are pushed in reverse, so that they are popped in their written order.
         let (mut paths, mut pending) = (Vec::new(), vec![(SplitPath { splitters: Vec::new(), service }, true)]);
         while let Some((mut path, may_split)) = pending.pop().filter(|_| paths.len() <= count) {
             let entry =
@@ -65,6 +81,7 @@ impl Entries {
             path.splitters.extend(self.label(Kind::ServiceSplitter, path.service));
             for split in splitter.splits.as_ref().filter(|all| !all.is_empty())?.iter().rev() {
                 let service = if split.service.is_empty() { path.service } else { &split.service };
+                // A split to the splitter's own service, or to a subset, goes straight to a resolver.
                 let may_split = service != path.service && split.service_subset.is_empty();
                 pending.push((SplitPath { splitters: path.splitters.clone(), service }, may_split));
             }

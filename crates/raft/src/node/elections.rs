@@ -1,4 +1,34 @@
-//! Timeouts: a follower's campaigns, and a leader's step down.
+//! Elections: when a follower campaigns, and when a leader steps down or transfers leadership.
+//!
+//! One task, [`Node::run_timer`], makes these decisions; openraft only runs the election that the task triggers. All
+//! durations derive from the heartbeat timeout (see [`Timing`](crate::timing::Timing)). The figures here are for a
+//! timeout of 1 s.
+//!
+//! 1. Every request from the leader moves a follower's next campaign to between 1 and 1.25 s later. The random part
+//!    keeps the followers from campaigning at the same moment.
+//! 2. A campaign begins with a pre-vote, unless that is turned off: the server asks the voters whether they would vote
+//!    for it in the next term. A pre-vote changes no term, so a server that is merely cut off cannot depose a healthy
+//!    leader when it returns.
+//! 3. A voter denies its vote for 750 ms after it last heard from the leader. The leader's lease lasts only 500 ms from
+//!    the time when it sent a heartbeat, so the lease has expired before another server can win. [`State::would_vote`]
+//!    has all conditions.
+//! 4. With a quorum of pre-votes, the server increments its term and starts the real election. Each failed election
+//!    doubles the wait before the next, from 200 ms up to 2 s, plus a random part of the same length.
+//! 5. A leader that no quorum has confirmed for 1 s steps down.
+//!
+//! # Example
+//!
+//! A leads B and C in term 7, and is cut off from both right after a heartbeat at time 0.
+//!
+//! | time | event |
+//! |---|---|
+//! | 0.5 s | A's lease expires |
+//! | 0.75 s | B and C are free to vote for another server |
+//! | 1 s | A steps down. Its own pre-votes fail from now on, so its term stays at 8 |
+//! | 1.1 s | B's timer fires first. C grants the pre-vote and then its vote, and B leads term 8 |
+//!
+//! If A's process exits instead, B and C see their connections close and A's port refuse new ones. They then campaign
+//! within 125 ms, without waiting for the timeout: see [`Node::probe_leader`].
 use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -13,23 +43,23 @@ use crate::{
     wire::{COUNTER_MAX, Header},
 };
 
-/// Candidate of a term that this server enters without an election. No server has this id.
+/// Placeholder for the candidate when this server enters a term without voting for anybody. No server has this id.
 pub(super) const NOBODY: &str = "";
 
-/// Next step of the task that keeps time.
+/// Next action of the election timer.
 enum Due {
     Nothing {
         until: Instant,
     },
     Campaign,
-    /// No quorum answers the leader of this term.
+    /// This server leads the term, and no quorum has confirmed it for a heartbeat timeout.
     StepDown(u64),
-    /// The leader of this term has lost its vote, or its disk is full.
+    /// This server leads the term and should transfer leadership: it is no longer a voter, or its disk is full.
     HandOver(u64),
 }
 
 impl Node {
-    /// Keeps time until the server stops.
+    /// Runs the election timer until the server stops.
     pub(super) async fn run_timer(self: Arc<Self>) {
         loop {
             self.start_heartbeats();
@@ -37,12 +67,14 @@ impl Node {
                 Due::Nothing { until } => {
                     let _due = timeout_at(until, self.timer.notified()).await;
                     if until.elapsed() > self.timing.heartbeat {
-                        // This process stood still. Messages of that time are read before anybody is given up.
+                        // The timer fired late, so this process was suspended or starved. Read the messages that
+                        // arrived meanwhile before concluding that the leader or the followers are gone.
                         sleep(self.timing.step).await;
                     }
                 }
                 Due::Campaign => {
-                    // An earlier election may still be won meanwhile.
+                    // Votes for an earlier election may still arrive. The campaign is cancelled as soon as any server
+                    // leads.
                     tokio::select! {
                         biased;
                         _ = self.wait_for(|state| state.tenure.is_some() || state.leader.is_some()) => {}
@@ -64,6 +96,7 @@ impl Node {
         }
     }
 
+    /// Decides what the timer does next, and updates the metrics that are sampled with it.
     fn due(&self, state: &mut State) -> Due {
         self.metrics.last_index.set(state.tail.last().index as f64);
         self.metrics.applied_index.set(state.applied.index as f64);
@@ -82,8 +115,10 @@ impl Node {
         if now < state.campaign_at {
             return Due::Nothing { until: state.campaign_at };
         }
+        // The leader has been silent for too long. Schedule the next attempt now, in case this campaign fails or is skipped.
         state.forget_leader();
         state.campaign_in(timing.step / 2, timing.step * 2);
+        // A reluctant server leaves the election to the others, unless they have failed to elect a leader for a long time.
         let yields = state.reluctant && !state.is_long_without_leader();
         if state.is_eligible() && state.disk_error.is_none() && (!yields || state.is_alone()) {
             Due::Campaign
@@ -92,18 +127,20 @@ impl Node {
         }
     }
 
-    /// Stands for election, if a quorum would vote for this server.
+    /// Starts an election, if the pre-vote shows that a quorum would vote for this server.
     async fn campaign(self: &Arc<Self>) {
         let term = self.state().vote.term;
         if self.options.pre_vote && !self.pre_vote(term + 1).await {
             return;
         }
         let _ballot = self.ballot.lock().await;
+        // If the term has changed during the pre-vote, its result no longer applies.
         if self.state().vote.term == term {
             self.elect(false).await;
         }
     }
 
+    /// Asks all other voters concurrently whether they would vote for this server in `term`. Returns true once a quorum would.
     async fn pre_vote(self: &Arc<Self>, term: u64) -> bool {
         let (configuration, last) = {
             let state = self.state();
@@ -119,7 +156,9 @@ impl Node {
         while granted < configuration.quorum() {
             match timeout_at(deadline, answers.next()).await {
                 Ok(Some(Ok(true))) => granted += 1,
-                // A voter that still waits for the leader is asked again soon, however long a frozen one stays silent.
+                // This voter may deny only because it heard from the leader a moment later than this server did.
+                // Shorten the round so that it is asked again soon, rather than wait a whole timeout for an
+                // unresponsive voter.
                 Ok(Some(Ok(false))) => deadline = deadline.min(Instant::now() + self.timing.timeout / 4),
                 Ok(Some(Err(error))) => tracing::debug!(%error, "no answer to a pre-vote"),
                 Ok(None) | Err(_) => return false,
@@ -128,14 +167,16 @@ impl Node {
         true
     }
 
-    /// Begins an election; the caller holds the ballot. `invited`: the leader asked for it.
+    /// Starts an election. The caller must hold the `ballot` lock. `invited` is true if the leader is transferring
+    /// leadership to this server; the voters then do not wait for its lease to expire.
     pub(super) async fn elect(&self, invited: bool) {
         let term = self.update(|state| {
             state.elections = state.elections.saturating_add(1);
             if invited {
                 state.invited = state.vote.term + 1;
             }
-            // Each election that fails gives the next more time, as votes wait for disks.
+            // Back off exponentially: a voter writes its vote to disk before it responds, and with slow disks a fixed
+            // wait could be too short for any election to finish.
             let patience = (self.timing.step * (1 << state.elections.min(8))).min(self.timing.timeout * 2);
             state.campaign_in(patience, patience);
             state.vote.term
@@ -148,34 +189,39 @@ impl Node {
         }
     }
 
-    /// Has the engine vote; the caller holds the ballot. True: the vote is the candidate's, and on disk.
+    /// Submits a vote request to openraft. The caller must hold the `ballot` lock. Returns true if the vote was granted
+    /// to `candidate` and is on disk.
     pub(super) async fn cast_vote(&self, term: u64, candidate: &str, last: Position) -> Result<bool, Error> {
         let mut request = VoteRequest::new(Vote::new(term, candidate.into()), Some(log_id(last)));
-        // The caller has looked at the lease that counts.
+        // This flag skips openraft's own lease check. The caller has already checked this crate's lease.
         request.leadership_transfer = true;
         Ok(self.engine()?.vote(request).await.map_err(|_| Error::Shutdown)?.vote_granted)
     }
 
-    /// Enters a later term. openraft knows no term without a vote, so the server that told of it is noted as the candidate: it is
-    /// the likeliest one, and still has to ask, and to show its log.
+    /// Moves to a higher term that the server `told_by` has reported.
+    ///
+    /// openraft cannot enter a term without voting in it, so `told_by` is recorded as the candidate, being the most
+    /// likely to campaign. That grants it nothing yet: it still has to request the vote, and its log is compared then.
     pub(super) async fn adopt_term(&self, term: u64, told_by: &str) {
         let _ballot = self.ballot.lock().await;
         if self.state().vote.term < term {
-            // A vote would make a stranger this server's leader without any evidence.
+            // A vote for a server outside the configuration would let it become this server's leader without any
+            // evidence that it belongs to the cluster.
             let candidate = if self.state().trusts(told_by) { told_by } else { NOBODY };
             let _stopped = self.cast_vote(term, candidate, Position { term, index: COUNTER_MAX }).await;
         }
     }
 
-    /// Ends the tenure, so that followers that still hear this leader are free to elect another.
+    /// Steps down by entering the next term. That stops the heartbeats, so followers that can still hear this server
+    /// become free to elect another leader.
     async fn step_down(&self, term: u64) {
         self.adopt_term(term + 1, NOBODY).await;
     }
 
-    /// Looks whether a leader that has closed a connection is gone. A process that has ended holds no lease, so its followers need
-    /// not wait for the timeout.
+    /// Checks whether a leader that has closed a connection has exited, by dialing it. If the connection is refused,
+    /// the process is gone and its lease with it, so this server campaigns without waiting for the heartbeat timeout.
     pub(super) async fn probe_leader(self: Arc<Self>, leader: Header) {
-        // A process that ends closes its connections and its listener in any order.
+        // An exiting process may close its connections before its listener, so the first dial may still succeed.
         for wait in [Duration::ZERO, self.timing.step / 5] {
             sleep(wait).await;
             let probed = timeout(self.timing.lease, self.connect.connect(&leader.id, &leader.addr)).await;

@@ -124,8 +124,9 @@ impl Tables {
         (index, shown)
     }
 
-    /// Second index for the ingress gateways of a service, to wait by besides the answer's own, which goes back when a gateway
-    /// leaves. It is that of the last change of the services behind any gateway, or of any name that its own index missed.
+    /// Returns the index that a blocking query for ingress gateways compares in addition to the index of its result,
+    /// which decreases when a gateway is deregistered. It is the last change of the services behind any gateway, or
+    /// [`passed_over_index`](Self::passed_over_index) if that is higher.
     pub fn ingress_index(&self) -> u64 {
         self.indexes.gateway_services.max(self.passed_over_index(Peer::LOCAL))
     }

@@ -1,7 +1,27 @@
-//! Service instances with the checks that count for them: their own, and those of their nodes.
+//! Service instances with their health checks: the checks of the instance itself, and the checks of its node.
 //!
-//! Answers need neither copies nor scans: an instance refers to its node and to its service as answers show them, and its checks
-//! are indexed by it. Source: `catalog.go`; golden group `health`.
+//! Queries need neither copies nor scans: an instance points to its node and service in the form that responses use,
+//! and checks are indexed by instance. Source: `catalog.go`; golden group `health`.
+//!
+//! # Indexes
+//!
+//! A blocking query returns when the index of its result exceeds the index that the client sent. Each service name has
+//! an index, which advances when an instance, its node or one of their checks changes. That index is deleted with the
+//! name's last instance, so that the state store does not grow with every name ever used. All names without instances
+//! share the *extinction index* instead: the Raft index at which any service last lost its last instance.
+//!
+//! | Raft index | write | index reported for `web` |
+//! |---|---|---|
+//! | 10 | register `db` | 10: no extinction so far, so the highest index of nodes, services and checks |
+//! | 11 | register `web` | 11: the index of the name |
+//! | 12 | a check of `web` fails | 12 |
+//! | 13 | register `api` on a new node | 12 |
+//! | 14 | deregister `web` | 14: the extinction index |
+//! | 15 | deregister `api` | 15: the extinction index, although `web` has not changed |
+//!
+//! These are Consul's rules, and they miss some changes. If an instance of `web` is registered again under the name
+//! `www`, the result for `web` changes but its index does not. Responses must carry Consul's index, so such changes
+//! advance a second index, [`Tables::passed_over_index`], which a blocking query compares as well.
 
 use super::Tables;
 use super::checks::shared;
@@ -17,11 +37,13 @@ use proconsul_structs::service::ServiceKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Tables {
-    /// The instances of one service with their checks, in order of folded nodes and ids. Watches them.
+    /// Returns the instances of a service with their checks, ordered by lower-case node name and service id, and
+    /// watches them.
     ///
-    /// The index is as for [`service_nodes`](Self::service_nodes), and moves with the checks; where neither the service nor
-    /// an extinction has one, it is that of all checks, services and nodes. Wait by
-    /// [`passed_over_index`](Self::passed_over_index) as well.
+    /// The index is the index of the service's name, which also advances with its checks. For a service without
+    /// instances it is the index at which any service last lost its last instance or, if that has never happened, the
+    /// highest index of the nodes, services and checks tables. A blocking query must also compare
+    /// [`passed_over_index`](Self::passed_over_index).
     pub fn check_service_nodes(
         &self,
         peer: Peer<'_>,
@@ -33,8 +55,9 @@ impl Tables {
         (self.health_index(peer, service, !found.is_empty()), found)
     }
 
-    /// The instances of one service that have all of the tags, letter case aside. Otherwise like
-    /// [`check_service_nodes`](Self::check_service_nodes). A service whose instances all lack the tags does not count as missing.
+    /// Like [`check_service_nodes`](Self::check_service_nodes), but returns only the instances that have all of `tags`,
+    /// ignoring case. If the service has instances and none has the tags, the index is still the index of the service's
+    /// name.
     pub fn check_service_tag_nodes(
         &self,
         peer: Peer<'_>,
@@ -49,16 +72,18 @@ impl Tables {
         (self.health_index(peer, service, exists), found)
     }
 
-    /// The index of [`check_service_nodes`](Self::check_service_nodes), with tags or without, without its answer.
+    /// Returns the index that [`check_service_nodes`](Self::check_service_nodes) would report, without building the
+    /// result. Tags do not affect it.
     pub fn check_service_nodes_index(&self, peer: Peer<'_>, service: &[u8]) -> u64 {
         self.health_index(peer, service, self.services.has_instance_of(peer, service))
     }
 
-    /// The endpoints by which the mesh reaches a name, with their checks: the proxies for it, its native instances, and the
-    /// terminating gateways in front of it. Watches them.
+    /// Returns the mesh endpoints of a service with their checks, and watches them: its sidecar proxies, its
+    /// Connect-native instances, and the terminating gateways in front of it.
     ///
-    /// The index is the greatest of the services among them, so it may go back when one of these leaves; wait by
-    /// [`connect_index`](Self::connect_index) as well. Without any it is that of the last extinction of any service.
+    /// The index is the highest index among the services in the result, so it may decrease when such a service is
+    /// deregistered. A blocking query must therefore also compare [`connect_index`](Self::connect_index). An empty
+    /// result has the index of a service without instances.
     pub fn check_connect_service_nodes(
         &self,
         peer: Peer<'_>,
@@ -79,8 +104,8 @@ impl Tables {
         (index.max(own), reached.into_iter().map(|instance| self.with_checks(instance)).collect())
     }
 
-    /// The ingress gateways in front of a service, with their checks. Watches them. The index is the greatest of theirs; zero if
-    /// there are none.
+    /// Returns the ingress gateways in front of a service with their checks, and watches them. The index is the highest
+    /// index among the gateways, or zero if there are none.
     pub fn check_ingress_service_nodes(&self, service: &[u8], watches: &mut WatchSet) -> (u64, Vec<CheckServiceNode>) {
         let (mut index, gateways) = self.gateways_serving(service, &ServiceKind::IngressGateway, watches);
         // Names that differ only in letter case are one service, which is listed once.
@@ -95,8 +120,9 @@ impl Tables {
         (index, found)
     }
 
-    /// The gateways of one kind in front of a service, with their checks, once for each port. Watches them. The index is the
-    /// greatest of theirs; zero without any. Wait by [`ingress_index`](Self::ingress_index) as well.
+    /// Returns the gateways of one kind in front of a service with their checks, once for each port, and watches them.
+    /// The index is the highest index among the gateways, or zero if there are none. A blocking query must also compare
+    /// [`ingress_index`](Self::ingress_index).
     pub fn service_gateways(
         &self,
         service: &[u8],
@@ -107,8 +133,8 @@ impl Tables {
         (index, gateways.into_iter().map(|instance| self.with_checks(instance)).collect())
     }
 
-    /// Every service instance with its checks, in order of folded nodes and ids. Watches all nodes, services and checks. The
-    /// index is theirs.
+    /// Returns every service instance with its checks, ordered by lower-case node name and service id. Watches the
+    /// nodes, services and checks tables, and reports the highest of their indexes.
     pub fn service_dump(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<CheckServiceNode>) {
         watches.add(|| Watch::all_services(peer));
         watches.add(|| Watch::nodes(peer));
@@ -117,7 +143,8 @@ impl Tables {
         (self.catalog_index(peer), found)
     }
 
-    /// Every instance of one kind with its checks, in order of folded nodes and ids. Watches them. The index is the kind's.
+    /// Returns every instance of one service kind with its checks, ordered by lower-case node name and service id, and
+    /// watches them. The index is the index of that kind.
     pub fn service_dump_of_kind(
         &self,
         peer: Peer<'_>,
@@ -136,7 +163,7 @@ impl Tables {
         own.services.max(own.nodes).max(own.checks)
     }
 
-    /// An instance with its node's checks and then its own.
+    /// Joins an instance with its checks: first the checks of its node, then the checks of the instance.
     pub(super) fn with_checks(&self, instance: &Instance) -> CheckServiceNode {
         let row = &instance.row;
         let peer = Peer::named(&row.peer_name);
@@ -151,6 +178,8 @@ impl Tables {
         }
     }
 
+    /// Returns the index to report for a service name, by the rules in the module documentation. `exists` is true if the name
+    /// has an instance.
     fn health_index(&self, peer: Peer<'_>, service: &[u8], exists: bool) -> u64 {
         let extinction = self.indexes.of(peer).service_extinction;
         if !exists && extinction != 0 {

@@ -1,7 +1,30 @@
-//! Refuses or resets the streams that hold too much memory, so that the others of the session go on.
+//! Back pressure in a yamux session: what the server does when a client reads responses too slowly, or leaves requests
+//! incomplete.
 //!
-//! There is a bound for each direction. Unread answers count against [`BACKLOG_BYTES_STOP_SERVING`], incomplete requests against
-//! [`HELD_BYTES_MAX`].
+//! All streams of a session share one TCP connection and one task, so a single stream must neither exhaust the server's
+//! memory nor stall the other streams. A *turn* is one poll of that task. A stream's *backlog* is the part of its
+//! responses that does not fit into its yamux window, and stays in memory until the client reads.
+//!
+//! | condition | reaction | until |
+//! |---|---|---|
+//! | a stream has a backlog | its next requests are buffered | the client opens that stream's window |
+//! | 1 MiB waits for the socket | streams with requests join `blocked_on_peer` | the socket accepts the output |
+//! | 2 MiB wait for the socket | the session stops reading | the socket accepts the output |
+//! | 1 MiB of large responses in this turn | calls that may have one join `large_pending` | the next turn |
+//! | backlogs reach [`BACKLOG_BYTES_STOP_SERVING`] | the same, and abandoned streams are reset | the backlogs shrink |
+//! | buffered requests exceed [`HELD_BYTES_MAX`] | stalled requests are rejected with an error | the rest fits |
+//!
+//! The bytes of a buffered request are not credited to the stream's window. The client therefore runs out of window and
+//! has to stop sending, which is how the pressure reaches it.
+//!
+//! # Example
+//!
+//! An agent calls `KVS.List` on 100 streams but reads none. Each response has 4 MiB. The first response marks
+//! `KVS.List` as a method with large responses on this connection, so the other calls join `large_pending` and are
+//! served one per turn. Only 256 KiB of a response fit into its window, so the backlogs pass 64 MiB with the 18th
+//! response, and the remaining 82 calls wait. A `Status.Ping` on another stream is still served at once. When the agent
+//! times out and half-closes its streams, the server resets those with the oldest backlogs, which makes room for the
+//! waiting calls.
 use std::{
     future::Future,
     task::Context,
@@ -19,10 +42,11 @@ use crate::{
     server::{ResetCause, RpcService, StreamReset, calls::millis_since, turn::AnswerSink},
 };
 
-/// Interval at which unread streams are looked for while large answers wait for room.
+/// Interval between two searches for abandoned streams while calls wait for the backlogs to shrink.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Pause after a large answer while many are unread, as a multiple of the time that it took. Small calls are served in the pause.
+/// Pause after a large response while the backlogs are high, as a multiple of the time that the response took to
+/// produce. Small calls are served during the pause.
 const PAUSE_FACTOR: u32 = 3;
 
 const UNFINISHED: &str =
@@ -34,7 +58,7 @@ where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Queues a stream whose next answer may be large.
+    /// Adds a stream to `large_pending`, unless it is queued already.
     pub(super) fn queue_large(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key)
             && !std::mem::replace(&mut entry.large_pending, true)
@@ -44,9 +68,13 @@ where
         }
     }
 
-    /// Serves postponed streams as far as this turn has room for large answers. It alternates between the newest, whose caller
-    /// most likely still waits, and the oldest. With half of [`BACKLOG_BYTES_STOP_SERVING`] unread, a pause follows, because a
-    /// large answer takes a core for milliseconds.
+    /// Serves the streams of `large_pending` for as long as this turn and the backlogs have room for large responses.
+    ///
+    /// It takes the newest and the oldest stream alternately. Under overload the oldest callers have often timed out,
+    /// so serving in order of arrival would satisfy nobody; serving only the newest would starve the oldest.
+    ///
+    /// A large response occupies a core for milliseconds. Once the backlogs reach half of
+    /// [`BACKLOG_BYTES_STOP_SERVING`], each large response is therefore followed by a pause.
     pub(super) fn serve_large_pending(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.large_pending.is_empty() && !self.is_behind() && self.large_paused_until <= now {
             self.reset_unread(now);
@@ -68,7 +96,9 @@ where
         }
     }
 
-    /// Holds back the reads that wait for the pool while [`BACKLOG_BYTES_STOP_SERVING`] are unread: their answers would be large too.
+    /// Keeps this connection's costly reads from starting in the worker pool while the backlogs are at
+    /// [`BACKLOG_BYTES_STOP_SERVING`], because their responses would probably be large too. Releases the reads below
+    /// that limit.
     pub(super) fn hold_reads_while_full(&mut self) {
         let is_full = self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING;
         if std::mem::replace(&mut self.holds_reads, is_full) != is_full {
@@ -76,7 +106,8 @@ where
         }
     }
 
-    /// Resets the streams whose unread answers hold back other reads, and releases those reads once there is room.
+    /// Resets abandoned streams if their backlogs keep costly reads from starting, and releases the reads once there is
+    /// room.
     pub(super) fn make_room_for_held_reads(&mut self, now: Instant) {
         if self.holds_reads {
             if reads_are_waiting() {
@@ -86,7 +117,8 @@ where
         }
     }
 
-    /// Returns the time to serve waiting streams again; `None` when there are none, or only the peer can make room.
+    /// Returns when the task must wake to serve the queued streams. Returns `None` if nothing is queued, or if the
+    /// socket is full, in which case the socket wakes the task.
     pub(super) fn waiting_until(&self, now: Instant) -> Option<Instant> {
         if self.is_behind() {
             return None;
@@ -97,19 +129,22 @@ where
         if self.large_pending.is_empty() {
             return (self.holds_reads && reads_are_waiting()).then(|| now + RECHECK_INTERVAL);
         }
-        // There may be room: this turn's share was used up, or the peer read its answers in the meantime.
+        // The stream may have been queued only because this turn's share of large responses was used up, or the peer
+        // may have read since.
         let has_room = self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING;
         Some(if has_room { now.max(self.large_paused_until) } else { now + RECHECK_INTERVAL })
     }
 
-    /// Resets streams whose answers are not read, the longest unread first, until the session holds less than
-    /// [`BACKLOG_BYTES_STOP_SERVING`]. An answer counts as unread if the caller has half-closed the stream, as Consul's
-    /// connection pool does after a timeout, or has read nothing for `write_timeout`.
+    /// Resets abandoned streams until the backlogs are below [`BACKLOG_BYTES_STOP_SERVING`], beginning with the stream
+    /// whose backlog has not moved for the longest time.
+    ///
+    /// A stream with a backlog counts as abandoned if the client has half-closed it, as Consul's connection pool does
+    /// after a timeout, or has read nothing from it for `write_timeout`.
     pub(super) fn reset_unread(&mut self, now: Instant) {
         if self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING {
             return;
         }
-        // While the whole connection stalls, a stalled stream cannot be told from the others.
+        // While the socket itself is full, every stream stalls, so a stall is no evidence against a single stream.
         let flows = self.unsent.len() == 0;
         let limit = self.turn.server.limits.write_timeout;
         let is_given_up = |ended: bool, moved: Instant| ended || (flows && moved + limit <= now);
@@ -130,8 +165,11 @@ where
         }
     }
 
-    /// Refuses incomplete requests until the session holds at most [`HELD_BYTES_MAX`]. Of those that hold at least half the
-    /// average, the one that has been silent for the longest goes first.
+    /// Rejects incomplete requests until the session buffers at most [`HELD_BYTES_MAX`].
+    ///
+    /// The stream that has been silent for the longest time is rejected first. Streams that buffer less than half the
+    /// average are spared: rejecting them would free little memory, and would fail small calls that did not cause the
+    /// shortage.
     pub(super) fn refuse_unfinished(&mut self, now: Instant) {
         while self.held > HELD_BYTES_MAX {
             let here = self.millis(now);
@@ -146,7 +184,7 @@ where
         }
     }
 
-    /// Answers the incomplete request with an error, and closes the stream.
+    /// Responds to the stream's incomplete request with the error `text`, and closes the stream.
     pub(super) fn refuse(&mut self, key: StreamKey, text: GoStr) {
         let Some(slot) = self.session.get_mut(key) else { return };
         let mut entry = std::mem::take(slot);

@@ -68,11 +68,12 @@ impl Tables {
         (self.with_nodes_index(peer), rows)
     }
 
-    /// The instances of one service, in order of folded nodes and ids. Watches the service.
+    /// Returns the instances of a service, ordered by lower-case node name and service id, and watches the service.
     ///
-    /// The index is the service's own. It misses an instance that took another name, so wait by
-    /// [`passed_over_index`](Self::passed_over_index) as well. Without an instance it is that of the last extinction of any
-    /// service; before the first extinction, that of all services and nodes.
+    /// The index is the index of the service's name. It does not advance when an instance is renamed, so a blocking
+    /// query must also compare [`passed_over_index`](Self::passed_over_index). For a service without instances it is
+    /// the index at which any service last lost its last instance or, if that has never happened, the highest index of
+    /// the nodes and services tables.
     pub fn service_nodes(
         &self,
         peer: Peer<'_>,
@@ -128,8 +129,9 @@ impl Tables {
         own.max(gateways).max(self.passed_over_index(peer))
     }
 
-    /// Second index for a service's instances, to wait by besides the answer's own: that of the last change of any name that its
-    /// own index missed.
+    /// Returns the Raft index of the last write that removed an instance or mesh endpoint from some service without
+    /// advancing that service's index, such as renaming an instance. A blocking query compares it in addition to the
+    /// index of its result.
     pub fn passed_over_index(&self, peer: Peer<'_>) -> u64 {
         self.indexes.of(peer).passed_over
     }
