@@ -106,7 +106,7 @@ impl<S: Source> Handler<S> {
             Endpoint::Metrics => whole(EXPOSITION, source.metrics_text()),
             Endpoint::Events => match self.subscribe(caller, headers) {
                 Some(events) => of_type(Response::new(Either::Right(events)), EVENTS),
-                None => plain(StatusCode::SERVICE_UNAVAILABLE, "too many watch already\n"),
+                None => plain(StatusCode::SERVICE_UNAVAILABLE, "too many clients are watching\n"),
             },
             Endpoint::Conns => json(&source.conns(CONNS_LISTED_MAX).await),
             Endpoint::Streams => json(&source.streams(CONNS_LISTED_MAX).await),
@@ -132,7 +132,7 @@ impl<S: Source> Handler<S> {
             Endpoint::Gossip => self.gossip(caller, body).await,
             Endpoint::AgentToken => self.set_agent_token(body).await,
             Endpoint::Kill(id) if source.kill(id).await => {
-                tracing::info!(conn = id, "a connection is ended from the admin listener");
+                tracing::info!(conn = id, "a connection is closed from the admin listener");
                 json(&Killed { killed: id })
             }
             Endpoint::Kill(id) => plain(StatusCode::NOT_FOUND, format!("there is no connection {id}\n")),
@@ -158,7 +158,7 @@ impl<S: Source> Handler<S> {
     async fn gossip(&self, caller: &Caller, body: &[u8]) -> Answer {
         let request: GossipRequest = match serde_json::from_slice(body) {
             Ok(request) => request,
-            Err(error) => return plain(StatusCode::BAD_REQUEST, format!("this is no gossip request: {error}\n")),
+            Err(error) => return plain(StatusCode::BAD_REQUEST, format!("this is not a gossip request: {error}\n")),
         };
         if let Err(denial) = caller.require(gossip_permissions(&request, &self.source.server().node)) {
             return Refused::Acl(denial).into();

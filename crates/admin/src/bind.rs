@@ -51,10 +51,10 @@ impl fmt::Display for Address {
 #[non_exhaustive]
 pub enum BindError {
     /// Another process serves there.
-    #[error("{} is the admin socket of a server that is running: stop it, or give this one a data_dir of its own", .0.display())]
+    #[error("{} is the admin socket of a server that is running: stop it, or give this server a separate data_dir", .0.display())]
     InUse(PathBuf),
     /// A file that is no socket is in its place.
-    #[error("{} is in the way of the admin socket and is no socket: move it away", .0.display())]
+    #[error("{} is in the way of the admin socket and is not a socket: move it away", .0.display())]
     InTheWay(PathBuf),
     /// The operating system refused the socket.
     #[error("admin socket {}: {cause}", .path.display())]

@@ -56,7 +56,7 @@ pub enum ClientError {
         text: String,
     },
     /// The bytes that came are no valid answer.
-    #[error("{address} gave no answer to {path}: {cause}")]
+    #[error("{address} gave no response to {path}: {cause}")]
     Broken {
         /// Address of the listener.
         address: Address,

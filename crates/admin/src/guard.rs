@@ -45,7 +45,7 @@ impl Denied {
     pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Host => "Host must be 127.0.0.1, [::1] or localhost, with this listener's port\n",
-            Self::Origin => "only this listener's own page may ask\n",
+            Self::Origin => "cross-origin requests are denied\n",
             Self::Token => {
                 "this takes the token of the admin listener in X-Proconsul-Token: the server writes it to admin-token in its data \
                  directory, or prints it with --dev. If ACLs are enabled, an ACL token is accepted too\n"

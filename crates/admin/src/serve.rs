@@ -67,7 +67,7 @@ impl Admin {
                 tokio::select! {
                     () = &mut stop => break,
                     Some(ended) = feeding.join_next() => {
-                        tracing::error!(?ended, "snapshots are made anew: making one has failed");
+                        tracing::error!(?ended, "failed to make a status snapshot; starting over");
                         feeding.spawn(feed(Arc::clone(&handler), SNAPSHOT_INTERVAL));
                     }
                     Some(_ended) = open.join_next() => {}

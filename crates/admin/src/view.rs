@@ -191,7 +191,7 @@ pub struct MethodView {
     pub calls: u64,
     /// Calls answered with an error.
     pub errors: u64,
-    /// Calls a second, over about the last minute.
+    /// Calls per second, over about the last minute.
     pub rate: f64,
     /// Median duration of recent calls; `None`: there were none.
     pub p50_ms: Option<f64>,

@@ -85,7 +85,7 @@ pub const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 
 /// Reason given when a recording has nothing but TLS.
-const TLS: &str = "what went over the port is TLS, which is not decrypted: record where the port is plain, or let another tool decrypt \
+const TLS: &str = "the recorded traffic is TLS, which is not decrypted: record where the port is plain, or let another tool decrypt \
                    it and decode the plain bytes";
 
 /// First bytes of files that are not read, each with its name and the command that converts it.

@@ -303,7 +303,7 @@ impl Driver {
             tracing::warn!(
                 pool = self.shared.label,
                 ?event,
-                "a gossip event is dropped: {EVENTS_QUEUED_MAX} wait already"
+                "a gossip event is dropped: {EVENTS_QUEUED_MAX} are queued already"
             );
         }
     }

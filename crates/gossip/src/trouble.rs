@@ -28,7 +28,7 @@ pub(crate) fn beginning(text: &str) -> &str {
 #[non_exhaustive]
 pub enum Refusal {
     /// It is in clear, and the pool has a key.
-    #[error("sends in clear, and this pool is encrypted: give it the same encrypt key")]
+    #[error("sends plaintext, and this pool is encrypted: give it the same encrypt key")]
     InClear,
     /// It is encrypted, and the pool has no key.
     #[error("sends encrypted, and this pool has no key: set encrypt here, or remove it there")]
@@ -43,7 +43,7 @@ pub enum Refusal {
     #[error("sends with a label: it belongs to another pool")]
     Labelled,
     /// It is no message of memberlist.
-    #[error("sends what is no gossip: another program may use this port")]
+    #[error("sends data that is not gossip: another program may use this port")]
     Malformed,
     /// It ends in the middle of a message.
     #[error("sends messages that are cut off")]
@@ -67,7 +67,7 @@ pub enum Refusal {
     #[error("is refused: {0}")]
     Rule(String),
     /// The pool is full.
-    #[error("is one more than the {0} members that are kept")]
+    #[error("exceeds the limit of {0} members")]
     Full(usize),
     /// Two members claim one name.
     #[error("claims the name {name}, which {known} has")]

@@ -16,7 +16,7 @@ impl Serf {
             reasons.push(probe_reason(&member, probe, now));
         }
         if member.status == Status::Failed && reasons.is_empty() {
-            reasons.push("other members say that it failed; this one has not probed it since".to_owned());
+            reasons.push("other members report that it failed; this member has not probed it since".to_owned());
         }
         for trouble in self.troubles(now) {
             if !is_own && is_about(trouble, name, member.address) {
@@ -68,7 +68,7 @@ fn probe_reason(member: &Member, probe: &FailedProbe, now: Instant) -> String {
         TcpProbe::Off => "TCP was not tried".to_owned(),
         TcpProbe::Silent => {
             format!(
-                "TCP got no answer either: the machine is down, or nobody reaches the address {address} that it advertises"
+                "TCP got no response either: the machine is down, or nobody reaches the address {address} that it advertises"
             )
         }
         TcpProbe::Failed(error) => format!("TCP to {address} failed: {error}"),

@@ -33,7 +33,7 @@ pub enum CallError {
     #[error("{0}")]
     Answered(GoStr),
     /// The stream closed before the answer. A write may or may not have taken effect.
-    #[error("the stream closed before the answer to request {0}")]
+    #[error("the stream closed before the response to request {0}")]
     Lost(RequestSeq),
     /// The stream failed.
     #[error("the stream failed: {0}")]
@@ -42,10 +42,10 @@ pub enum CallError {
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
     /// The answer cannot be decoded.
-    #[error("the answer cannot be decoded: {0}")]
+    #[error("the response cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
     /// The answer is to another request.
-    #[error("the answer is to request {got}, not {expected}")]
+    #[error("the response is to request {got}, not {expected}")]
     OutOfStep {
         /// The number in the answer.
         got: u64,
@@ -53,10 +53,10 @@ pub enum CallError {
         expected: u64,
     },
     /// The answer is larger than [`REPLY_BYTES_MAX`], or its header than [`HEADER_BYTES_MAX`].
-    #[error("the answer is larger than {0} bytes")]
+    #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
     /// An earlier call on this stream was cancelled or failed half way.
-    #[error("an earlier call on this stream did not end; open another stream")]
+    #[error("an earlier call on this stream did not finish; open another stream")]
     Broken,
 }
 

@@ -131,20 +131,20 @@ pub enum End {
     #[error("the server stops")]
     Stopped,
     /// The peer sent bytes that are no request, so that nothing could be answered.
-    #[error("the peer sent what is no request")]
+    #[error("the peer sent data that is not a request")]
     Malformed,
     /// A request was answered with an error after which its stream ends: its method does not exist, or its body cannot be
     /// decoded.
     #[error("a request was refused: no such method here, or a body that cannot be decoded")]
     Refused,
     /// A request took too long from its first byte to its last.
-    #[error("a request was not whole {limit:?} after its first byte (rpc_request_read_timeout)")]
+    #[error("a request was still incomplete {limit:?} after its first byte")]
     SlowRequest {
         /// The limit.
         limit: Duration,
     },
     /// The peer read nothing of the written bytes for too long.
-    #[error("the peer took none of what was written for {limit:?}")]
+    #[error("the peer read nothing for {limit:?}")]
     SlowReader {
         /// The limit.
         limit: Duration,

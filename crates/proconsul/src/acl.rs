@@ -35,18 +35,18 @@ pub(crate) enum Command {
     /// Manage roles: named sets of policies and identities.
     #[command(subcommand)]
     Role(Box<role::Command>),
-    /// Manage tokens, by which callers are known.
+    /// Manage ACL tokens, which identify callers.
     #[command(subcommand)]
     Token(Box<token::Command>),
-    /// Manage auth methods, which give tokens for proofs of identity.
+    /// Manage auth methods, which exchange a proof of identity for a token.
     #[command(subcommand)]
     AuthMethod(Box<auth_method::Command>),
-    /// Manage binding rules, which choose the rights of a login.
+    /// Manage binding rules, which determine the permissions of a login.
     #[command(subcommand)]
     BindingRule(Box<binding_rule::Command>),
-    /// Set one of a server's own tokens, over its admin listener.
+    /// Set one of a server's agent tokens, through its admin listener.
     SetAgentToken(Box<agent_token::Arguments>),
-    /// Show the built-in templates of policies. No server is called.
+    /// Show the built-in templated policies. No server is called.
     #[command(subcommand)]
     TemplatedPolicy(Box<templated_policy::Command>),
 }

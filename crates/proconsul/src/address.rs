@@ -54,14 +54,14 @@ pub(crate) fn read(text: &str, port: u16) -> Result<String, String> {
         return Ok(joined(text, port));
     }
     if let Some(rest) = text.strip_prefix('[') {
-        let (host, after) = rest.split_once(']').ok_or("the bracket of the IPv6 address does not end")?;
+        let (host, after) = rest.split_once(']').ok_or("the IPv6 address lacks its closing bracket")?;
         host.split('%')
             .next()
             .unwrap_or_default()
             .parse::<Ipv6Addr>()
-            .map_err(|_| format!("{host} is no IPv6 address"))?;
+            .map_err(|_| format!("{host} is not an IPv6 address"))?;
         let given = if after.is_empty() { Some("") } else { after.strip_prefix(':') };
-        let given = given.ok_or_else(|| format!("{after} is no port: write [{host}]:{port}"))?;
+        let given = given.ok_or_else(|| format!("{after} is not a port: write [{host}]:{port}"))?;
         return Ok(joined(host, number(given, port)?));
     }
     let (host, given) = text.split_once(':').unwrap_or((text, ""));
@@ -72,7 +72,7 @@ pub(crate) fn read(text: &str, port: u16) -> Result<String, String> {
         return Err(format!("there is no host in it: write HOST or HOST:{port}"));
     }
     if host.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '@' | ',')) {
-        return Err(format!("{host:?} is no host: write HOST or HOST:{port}"));
+        return Err(format!("{host:?} is not a host: write HOST or HOST:{port}"));
     }
     let host = if host.is_empty() { Ipv4Addr::LOCALHOST.to_string() } else { host.to_owned() };
     Ok(joined(&host, number(given, port)?))
@@ -82,7 +82,7 @@ pub(crate) fn read(text: &str, port: u16) -> Result<String, String> {
 pub(crate) fn hint(server: &str) -> Option<String> {
     let (host, port) = server.rsplit_once(':')?;
     let (_, what) = OTHER_PORTS.iter().find(|(other, _)| port.parse() == Ok(*other))?;
-    Some(format!("port {port} is that of {what}; RPC is on port {RPC_PORT}: {host}:{RPC_PORT}"))
+    Some(format!("port {port} is for {what}; RPC is on port {RPC_PORT}: {host}:{RPC_PORT}"))
 }
 
 fn url(scheme: &str, rest: &str, port: u16) -> String {
@@ -96,7 +96,7 @@ fn url(scheme: &str, rest: &str, port: u16) -> String {
     };
     let write = read(host, port).unwrap_or_else(|_| format!("HOST:{port}"));
     if is_http {
-        format!("this is a URL, as the HTTP API has one (port 8500); the port wanted here is {port}: write {write}")
+        format!("this is a URL, as for the HTTP API (port 8500); the port needed here is {port}: write {write}")
     } else {
         format!("this is a URL: write {write}")
     }
@@ -107,7 +107,7 @@ fn number(text: &str, usual: u16) -> Result<u16, String> {
     match text.parse::<u16>() {
         _ if text.is_empty() => Ok(usual),
         Ok(port) if port > 0 => Ok(port),
-        _ => Err(format!("{text} is no port: a port is a number from 1 to 65535, and {usual} if it is left out")),
+        _ => Err(format!("{text} is not a port: a port is a number from 1 to 65535, and {usual} if it is left out")),
     }
 }
 
@@ -150,15 +150,15 @@ mod tests {
             ("tcp://10.0.0.1:9300", "write 10.0.0.1:9300"),
             ("http://", "write HOST:8300"),
             ("", "no host"),
-            ("a:b", "b is no port"),
-            ("a:0", "0 is no port"),
-            ("a:99999", "99999 is no port"),
-            ("70000", "70000 is no port"),
-            ("[::1", "does not end"),
-            ("[a]:1", "a is no IPv6 address"),
+            ("a:b", "b is not a port"),
+            ("a:0", "0 is not a port"),
+            ("a:99999", "99999 is not a port"),
+            ("70000", "70000 is not a port"),
+            ("[::1", "lacks its closing bracket"),
+            ("[a]:1", "a is not an IPv6 address"),
             ("[::1]8300", "write [::1]:8300"),
-            ("a b", "is no host"),
-            ("a,b", "is no host"),
+            ("a b", "is not a host"),
+            ("a,b", "is not a host"),
         ] {
             let error = server(text).expect_err(text);
             assert!(error.contains(expected), "{text}: {error}");

@@ -39,7 +39,7 @@ pub(crate) struct ConnsArguments {
 
 #[derive(Debug, Subcommand)]
 enum ConnsCommand {
-    /// End a connection.
+    /// Close a connection.
     Kill(KillArguments),
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn streams(arguments: &StreamsArguments, json: bool) -> Result<()> {
         return list(json, &resets, lists::RESET_HEADER, reset_cells);
     }
     if !resets.is_empty() {
-        print::line("\nGiven up by the server, the latest first:");
+        print::line("\nReset by the server, the latest first:");
         print::table(lists::RESET_HEADER, resets.iter().map(reset_cells));
     }
     Ok(())
@@ -162,7 +162,7 @@ fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()>
     if json {
         print::value(&json!({"killed": kill.id}), true);
     } else {
-        print::line(&format!("ended connection {}", kill.id));
+        print::line(&format!("closed connection {}", kill.id));
     }
     Ok(())
 }
@@ -197,7 +197,7 @@ fn explain(error: ClientError) -> anyhow::Error {
 fn hint(error: &ClientError) -> &'static str {
     match error {
         ClientError::Connect { .. } => {
-            "; is the server running, and is this its admin listener? It says where that is when it starts: name it with \
+            "; is the server running, and is this its admin listener? The server prints the address when it starts: pass it with \
              --admin or PROCONSUL_ADMIN"
         }
         ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,

@@ -39,7 +39,7 @@ pub(crate) const COUNT_MAX: u32 = 2_000_000;
 #[derive(Debug, Args)]
 #[command(after_help = scenario::help())]
 pub(crate) struct Arguments {
-    /// Server port of a test server, ours or Consul's; 8300 if it is left out. Never use a production server: the load is
+    /// RPC address of a proconsul or Consul test server; the default port is 8300. Never use a production server: the load is
     /// high, and it writes.
     #[arg(value_name = "HOST:PORT", value_parser = crate::address::server)]
     pub(crate) server: String,
@@ -82,12 +82,12 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
         bail!("--duration is at most {DURATION_MAX:?}: this is a measurement, not a siege");
     }
     if arguments.duration.is_zero() {
-        bail!("--duration is 0s, in which nothing is called: give a longer one");
+        bail!("--duration is 0s, which leaves no time for a call: give a longer duration");
     }
     let runtime = runtime::Builder::new_multi_thread().enable_all().build().context("no runtime")?;
     runtime.block_on(async {
         if !arguments.remote && !is_here(&arguments.server).await? {
-            bail!("{} is not on this machine: --remote if it is a test server all the same", arguments.server);
+            bail!("{} is not on this machine: pass --remote if it is a test server", arguments.server);
         }
         is_there(arguments).await?;
         let mut printed = report::Report::new(json);
@@ -156,9 +156,9 @@ async fn connect(arguments: &Arguments) -> Result<Vec<Client>> {
 
 /// Tells whether all addresses of a name are loopback addresses.
 async fn is_here(server: &str) -> Result<bool> {
-    let mut addresses = lookup_host(server).await.with_context(|| format!("{server} is no address"))?.peekable();
+    let mut addresses = lookup_host(server).await.with_context(|| format!("{server} is not an address"))?.peekable();
     if addresses.peek().is_none() {
-        bail!("{server} is no address");
+        bail!("{server} is not an address");
     }
     Ok(addresses.all(|address| match address.ip() {
         IpAddr::V4(ip) => ip.is_loopback(),

@@ -27,7 +27,7 @@ impl Cli {
         match self.command {
             _ if self.version => Command::Version,
             Some(command) => command,
-            None => Self::command().error(ErrorKind::MissingSubcommand, "a command is wanted: see --help").exit(),
+            None => Self::command().error(ErrorKind::MissingSubcommand, "a command is required: see --help").exit(),
         }
     }
 }
@@ -35,14 +35,14 @@ impl Cli {
 const EXIT_CODES: &str = "Exit codes:
   0  done
   1  failed; the message says why
-  2  the command line is not understood
-  3  the server answered with an error
-  4  no answer: not reachable, closed, or too late";
+  2  the command line is invalid
+  3  the server returned an error
+  4  no response: unreachable, connection closed, or timed out";
 
 const SIGNALS: &str = "Signals:
-  SIGINT, SIGTERM  stop: hand leadership over, answer the calls in hand, close. The server stays in its cluster,
+  SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
                    unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT)
-  SIGHUP           read the configuration files again, and take their tls stanza and its certificates
+  SIGHUP           reload the tls stanza, certificates, acl.tokens and limits.request_limits
   SIGUSR1          print all metrics on the standard error; what they mean: docs/metrics.md";
 
 #[derive(Debug, Subcommand)]
@@ -65,44 +65,44 @@ pub(crate) enum Command {
     Top(crate::admin::TopArguments),
     #[command(flatten)]
     Gossip(crate::gossip::Command),
-    /// Show and change the servers of a cluster, ours or Consul's.
+    /// Manage the Raft peers and autopilot of a proconsul or Consul cluster.
     #[command(subcommand)]
     Operator(Box<crate::operator::Command>),
-    /// Manage tokens, policies, roles and logins of a cluster, ours or Consul's.
+    /// Manage the ACL tokens, policies, roles and auth methods of a proconsul or Consul cluster.
     #[command(subcommand)]
     Acl(crate::acl::Command),
     /// Write, read, list and delete config entries.
     #[command(subcommand)]
     Config(Box<crate::config_entry::Command>),
-    /// Allow, deny and check connections between services.
+    /// Manage intentions, which allow or deny connections between services.
     #[command(subcommand)]
     Intention(Box<crate::intention::Command>),
-    /// Manage the certificates of the service mesh.
+    /// Manage the certificate authority of the service mesh.
     #[command(subcommand)]
     Connect(Box<crate::connect::Command>),
-    /// Share services with other clusters, ours or Consul's.
+    /// Manage peerings, which share services with other proconsul or Consul clusters.
     #[command(subcommand)]
     Peering(Box<crate::peering::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.
     Decode(crate::decode::Arguments),
-    /// Show how a cluster, ours or Consul's, routes the traffic of a service.
+    /// Show how a proconsul or Consul cluster routes the traffic of a service.
     #[command(subcommand)]
     Explain(Box<crate::explain::Command>),
     /// Test every route of a server, or examine a cluster, and explain each failed check.
     Doctor(crate::doctor::Arguments),
-    /// Load a test server, ours or Consul's, and print latencies.
+    /// Put load on a proconsul or Consul test server, and print latencies.
     Bench(crate::bench::Arguments),
-    /// Open a plain local port in front of a server's internal gRPC.
+    /// Open a local plaintext port in front of a server's internal gRPC.
     GrpcProxy(crate::grpc_proxy::Arguments),
-    /// Save, restore and look into Consul's snapshot files.
+    /// Save, restore and inspect snapshots in Consul's format.
     #[command(subcommand)]
     Snapshot(crate::snapshot::Command),
     /// Create a CA and certificates for tests.
     #[command(subcommand)]
     Tls(crate::tls::Command),
-    /// Print a script that completes commands, flags and names of methods in a shell.
+    /// Print a shell completion script for commands, flags and method names.
     #[command(after_help = crate::completion::INSTALLATION)]
     Completion(crate::completion::Arguments),
     /// Print the version.
@@ -115,7 +115,7 @@ pub(crate) struct ServerArguments {
     /// Run a single server in development mode: in memory, on 127.0.0.1.
     #[arg(long)]
     pub(crate) dev: bool,
-    /// With --dev: start from a snapshot file of ours or Consul's.
+    /// With --dev: start from a snapshot file of proconsul or Consul.
     #[arg(long, value_name = "FILE")]
     pub(crate) restore: Option<PathBuf>,
     #[command(flatten)]

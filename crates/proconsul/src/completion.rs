@@ -19,7 +19,7 @@ Then open a new shell.";
 /// Arguments of `proconsul completion`.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The shell that is to complete.
+    /// Shell to print the script for.
     shell: SupportedShell,
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct SetConfig {
     /// JSON as get-config prints it; `-` is the standard input.
     #[arg(long, value_name = "FILE")]
     config_file: PathBuf,
-    /// Do not have the old root sign the new one. Connections fail until both of their proxies know the new root.
+    /// Do not cross-sign the new root with the old root. Connections fail until both of their proxies know the new root.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     force_without_cross_signing: Option<bool>,
     #[command(flatten)]
@@ -79,7 +79,7 @@ async fn get_config(remote: &Remote) -> Result<Output> {
 async fn set_config(SetConfig { config_file, force_without_cross_signing, remote }: &SetConfig) -> Result<Output> {
     let text = input::file_or_stdin(config_file)?;
     let mut config =
-        parse(text.as_ref()).with_context(|| format!("{} is no CA configuration", config_file.display()))?;
+        parse(text.as_ref()).with_context(|| format!("{} is not a CA configuration", config_file.display()))?;
     config.force_without_cross_signing = *force_without_cross_signing == Some(true);
     let request = CaRequest {
         datacenter: remote.datacenter(),

@@ -24,14 +24,14 @@ use self::{body::Bodies, filter::Filter};
 /// Arguments of `proconsul decode`.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Recording to decode: pcap or pcapng, packed with gzip or not; output of tcpdump, tshark, Wireshark, xxd, hexdump or od; a
+    /// Recording to decode: pcap or pcapng, optionally gzipped; output of tcpdump, tshark, Wireshark, xxd, hexdump or od; a
     /// cassette; -: standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Server port in a capture; may be given more than once.
     #[arg(long, value_name = "PORT", default_values_t = [8300], value_parser = crate::number::whole::<u16>)]
     port: Vec<u16>,
-    /// Sender of the bytes, if the input does not tell it. Default: guessed from the bytes. A > or < before a line of hex takes
+    /// Sender of the bytes, if the input does not show it. Default: guessed from the bytes. A > or < before a line of hex takes
     /// precedence.
     #[arg(long, value_name = "WHO")]
     from: Option<Sender>,
@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
     /// Detail of the bodies: none, short (one line, cut, without zeros), full. JSON has full bodies or none.
     #[arg(long, value_name = "HOW", default_value = "short")]
     bodies: Detail,
-    /// Print bodies in the form of the wire: durations as nanoseconds.
+    /// Print bodies in their wire format: durations as nanoseconds.
     #[arg(long)]
     wire_json: bool,
     /// Show tokens, keys and other secrets, which are hidden otherwise.
@@ -61,9 +61,9 @@ pub(crate) struct Arguments {
 /// Sender of bytes.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Sender {
-    /// The one that opened the connection.
+    /// The side that opened the connection.
     Client,
-    /// The one that accepted it.
+    /// The side that accepted the connection.
     Server,
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     }
     read.with_context(|| format!("failed to decode {}", arguments.file.display()))?;
     if events > 0 && shown == 0 {
-        eprintln!("Nothing in it is what --conn, --stream or --method ask for; without them {events} lines are shown.");
+        eprintln!("Nothing in it matches --conn, --stream or --method; without them {events} lines are shown.");
     }
     if encrypted {
         eprintln!(

@@ -51,14 +51,14 @@ const ADDRESSES_MAX: usize = 8;
 #[command(after_help = "Exit codes:
   0  all is as it should be
   1  there are problems; the table and the lines below it say which, and what to change
-  2  the command line is not understood
+  2  the command line is invalid
   4  the server is not reachable, or does not answer
 
 What each line means: docs/rpc/doctor.md")]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     subject: Option<Subject>,
-    /// Server port to test, ours or Consul's; 8300 if it is left out.
+    /// RPC address of the proconsul or Consul server to test; the default port is 8300.
     #[arg(value_name = "HOST:PORT", required = true, value_parser = crate::address::server)]
     pub(crate) server: Option<String>,
     /// CA certificates to verify the server's certificate with (PEM).
@@ -89,10 +89,10 @@ pub(crate) struct Arguments {
     /// precedence.
     #[arg(long, value_name = "FILE")]
     pub(crate) config_file: Option<PathBuf>,
-    /// gRPC port in clear [default: port 8502 of the same host].
+    /// Plaintext gRPC port [default: port 8502 of the same host].
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| read(text, GRPC_PORT))]
     pub(crate) grpc: Option<String>,
-    /// gRPC port in TLS [default: port 8503 of the same host].
+    /// gRPC TLS port [default: port 8503 of the same host].
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| read(text, GRPC_TLS_PORT))]
     pub(crate) grpc_tls: Option<String>,
     /// Skip the gRPC ports.
@@ -104,10 +104,10 @@ pub(crate) struct Arguments {
     /// Port of WAN gossip on the same host; 0: skip it [default: 8302].
     #[arg(long, value_name = "PORT")]
     pub(crate) serf_wan_port: Option<u16>,
-    /// Key that encrypts gossip, as `proconsul keygen` prints it. Default: PROCONSUL_GOSSIP_KEY.
+    /// Gossip encryption key, as `proconsul keygen` prints it. Default: PROCONSUL_GOSSIP_KEY.
     #[arg(long, value_name = "KEY")]
     pub(crate) gossip_key: Option<Secret>,
-    /// Time limit for each step: connect, handshake, answer.
+    /// Time limit for each step: connect, handshake, response.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = crate::config::parse_duration)]
     pub(crate) timeout: Duration,
 }
@@ -115,7 +115,7 @@ pub(crate) struct Arguments {
 /// Subjects other than a server's ports.
 #[derive(Debug, Subcommand)]
 enum Subject {
-    /// Examine a cluster: votes, health, lag, and the leader's duties in use that proconsul lacks.
+    /// Examine a cluster: votes, health, lag, and leader tasks in use that proconsul lacks.
     Cluster(Box<cluster::Arguments>),
 }
 
@@ -134,10 +134,10 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let server = match (&arguments.subject, &arguments.server) {
         (Some(Subject::Cluster(arguments)), None) => return cluster::run(arguments, json),
         (None, Some(server)) => server.clone(),
-        _ => bail!("say `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`"),
+        _ => bail!("use `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`"),
     };
     if arguments.timeout.is_zero() {
-        bail!("--timeout is 0s, in which nothing answers: give a longer one");
+        bail!("--timeout is 0s, which leaves no time for a response: give a longer timeout");
     }
     let config = arguments.config_file.as_deref().map(load).transpose()?;
     let (files, expected) = settings(arguments, config.as_ref().map(|config| &config.server));
@@ -160,7 +160,7 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 
 fn load(file: &Path) -> Result<Loaded> {
     crate::config::load(&[file.to_owned()], Config::dev())
-        .with_context(|| format!("{} is of no use (--config-file)", file.display()))
+        .with_context(|| format!("{} cannot be used (--config-file)", file.display()))
 }
 
 /// Merges the flags with the configuration file; flags win.

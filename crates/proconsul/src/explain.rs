@@ -25,7 +25,7 @@ pub(crate) enum Command {
 pub(crate) struct ChainArguments {
     /// Service that is called.
     service: String,
-    /// Compile the chain for callers in this datacenter [default: the one that answers].
+    /// Compile the chain for callers in this datacenter [default: the datacenter that serves the request].
     #[arg(long, value_name = "NAME")]
     compile_dc: Option<String>,
     /// Compile the chain for an upstream that sets this protocol itself.
@@ -49,7 +49,7 @@ async fn chain(ChainArguments { service, compile_dc, protocol, remote }: &ChainA
         query_options: remote.query().query_options,
         ..DiscoveryChainRequest::default()
     };
-    let chain = remote.call::<Get>(&request).await?.chain.context("the server's answer has no chain")?;
+    let chain = remote.call::<Get>(&request).await?.chain.context("the server's response has no chain")?;
     let tree = steps::tree(&chain, &entries(remote).await?);
     Ok(Output { text: tree.drawing(), json: tree.json() })
 }

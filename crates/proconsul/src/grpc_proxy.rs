@@ -48,20 +48,21 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(
     after_help = "The address to use is printed alone on the standard output; all else goes to the standard error.
-SIGINT or SIGTERM: takes no more connections, lets those that are busy end, and stops after 5s at the latest."
+SIGINT or SIGTERM: accepts no more connections, lets busy connections finish, and stops after 5s at the latest."
 )]
 pub(crate) struct Arguments {
-    /// Server ports that receive the connections, 8300 if it is left out. The next one is tried if one does not answer.
+    /// RPC addresses of the servers to forward connections to; the default port is 8300. The next one is tried if one does not
+    /// answer.
     #[arg(value_name = "HOST:PORT", required = true, value_parser = crate::address::server)]
     pub(crate) servers: Vec<String>,
-    /// Address to listen on; port 0: the operating system chooses. Every client that can connect there has the rights of the
-    /// certificate.
+    /// Address to listen on; port 0: the operating system chooses. Every client that can connect there has the permissions of
+    /// the client certificate.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0")]
     pub(crate) listen: SocketAddr,
-    /// Dial in TLS after type byte 3.
+    /// Connect with TLS after type byte 3.
     #[arg(long, conflicts_with = "alpn")]
     pub(crate) tls: bool,
-    /// Dial in TLS by the ALPN name consul/rpc-grpc, which needs a client certificate.
+    /// Connect with TLS by the ALPN name consul/rpc-grpc, which needs a client certificate.
     #[arg(long)]
     pub(crate) alpn: bool,
     /// CA certificates to verify the servers' certificates with (PEM).
@@ -103,7 +104,7 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 fn via(arguments: &Arguments) -> Result<Via> {
     if !arguments.tls && !arguments.alpn {
         if arguments.ca_file.is_some() || arguments.ca_path.is_some() || arguments.client_cert.is_some() {
-            bail!("certificates are of use in TLS only: say --tls (type byte 3) or --alpn");
+            bail!("certificates apply only to TLS: pass --tls (type byte 3) or --alpn");
         }
         return Ok(Via::Plain);
     }
@@ -171,9 +172,9 @@ async fn serve(arguments: &Arguments, targets: Targets, json: bool) -> Result<()
 
 /// Prints the address alone on the standard output, and an explanation on the standard error.
 fn announce(address: SocketAddr, targets: &Targets, json: bool) -> Result<()> {
-    eprintln!("passing connections on to {targets}; stop with Ctrl-C. Use this address:");
+    eprintln!("forwarding connections to {targets}; stop with Ctrl-C. Use this address:");
     if !address.ip().is_loopback() {
-        eprintln!("Warning: {address} is open to other machines, which need no certificate to pass here");
+        eprintln!("Warning: {address} is open to other machines, which need no certificate to connect through it");
     }
     let mut out = std::io::stdout().lock();
     if json {
@@ -226,7 +227,7 @@ async fn pass_on(client: TcpStream, from: SocketAddr, proxy: &Proxy) -> Result<(
         _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
     };
     for failure in &server.failures {
-        proxy.report(from, &format!("passed over a server: {failure}"));
+        proxy.report(from, &format!("skipped a server: {failure}"));
     }
     relay(client, server, stopping).await
 }
@@ -234,7 +235,7 @@ async fn pass_on(client: TcpStream, from: SocketAddr, proxy: &Proxy) -> Result<(
 impl Proxy {
     fn report(&self, from: SocketAddr, error: &str) {
         if let Some(repeated) = self.recent.pass(error.to_owned(), Instant::now()) {
-            let again = if repeated > 0 { format!(" (and {repeated} more of late)") } else { String::new() };
+            let again = if repeated > 0 { format!(" (and {repeated} more recently)") } else { String::new() };
             eprintln!("connection from {from}: {error}{again}");
         }
     }

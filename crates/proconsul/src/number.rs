@@ -13,8 +13,8 @@ use std::{
 pub(crate) fn whole<T: FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
     text.trim().parse().map_err(|error: ParseIntError| {
         let why = match error.kind() {
-            IntErrorKind::PosOverflow => "it is too great",
-            _ => "a whole number is wanted, 0 or more",
+            IntErrorKind::PosOverflow => "it is too large",
+            _ => "expected a whole number, 0 or more",
         };
         why.to_owned()
     })
@@ -48,7 +48,7 @@ mod tests {
         {
             assert!(whole::<u16>(text).is_err_and(|error| error.contains(why)), "{text}");
         }
-        assert!(whole::<u16>("65536").is_err_and(|error| error.contains("too great")));
+        assert!(whole::<u16>("65536").is_err_and(|error| error.contains("too large")));
         assert_eq!(within("8", 1..=7_u32), Err("from 1 to 7 is possible".to_owned()));
     }
 }

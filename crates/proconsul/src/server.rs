@@ -140,7 +140,7 @@ async fn serve(
             Some(()) = unused.recv() => tracing::info!("SIGUSR2: ignored"),
             failure = server.failed() => {
                 server.stop(GRACE).await;
-                bail!("the server cannot go on: {failure}");
+                bail!("the server cannot continue: {failure}");
             }
             reason = server.must_stop() => match reason {
                 StopReason::Left => break false,

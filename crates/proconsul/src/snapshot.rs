@@ -25,10 +25,10 @@ pub(crate) use stream::{NoAnswer, Refused};
 /// Subcommands of `proconsul snapshot`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Save the data of a server to a file, and verify the file.
+    /// Save a snapshot of the cluster's state to a file, and verify the file.
     #[command(after_help = SAVE_HELP)]
     Save(Box<SaveArguments>),
-    /// Replace the data of a server by that of a file.
+    /// Replace the cluster's state with a snapshot file.
     #[command(after_help = RESTORE_HELP)]
     Restore(Box<RestoreArguments>),
     /// Show the number and size of the records in a file, by type.
@@ -36,14 +36,15 @@ pub(crate) enum Command {
     Inspect(InspectArguments),
 }
 
-const SAVE_HELP: &str = "The file appears under its name once it is whole and checked. It has every secret of the cluster in it: tokens, keys of
+const SAVE_HELP: &str = "The file appears under its name once it is complete and verified. It has every secret of the cluster in it: tokens, keys of
 the CA. Nobody else may read it (mode 0600).
 
 Examples:
   proconsul snapshot save backup.snap
   proconsul snapshot save --server consul-1:8300 --dc east --stale backup.snap";
 
-const RESTORE_HELP: &str = "The file is checked before anything is sent. Where it cannot be restored, the server says why and keeps what it has.
+const RESTORE_HELP: &str =
+    "The file is checked before anything is sent. If it cannot be restored, the server reports why and keeps its state.
 
 Examples:
   proconsul snapshot restore backup.snap
@@ -58,7 +59,7 @@ Examples:
 /// Server to call, with TLS flags and token.
 #[derive(Debug, Args)]
 pub(crate) struct ServerArguments {
-    /// Server port to call, ours or Consul's; 8300 if it is left out.
+    /// RPC address of a proconsul or Consul server; the default port is 8300.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8300", value_parser = crate::address::server)]
     pub(crate) server: String,
     #[command(flatten)]
@@ -76,7 +77,7 @@ impl ServerArguments {
 /// Flags that give an ACL token.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TokenArguments {
-    /// ACL token, which for snapshots needs acl:write. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
+    /// ACL token, which for snapshots needs acl:write. Other users can see a command line, so prefer CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = crate::rpc::secret)]
     pub(crate) token: Option<Token>,
     /// File with the ACL token.
@@ -107,7 +108,7 @@ pub(crate) struct SaveArguments {
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
-    /// Allow any server to answer from its own state, however old.
+    /// Allow a stale read: any server may respond from its local state, however old.
     #[arg(long)]
     pub(crate) stale: bool,
 }
@@ -143,7 +144,7 @@ pub(crate) struct InspectArguments {
 /// Output format of `snapshot inspect` and `operator autopilot state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Tables for people.
+    /// Human-readable tables.
     Pretty,
     /// JSON, fields named as Consul names them.
     Json,
@@ -180,7 +181,7 @@ fn verify(file: &Path, what: &'static str) -> Result<Meta> {
     });
     bar.done();
     let checked = checked.map_err(failure).and_then(|meta| records.end().map(|()| meta).map_err(Into::into));
-    checked.with_context(|| format!("{} is no snapshot that could be restored", file.display()))
+    checked.with_context(|| format!("{} is not a restorable snapshot", file.display()))
 }
 
 /// Opens a file, with a progress bar that follows the reading.

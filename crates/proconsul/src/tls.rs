@@ -66,7 +66,7 @@ pub(crate) struct CaArguments {
     /// Restrict the CA to certificates for localhost, the domain and --additional-name-constraint.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true, hide_default_value = true)]
     name_constraint: bool,
-    /// Further domain that --name-constraint permits; may be given more than once.
+    /// Additional domain that --name-constraint permits; may be given more than once.
     #[arg(long, value_name = "NAME")]
     additional_name_constraint: Vec<String>,
 }
@@ -98,13 +98,13 @@ pub(crate) struct CertArguments {
     /// Domain of the cluster.
     #[arg(long, value_name = "NAME", default_value = "consul")]
     domain: String,
-    /// Node name of the server, for the further name NODE.server.DC.DOMAIN, which ALPN routes require.
+    /// Node name of the server, for the additional name NODE.server.DC.DOMAIN, which ALPN routes require.
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Further DNS name besides localhost; may be given more than once.
+    /// Additional DNS name besides localhost; may be given more than once.
     #[arg(long, value_name = "NAME")]
     additional_dnsname: Vec<String>,
-    /// Further IP address besides 127.0.0.1; may be given more than once.
+    /// Additional IP address besides 127.0.0.1; may be given more than once.
     #[arg(long, value_name = "IP")]
     additional_ipaddress: Vec<IpAddr>,
 }
@@ -179,7 +179,7 @@ fn cert(arguments: CertArguments, json: bool) -> Result<()> {
 /// Checks a name that becomes part of a file name, so that no file is written to another directory.
 fn check_file_name_part(name: &str, flag: &str) -> Result<()> {
     let fits = !name.is_empty() && name != ".." && !name.contains(['/', '\0']) && !name.starts_with('.');
-    ensure!(fits, "{flag} {name:?} cannot be a part of a file's name: write a name of DNS");
+    ensure!(fits, "{flag} {name:?} cannot be a part of a file's name: write a DNS name");
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
     /// Configuration files, or directories of them, in the order of `server`.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Language of all files, whatever their names.
+    /// Format of all files, regardless of their extensions.
     #[arg(long, value_name = "FORMAT")]
     pub(crate) config_format: Option<Format>,
     /// Print errors only.

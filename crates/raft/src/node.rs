@@ -220,5 +220,5 @@ impl Node {
 async fn offload<T: Send + 'static>(disk: &dyn Disk, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let (done, result) = oneshot::channel();
     disk.offload(Box::new(move || drop(done.send(job()))));
-    result.await.map_err(|_| io::Error::other("a job on the disk did not end"))
+    result.await.map_err(|_| io::Error::other("a disk operation did not finish"))
 }

@@ -60,7 +60,7 @@ impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Reset => "the state was replaced",
-            Self::RightsChanged => "the subscriber's rights changed",
+            Self::RightsChanged => "the subscriber's permissions changed",
             Self::TooSlow => "the subscriber was too far behind",
             Self::Stopped => "the publisher stops",
         })

@@ -45,16 +45,16 @@ pub enum SessionError {
         granted: u32,
     },
     /// The peer ended the session with an error code.
-    #[error("the peer gave up the session: {0}")]
+    #[error("the peer aborted the session: {0}")]
     GoAway(Code),
     /// A keepalive ping was not answered, and no other input came either.
-    #[error("no answer to a keepalive ping")]
+    #[error("no response to a keepalive ping")]
     KeepaliveTimeout,
     /// The peer did not acknowledge a stream in time.
     #[error("the peer did not acknowledge stream {0} in time")]
     OpenTimeout(StreamId),
     /// The connection took no bytes for the write timeout (see [`crate::Stall`]).
-    #[error("the peer took no bytes for the write timeout")]
+    #[error("the peer read no bytes within the write timeout")]
     WriteTimeout,
 }
 

@@ -53,7 +53,7 @@ async fn a_socket_of_a_living_server_is_left_to_it() {
     let first = bind(&at(&dir)).await.expect("a socket");
     let error = bind(&at(&dir)).await.expect_err("it is in use");
     assert!(matches!(error, BindError::InUse(_)) && error.is_in_use(), "{error}");
-    assert!(error.to_string().ends_with("stop it, or give this one a data_dir of its own"), "{error}");
+    assert!(error.to_string().ends_with("stop it, or give this server a separate data_dir"), "{error}");
     UnixStream::connect(at(&dir)).expect("the first still listens");
     drop(first);
     assert!(!at(&dir).exists(), "its file goes with it");

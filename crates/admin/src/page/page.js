@@ -97,7 +97,7 @@
     button.type = "button";
     button.className = "danger";
     button.textContent = "End";
-    button.setAttribute("aria-label", "End connection " + conn.id + " from " + conn.peer);
+    button.setAttribute("aria-label", "Kill connection " + conn.id + " from " + conn.peer);
     button.addEventListener("click", () => ask(conn));
     row.appendChild(document.createElement("td")).appendChild(button);
   };
@@ -307,7 +307,7 @@
       if (answer.ok || answer.status === 404) $("kill").close(); // 404: it has ended by itself
       else write($("kill-error"), await answer.text());
     } catch (error) {
-      write($("kill-error"), "The server was not reached, or what was pasted is no token.");
+      write($("kill-error"), "The server was not reached, or the pasted text is not a token.");
     } finally {
       $("kill-do").disabled = false;
     }

@@ -46,7 +46,7 @@ pub(super) fn read(source: impl Read, each: &mut dyn FnMut(Item)) -> Result<Empt
             continue;
         }
         if let Err(why) = line(&text, &mut decoder, &mut ended) {
-            each(Item::Note(format!("line {number} is passed over: {why}")));
+            each(Item::Note(format!("line {number} is skipped: {why}")));
         }
         drain(&mut decoder, each);
     }

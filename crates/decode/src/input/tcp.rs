@@ -155,7 +155,7 @@ impl Tcp {
             connection.flush(decoder);
         }
         if self.too_many {
-            note(format!("more than {CONNECTIONS_MAX} connections at once: newer ones are passed over"));
+            note(format!("more than {CONNECTIONS_MAX} connections at once: newer connections are skipped"));
         }
         if self.seen.cut > 0 {
             note(format!("cut when they were recorded: {}; {WHOLE}", packets(self.seen.cut)));

@@ -23,7 +23,7 @@ fn read(text: &str, default_port: u16) -> Result<Written<'_>, String> {
     // More than one colon outside of brackets is an IPv6 address without a port.
     let (host, port) = match address.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
-            (host, port.parse().map_err(|_| format!("{port:?} is no port"))?)
+            (host, port.parse().map_err(|_| format!("{port:?} is not a port"))?)
         }
         _ => (address, default_port),
     };

@@ -102,7 +102,7 @@ impl<D: Delegate> Memberlist<D> {
             unpack(message, &self.config.keyring, self.config.verify_incoming).map_err(|error| error.to_string())?;
         let ack = message.split_first().filter(|(kind, _)| **kind == Kind::Ack as u8);
         let ack = ack.and_then(|(_, body)| decode::<Ack<'_>>(body).ok());
-        ack.filter(|ack| ack.seq_no == number).map(drop).ok_or_else(|| "it gave no answer to the probe".to_owned())
+        ack.filter(|ack| ack.seq_no == number).map(drop).ok_or_else(|| "it gave no response to the probe".to_owned())
     }
 
     fn merge_answer(

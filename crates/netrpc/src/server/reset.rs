@@ -43,7 +43,7 @@ impl ResetCause {
 impl fmt::Display for ResetCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unread => "answer not read while its session was full",
+            Self::Unread => "response not read while its session was full",
             Self::Unfinished => "request not finished while its session was full",
         })
     }
@@ -63,7 +63,7 @@ impl ResetObserver {
             bytes = reset.bytes,
             idle = ?reset.idle,
             cause = reset.cause.label(),
-            "gave up a stream"
+            "reset a stream"
         );
         if let Some(observe) = &self.0 {
             observe(connection, &reset);

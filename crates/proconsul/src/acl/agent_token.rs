@@ -27,7 +27,9 @@ pub(super) async fn run(Arguments { kind, secret, access }: &Arguments) -> Resul
     let request = AgentTokenRequest { kind: key.to_owned(), secret: secret.reveal().to_string() };
     let answer = access.set_agent_token(&request).await?;
     if !answer.persisted {
-        eprintln!("The token holds until a restart or SIGHUP: acl.enable_token_persistence keeps it in data_dir.");
+        eprintln!(
+            "The token lasts until a restart or SIGHUP: set acl.enable_token_persistence to persist it in data_dir."
+        );
     }
     Ok(Output { text: format!("ACL token {kind:?} set successfully"), json: serde_json::to_value(answer)? })
 }

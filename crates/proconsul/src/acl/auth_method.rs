@@ -26,7 +26,7 @@ use crate::{config::parse_duration, input::inline_or_file, operator::Output, pri
 pub(crate) enum Command {
     /// Create an auth method.
     Create {
-        /// Kind of proofs: jwt, kubernetes or aws-iam.
+        /// Type of the auth method: jwt, kubernetes or aws-iam.
         #[arg(long = "type", value_name = "TYPE")]
         kind: GoStr,
         #[command(flatten)]
@@ -36,9 +36,9 @@ pub(crate) enum Command {
     },
     /// Print an auth method with its configuration.
     Read(One),
-    /// Change an auth method; fields without a flag stay.
+    /// Change an auth method; fields without a flag are unchanged.
     Update {
-        /// Empty the fields that have no flag.
+        /// Clear the fields that are not given by a flag.
         #[arg(long, switch())]
         no_merge: bool,
         #[command(flatten)]
@@ -65,16 +65,16 @@ pub(crate) struct One {
 /// Fields of an auth method that can change.
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
-    /// Name in user interfaces.
+    /// Display name for user interfaces.
     #[arg(long, value_name = "TEXT")]
     display_name: Option<GoStr>,
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
-    /// Time after which the token of a login expires. Default: never.
+    /// TTL of the tokens that logins create. Default: never.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     max_token_ttl: Option<Duration>,
-    /// Reach of the tokens of logins: local (the default) or global.
+    /// Locality of the tokens that logins create: local (the default) or global.
     #[arg(long, value_name = "LOCALITY")]
     token_locality: Option<GoStr>,
     /// Whole configuration in JSON; @FILE reads a file, - the standard input.
@@ -83,10 +83,10 @@ pub(crate) struct Fields {
     /// URL of the Kubernetes API.
     #[arg(long, value_name = "URL", conflicts_with = "config")]
     kubernetes_host: Option<GoStr>,
-    /// CA certificate of that API; @FILE reads a file, - the standard input.
+    /// CA certificate of the Kubernetes API; @FILE reads a file, - the standard input.
     #[arg(long, value_name = "PEM", conflicts_with = "config", allow_hyphen_values = true)]
     kubernetes_ca_cert: Option<String>,
-    /// Token with which servers call that API.
+    /// Service account JWT with which the servers call the Kubernetes API.
     #[arg(long, value_name = "JWT", conflicts_with = "config", value_parser = crate::rpc::secret)]
     kubernetes_service_account_jwt: Option<Token>,
 }

@@ -33,9 +33,9 @@ pub(crate) enum Command {
     },
     /// Print a binding rule.
     Read(One),
-    /// Change a binding rule; fields without a flag stay.
+    /// Change a binding rule; fields without a flag are unchanged.
     Update {
-        /// Empty the fields that have no flag.
+        /// Clear the fields that are not given by a flag.
         #[arg(long, switch())]
         no_merge: bool,
         #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         one: One,
     },
-    /// Delete a binding rule. Tokens of earlier logins keep their rights.
+    /// Delete a binding rule. Tokens of earlier logins keep their permissions.
     Delete(One),
     /// List binding rules.
     List {
@@ -58,7 +58,7 @@ pub(crate) enum Command {
 /// Arguments of a subcommand that names one binding rule.
 #[derive(Debug, Args)]
 pub(crate) struct One {
-    /// Id, or enough of its first characters.
+    /// ID, or a unique ID prefix.
     #[arg(long)]
     id: GoStr,
     #[command(flatten)]
@@ -68,16 +68,16 @@ pub(crate) struct One {
 /// Fields of a binding rule that can change.
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
-    /// Filter expression that a login's attributes must pass. Default: all pass.
+    /// Filter expression that a login's attributes must match. Default: all logins match.
     #[arg(long, value_name = "EXPRESSION")]
     selector: Option<GoStr>,
-    /// Kind of grant: service (the default), node, role, policy or templated-policy.
+    /// Type of the binding: service (the default), node, role, policy or templated-policy.
     #[arg(long, value_name = "TYPE")]
     bind_type: Option<GoStr>,
-    /// Name of the grant; ${…} inserts an attribute of the login.
+    /// Name to bind to; ${…} inserts an attribute of the login.
     #[arg(long, value_name = "NAME")]
     bind_name: Option<GoStr>,
     /// Variable of a templated policy; ${…} inserts an attribute of the login.

@@ -76,7 +76,7 @@ fn rules(out: &mut TextOutput, description: &GoStr, rules: &str) {
 
 fn defaults(out: &mut TextOutput, expanded: &ExpandedTokenInfo) {
     out.line("=== Start of Authorizer Layer 2: Agent Configuration Defaults (Inherited) ===");
-    out.field("Description", "Settings of the server that answered; each agent has its own");
+    out.field("Description", "Settings of the server that responded; each agent has separate settings");
     out.field("Resolved By Agent", format!("{:?}", expanded.resolved_by_agent.to_str_lossy()));
     out.gap();
     for (label, value, meaning) in [
@@ -84,7 +84,7 @@ fn defaults(out: &mut TextOutput, expanded: &ExpandedTokenInfo) {
         (
             "Down",
             &expanded.agent_acl_down_policy,
-            "acl.down_policy decides while the primary datacenter gives no answer",
+            "acl.down_policy decides while the primary datacenter is unreachable",
         ),
     ] {
         out.under(format!("{label} Policy: {value}"), |out| out.field("Description", meaning));

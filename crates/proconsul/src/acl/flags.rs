@@ -87,7 +87,7 @@ impl Common {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct IdOrName {
-    /// Id, or enough of its first characters.
+    /// ID, or a unique ID prefix.
     #[arg(long)]
     pub(super) id: Option<GoStr>,
     /// Name. In an update by --id: the new name.

@@ -16,16 +16,16 @@ use crate::input::file_or_stdin;
 /// Policies and identities of a token or a role.
 #[derive(Debug, Args)]
 pub(super) struct Grants {
-    /// Policy by its id, or enough of its first characters. Repeatable.
+    /// Policy by its ID or a unique ID prefix. Repeatable.
     #[arg(long, value_name = "ID")]
     pub(super) policy_id: Vec<GoStr>,
     /// Policy by its name. Repeatable.
     #[arg(long, value_name = "NAME")]
     pub(super) policy_name: Vec<GoStr>,
-    /// Rights of a service, in all datacenters or in these. Repeatable.
+    /// Service identity, valid in all datacenters or in those listed. Repeatable.
     #[arg(long, value_name = "NAME[:DC,…]", value_parser = service_identity)]
     pub(super) service_identity: Vec<AclServiceIdentity>,
-    /// Rights of a node's agent. Repeatable.
+    /// Node identity, for a node's agent. Repeatable.
     #[arg(long, value_name = "NAME:DC", value_parser = node_identity)]
     pub(super) node_identity: Vec<AclNodeIdentity>,
 }
@@ -81,10 +81,10 @@ pub(super) struct ChangedTemplated {
     /// File with templated policies to add.
     #[arg(long, value_name = "FILE", group = "appended")]
     append_templated_policy_file: Option<PathBuf>,
-    /// Templated policy in place of the present ones.
+    /// Templated policy that replaces the current templated policies.
     #[arg(long, value_name = "NAME", conflicts_with = "appended")]
     replace_templated_policy: Option<GoStr>,
-    /// File with templated policies in place of the present ones.
+    /// File with templated policies that replace the current templated policies.
     #[arg(long, value_name = "FILE", conflicts_with = "appended")]
     replace_templated_policy_file: Option<PathBuf>,
     #[command(flatten)]
@@ -207,7 +207,7 @@ fn objects(value: &Value) -> Result<Vec<&Object>> {
         Value::Object(object) => Ok(vec![object]),
         Value::Blocks(objects) => Ok(objects.iter().collect()),
         Value::List(items) => Ok(items.iter().map(|item| objects(&item.value)).collect::<Result<Vec<_>>>()?.concat()),
-        _ => bail!("a value stands where a block belongs"),
+        _ => bail!("expected a block, found a value"),
     }
 }
 

@@ -34,9 +34,9 @@ pub(crate) enum Command {
     },
     /// Print a policy with its rules.
     Read(One),
-    /// Change a policy; fields without a flag stay.
+    /// Change a policy; fields without a flag are unchanged.
     Update {
-        /// Empty the fields that have no flag.
+        /// Clear the fields that are not given by a flag.
         #[arg(long, switch())]
         no_merge: bool,
         #[command(flatten)]
@@ -53,13 +53,13 @@ pub(crate) enum Command {
 /// Fields of a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     /// Rules in HCL or JSON; @FILE reads a file, - the standard input.
     #[arg(long, value_name = "TEXT")]
     rules: Option<String>,
-    /// Datacenter in which the policy holds. Repeatable. Default: all.
+    /// Datacenter in which the policy is valid. Repeatable. Default: all.
     #[arg(long, value_name = "NAME")]
     valid_datacenter: Option<Vec<GoStr>>,
 }

@@ -23,9 +23,9 @@ pub(crate) enum Command {
     Create(Create),
     /// Print a role.
     Read(One),
-    /// Change a role; policies and identities are added to those that it has.
+    /// Change a role; policies and identities are added to its current ones.
     Update(Update),
-    /// Delete a role. Tokens lose its rights.
+    /// Delete a role. Tokens lose its permissions.
     Delete(One),
     /// List all roles.
     List(Common),
@@ -49,7 +49,7 @@ pub(crate) struct Create {
 /// Arguments of `update`.
 #[derive(Debug, Args)]
 pub(crate) struct Update {
-    /// Keep only what the flags give.
+    /// Replace the role with what the flags give, instead of merging.
     #[arg(long, switch())]
     no_merge: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(crate) struct Update {
 /// Fields of a role.
 #[derive(Debug, Args)]
 struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     #[command(flatten)]

@@ -29,7 +29,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// Print the policy that a template gives.
+    /// Print the policy that a template renders.
     Preview(Preview),
 }
 

@@ -17,7 +17,7 @@ use crate::{
 /// Flags for the admin listener.
 #[derive(Debug, Args)]
 pub(crate) struct AdminListener {
-    /// Admin listener of the server: HOST:PORT of the loopback (8310 if the port is left out), or the path of its socket or data
+    /// Admin listener of the server: a loopback HOST:PORT (8310 if the port is left out), or the path of its socket or data
     /// directory. Default: PROCONSUL_ADMIN, or 127.0.0.1:8310.
     #[arg(long, value_name = "HOST:PORT|PATH", global = true)]
     admin: Option<String>,
@@ -25,7 +25,7 @@ pub(crate) struct AdminListener {
     /// CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "TOKEN", global = true, value_parser = |text: &str| Ok::<_, String>(Token::told(text)))]
     token: Option<Token>,
-    /// File with that token, such as admin-token in the server's data directory.
+    /// File with the token, such as admin-token in the server's data directory.
     #[arg(long, value_name = "FILE", global = true, conflicts_with = "token")]
     token_file: Option<PathBuf>,
 }
@@ -71,7 +71,7 @@ fn address(text: &str) -> Result<Address> {
     if host.is_none() && !text.contains("://") && (text.contains('/') || Path::new(text).exists()) {
         return Ok(Address::Unix(socket(text)));
     }
-    let why = || format!("--admin {text:?} is neither HOST:PORT nor the path of a socket that there is");
+    let why = || format!("--admin {text:?} is neither HOST:PORT nor the path of an existing socket");
     let host = read(host.unwrap_or(text), ADMIN_PORT_DEFAULT).map_err(anyhow::Error::msg).with_context(why)?;
     let mut found = host.to_socket_addrs().with_context(why)?;
     found.next().map(Address::Tcp).with_context(|| format!("--admin {text:?} has no address"))

@@ -55,7 +55,7 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
     sleep(SETTLE + SETTLE_EACH * count).await;
     if let Some(early) = queries.try_join_next() {
         let why = early?.map_or_else(|error| error.to_string(), |_| "it was answered".to_owned());
-        bail!("a query that was to wait did not: {why}");
+        bail!("a blocking query did not block: {why}");
     }
     let parked = cpu::of(arguments.pid)?;
     let mut row = Row {
@@ -95,7 +95,7 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
         _ => {
             sleep(SETTLE).await;
             if queries.try_join_next().is_some() {
-                bail!("a write that concerns nobody woke somebody");
+                bail!("an unrelated write woke a blocking query");
             }
             row.latency.saturating_record(micros(written));
             (row.calls, row.took) = (1, written);

@@ -115,8 +115,8 @@ impl Subscriptions {
         match kind {
             DATA => self.data(flags, stream, payload, arrived),
             HEADERS if flags & END_STREAM == 0 => {}
-            HEADERS | RST_STREAM => bail!("the server ended a subscription"),
-            GOAWAY => bail!("the server ended the connection"),
+            HEADERS | RST_STREAM => bail!("the server closed a subscription"),
+            GOAWAY => bail!("the server closed the connection"),
             SETTINGS if flags & ACK == 0 => self.settings(payload)?,
             PING if flags & ACK == 0 => frame(&mut self.out, PING, ACK, 0, payload),
             WINDOW_UPDATE if stream == 0 => {

@@ -146,7 +146,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "load",
-        what: "-n keys of 64 bytes are written (100,000), and what they take in memory (--pid)",
+        what: "-n keys of 64 bytes are written (100,000), and their memory (--pid)",
         kind: Kind::Keys,
         row: kvs::Apply::ROW,
         request: |n| set(&format!("load/{n:08}"), value(SMALL_BYTES, n)),
@@ -154,7 +154,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "parked",
-        what: "-n queries wait for as many keys (10,000): what they take in memory (--pid), and a write that concerns none",
+        what: "-n blocking queries on as many keys (10,000): their memory (--pid), and an unrelated write",
         kind: Kind::Parked,
         row: kvs::Get::ROW,
         request: |n| get(&format!("parked/{n:08}")),
@@ -162,7 +162,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "wake",
-        what: "-n queries wait for one key (10,000), and are woken by one write",
+        what: "-n blocking queries on one key (10,000) are woken by one write",
         kind: Kind::Wake,
         row: kvs::Get::ROW,
         request: |_| get("key"),
@@ -170,7 +170,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "subscribers",
-        what: "-n subscriptions to a service's health (1,000): what they take in memory (--pid), and changes that all receive",
+        what: "-n subscriptions to a service's health (1,000): their memory (--pid), and changes that all receive",
         kind: Kind::Subscribers,
         row: catalog::Register::ROW,
         request: check_change,
@@ -186,7 +186,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "snapshot",
-        what: "-n keys of 64 bytes are written (100,000), then the whole store is saved and what was saved restored",
+        what: "-n keys of 64 bytes are written (100,000), then a snapshot is saved and restored",
         kind: Kind::Snapshot,
         row: kvs::Apply::ROW,
         request: |n| set(&format!("load/{n:08}"), value(SMALL_BYTES, n)),

@@ -109,7 +109,7 @@ async fn first(arguments: &Arguments, via: &Via) -> Result<()> {
     let event = async { channel.subscribe(request(arguments)).await?.next().await.transpose() };
     match timeout(ARRIVAL_MAX, event).await.context("a subscription has no first event")? {
         Ok(Some(_)) => Ok(()),
-        Ok(None) => bail!("the server ended a subscription at once"),
+        Ok(None) => bail!("the server closed a subscription at once"),
         Err(status) => bail!("the server refuses a subscription: {} ({:?})", status.message(), status.code()),
     }
 }

@@ -13,7 +13,7 @@ const CONFIG_FORMAT: &str = "config-format";
 const HCL: &str = "hcl";
 
 /// Help heading of flags that are accepted only for compatibility with Consul.
-const WITHOUT_EFFECT: &str = "Consul's flags without an effect yet (each gives the warning of its key)";
+const WITHOUT_EFFECT: &str = "Consul's flags that have no effect (each logs a warning)";
 
 /// The configuration's sources.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +46,7 @@ impl Args for Configuration {
                     .long(CONFIG_FORMAT)
                     .value_name("FORMAT")
                     .value_parser(value_parser!(Format))
-                    .help("Language of all configuration files, whatever their names"),
+                    .help("Format of all configuration files, regardless of their extensions"),
             )
             .arg(
                 Arg::new(HCL)
@@ -54,7 +54,7 @@ impl Args for Configuration {
                     .value_name("TEXT")
                     .value_parser(NonEmptyStringValueParser::new())
                     .action(ArgAction::Append)
-                    .help("A piece of configuration in HCL, which wins over files and flags"),
+                    .help("A configuration fragment in HCL, which overrides files and flags"),
             );
         FLAGS.iter().map(argument).fold(command, Command::arg)
     }
@@ -71,9 +71,9 @@ fn argument(flag: &'static Flag) -> Arg {
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("true")
-            .value_parser(|text: &str| parse_bool(text).map(|_| text.to_owned()).ok_or("it is true or false")),
+            .value_parser(|text: &str| parse_bool(text).map(|_| text.to_owned()).ok_or("expected true or false")),
         Form::Int => arg.allow_negative_numbers(true).value_parser(|text: &str| {
-            text.parse::<i64>().map(|_| text.to_owned()).map_err(|_| "it is a whole number")
+            text.parse::<i64>().map(|_| text.to_owned()).map_err(|_| "expected a whole number")
         }),
         Form::Text | Form::Texts | Form::Pairs => arg,
     };

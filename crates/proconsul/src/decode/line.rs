@@ -128,10 +128,10 @@ fn describe(what: &EventKind) -> (String, Option<&Body>) {
             (format!("{bytes} bytes of messages whose beginning is not in the recording"), None)
         }
         EventKind::Trouble { why, offset } => (
-            format!("makes no sense from byte {offset} on: {}; nothing more is told of this direction", escaped(why)),
+            format!("makes no sense from byte {offset} on: {}; the rest of this direction is skipped", escaped(why)),
             None,
         ),
-        _ => ("something that this version has no words for".to_owned(), None),
+        _ => ("an event that this version cannot describe".to_owned(), None),
     }
 }
 

@@ -164,7 +164,7 @@ pub(super) fn check(
 ) -> Result<(), ChainProblem> {
     let Some((leaf, between)) = chain.split_first() else { return Ok(()) };
     let Some(facts) = Certificate::read(leaf) else {
-        return Err(ChainProblem::Other("it is no certificate".to_owned()));
+        return Err(ChainProblem::Other("it is not a certificate".to_owned()));
     };
     let pool = Pool::new(authorities.iter().map(|ca| CertificateDer::from(ca.der.clone())));
     let pool = pool.map_err(|fault| ChainProblem::Other(fault.to_string()))?;

@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     /// The servers' primary_datacenter, which changes no finding.
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
-    /// Do not look for a leader's duties and features of newer versions, for which all data is downloaded into memory.
+    /// Skip the search for unsupported leader tasks and features of newer versions, which downloads all data into memory.
     #[arg(long, conflicts_with = "primary_datacenter")]
     no_duties: bool,
 }
@@ -141,7 +141,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
                 facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));
                 facts.newer_addresses = NewerAddresses::of(&snapshot.tables);
             }
-            Err(error) => facts.unanswered.push(format!("the leader's duties are not known: {error:#}")),
+            Err(error) => facts.unanswered.push(format!("the leader tasks in use are not known: {error:#}")),
         }
     }
     let findings = diagnose::diagnose(&facts);
@@ -308,7 +308,7 @@ fn text(facts: &Facts) -> String {
     };
     format!(
         "{table}\n\nVoters: {}, quorum: {}, failure tolerance: {}\nVersions of servers: {}; of agents: {}\n\
-         Leader's duties in use that proconsul lacks: {duties}",
+         Leader tasks in use that proconsul lacks: {duties}",
         facts.voters().count(),
         facts.quorum(),
         facts.tolerance(),

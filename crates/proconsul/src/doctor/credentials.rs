@@ -109,7 +109,7 @@ fn certificates(file: &Path, unusable: &mut Vec<(String, String)>) -> Vec<Certif
     };
     let read: Vec<Certificate> = found.iter().filter_map(|der| Certificate::read(der)).collect();
     if read.len() < found.len() {
-        unusable.push((shown(file), "it holds something that calls itself a certificate and is none".to_owned()));
+        unusable.push((shown(file), "it holds a CERTIFICATE block that is not a valid certificate".to_owned()));
     }
     read
 }

@@ -17,17 +17,17 @@ const RELAY_FACTOR_MAX: u8 = 5;
 pub(crate) enum Command {
     /// List the members of the cluster.
     Members(MembersArguments),
-    /// List the servers that calls are passed on to, and what decides which one gets a call.
+    /// List the servers that RPCs are forwarded to, and the state that decides which server is chosen.
     Servers(ServersArguments),
     /// Join the server to a cluster, by addresses of its members.
     Join(JoinArguments),
     /// Make the server leave its cluster, and stop.
     Leave(AdminAccess),
-    /// Mark a failed member as one that has left. One that still runs joins again.
+    /// Force a failed member into the left state. A member that is still running rejoins.
     ForceLeave(ForceLeaveArguments),
-    /// Print a new key that encrypts gossip.
+    /// Generate a gossip encryption key.
     Keygen,
-    /// List or change the keys that encrypt gossip, on all members.
+    /// List or change the gossip encryption keys on all members.
     Keyring(KeyringArguments),
     /// Send a user event to the datacenter.
     Event(EventArguments),
@@ -72,10 +72,10 @@ pub(crate) struct ServersArguments {
 pub(crate) struct JoinArguments {
     #[command(flatten)]
     pub(super) access: AdminAccess,
-    /// Join the pool between datacenters, by addresses of servers.
+    /// Join the WAN pool, by addresses of servers.
     #[arg(long)]
     pub(super) wan: bool,
-    /// Members to contact. The port is that of gossip: 8301, with --wan 8302.
+    /// Members to contact. The default port is the gossip port: 8301, or 8302 with --wan.
     #[arg(required = true, value_name = "HOST[:PORT]")]
     pub(super) addresses: Vec<String>,
 }
@@ -94,7 +94,7 @@ pub(crate) struct ForceLeaveArguments {
     /// Remove it from the list of members, too.
     #[arg(long)]
     prune: bool,
-    /// Mark it in the pool between datacenters only.
+    /// Remove the member from the WAN pool only.
     #[arg(long)]
     wan: bool,
     /// Name of the member, as `proconsul members` shows it.
@@ -117,22 +117,22 @@ pub(crate) struct KeyringArguments {
     /// List the keys, with the number of members that have each.
     #[arg(long, group = "operation")]
     list: bool,
-    /// List the keys that encrypt, with the number of members that use each.
+    /// List the primary keys, with the number of members that use each.
     #[arg(long, group = "operation")]
     pub(super) list_primary: bool,
     /// Add a key to all members.
     #[arg(long, group = "operation", value_name = "KEY")]
     install: Option<Key>,
-    /// Encrypt with this key from now on. It must be installed.
+    /// Make this key the primary key, which encrypts. It must be installed already.
     #[arg(long = "use", group = "operation", value_name = "KEY")]
     use_key: Option<Key>,
-    /// Remove a key from all members. It must not be the one that encrypts.
+    /// Remove a key from all members. It must not be the primary key.
     #[arg(long, group = "operation", value_name = "KEY")]
     remove: Option<Key>,
-    /// Number of other members that relay each answer, too: 0 to 5.
+    /// Number of other members that also relay each response: 0 to 5.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = |text: &str| crate::number::within(text, 0..=RELAY_FACTOR_MAX))]
     relay_factor: u8,
-    /// Ask the members of this datacenter only. For lists.
+    /// Query only the members of this datacenter when listing keys.
     #[arg(long, conflicts_with_all = ["install", "use_key", "remove"])]
     local_only: bool,
 }
@@ -229,13 +229,13 @@ impl EventArguments {
 pub(crate) struct RttArguments {
     #[command(flatten)]
     pub(super) access: AdminAccess,
-    /// Use the coordinates of the pool between datacenters.
+    /// Use the coordinates of the WAN pool.
     #[arg(long)]
     wan: bool,
     /// Name of a member, as `proconsul members` shows it; with --wan NODE.DATACENTER.
     #[arg(value_name = "NODE1")]
     from: String,
-    /// Name of another member. Default: the server that is asked.
+    /// Name of another member. Default: the server that receives the request.
     #[arg(value_name = "NODE2", default_value = "", hide_default_value = true)]
     to: String,
 }

@@ -87,7 +87,7 @@ impl Failure {
 fn hint(error: &ClientError) -> &'static str {
     match error {
         ClientError::Connect { .. } => {
-            "; is the server running, and is this its admin listener? It says where that is when it starts: name it with \
+            "; is the server running, and is this its admin listener? The server prints the address when it starts: pass it with \
              --admin or PROCONSUL_ADMIN"
         }
         ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,

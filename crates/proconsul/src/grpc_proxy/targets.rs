@@ -112,9 +112,9 @@ impl Targets {
 
     fn advice(&self) -> &'static str {
         match self.via {
-            Via::Plain => "it may demand TLS: try --tls with certificates; `proconsul doctor` says more",
+            Via::Plain => "it may demand TLS: try --tls with certificates; `proconsul doctor` shows details",
             Via::TypeByte(_) | Via::Native(_) => {
-                "check --ca-file, --dc, --domain and --client-cert; `proconsul doctor` says more"
+                "check --ca-file, --dc, --domain and --client-cert; `proconsul doctor` shows details"
             }
         }
     }

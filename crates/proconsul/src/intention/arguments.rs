@@ -16,7 +16,7 @@ pub(crate) enum Command {
     Get(Named),
     /// List all intentions by precedence. Exits with 2 if there are none.
     List(Remote),
-    /// Say whether a connection is allowed. Exits with 1 if it is denied.
+    /// Check whether a connection is allowed. Exits with 1 if it is denied.
     Check(Check),
     /// List the intentions that cover a service, in the order of their evaluation.
     Match(Match),

@@ -13,10 +13,10 @@ use crate::{
 /// Subcommands of `proconsul operator`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List and change the servers that replicate the data.
+    /// List and change the Raft peers.
     #[command(subcommand)]
     Raft(Raft),
-    /// Show the servers' health, and change the rules by which they get and lose votes.
+    /// Show the servers' health, and configure how autopilot promotes and removes them.
     #[command(subcommand)]
     Autopilot(Autopilot),
 }
@@ -26,9 +26,9 @@ pub(crate) enum Command {
 pub(crate) enum Raft {
     /// List the servers, with their votes and lag.
     ListPeers(Remote),
-    /// Remove a server that is gone for good. The leader adds a living one again: stop it, or use `leave`.
+    /// Remove a server that is gone for good. The leader adds a running server again: stop it, or use `leave`.
     RemovePeer(RemovePeer),
-    /// Make another voter the leader.
+    /// Transfer leadership to another voter.
     TransferLeader(TransferLeader),
 }
 
@@ -37,9 +37,9 @@ pub(crate) enum Raft {
 pub(crate) enum Autopilot {
     /// Print autopilot's configuration.
     GetConfig(Remote),
-    /// Change autopilot's configuration; values without a flag stay.
+    /// Change autopilot's configuration; values without a flag are unchanged.
     SetConfig(SetConfig),
-    /// Print all that autopilot knows of the servers.
+    /// Print autopilot's state of all servers.
     State(State),
     /// List the servers' health. The exit code is 1 if one is unhealthy.
     Health(Remote),
@@ -84,13 +84,13 @@ pub(crate) struct SetConfig {
     /// Number of voters below which no failed server is removed.
     #[arg(long, value_name = "N", value_parser = whole::<u64>)]
     pub(super) min_quorum: Option<u64>,
-    /// Time for which a new server must be healthy to get a vote.
+    /// Time for which a new server must be healthy to become a voter.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(super) server_stabilization_time: Option<Duration>,
     /// Stored for Consul Enterprise: key of node_meta with a server's zone.
     #[arg(long, value_name = "KEY")]
     pub(super) redundancy_zone_tag: Option<String>,
-    /// Stored for Consul Enterprise: servers of a new version get votes one by one.
+    /// Stored for Consul Enterprise: servers of a new version become voters one by one.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = boolean)]
     pub(super) disable_upgrade_migration: Option<bool>,
     /// Stored for Consul Enterprise: key of node_meta with a server's version.
@@ -111,5 +111,5 @@ pub(crate) struct State {
 }
 
 pub(crate) fn boolean(text: &str) -> Result<bool, &'static str> {
-    parse_bool(text).ok_or("it is true or false")
+    parse_bool(text).ok_or("expected true or false")
 }

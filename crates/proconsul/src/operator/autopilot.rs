@@ -102,7 +102,7 @@ pub(super) async fn health(remote: &Remote, json: bool) -> Result<()> {
         }),
     };
     output.print(json);
-    ensure!(health.healthy, "not every server is healthy; `proconsul doctor cluster` says why");
+    ensure!(health.healthy, "not every server is healthy; `proconsul doctor cluster` shows why");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ impl Remote {
             let own = DcSpecificRequest { datacenter: GoStr::default(), ..self.query() };
             ensure!(
                 self.call::<Leader>(&own).await? == self.call::<Leader>(&self.query()).await?,
-                "{server} is not in datacenter {datacenter}, and {calls} are not passed on: name a server of it (--server)"
+                "{server} is not in datacenter {datacenter}, and {calls} are not forwarded: name a server of it (--server)"
             );
         }
         let options = GrpcOptions { dial_timeout: self.timeout, retries: false, ..GrpcOptions::default() };
@@ -44,6 +44,6 @@ impl Remote {
 
     /// Error of a failed call, of the type that gives its exit code.
     pub(crate) fn grpc_error(&self, method: &'static str, status: &Status) -> anyhow::Error {
-        status_error(status, self.at.server.clone(), method, "`proconsul doctor` shows what it takes".to_owned())
+        status_error(status, self.at.server.clone(), method, "`proconsul doctor` shows what it accepts".to_owned())
     }
 }

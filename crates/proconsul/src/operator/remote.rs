@@ -19,10 +19,10 @@ use crate::{config::parse_duration, rpc::Session, snapshot::ServerArguments};
 pub(crate) struct Remote {
     #[command(flatten)]
     pub(crate) at: ServerArguments,
-    /// Let the server answer reads from its own state, also after it has lost its leader.
+    /// Allow stale reads, which a server serves from its local state even without a leader.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     stale: Option<bool>,
-    /// Time limit for each answer.
+    /// Timeout for each response.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = time_limit)]
     pub(crate) timeout: Duration,
 }
@@ -64,13 +64,13 @@ impl Remote {
         let call = async { Session::connect(server, &self.at.tls, method, limit).await?.call(&request).await };
         let reply = timeout(limit, call)
             .await
-            .with_context(|| format!("{server} gave no answer to {method} in {limit:?}"))??;
-        from_slice(&reply).with_context(|| format!("the answer of {server} to {method} cannot be read"))
+            .with_context(|| format!("{server} gave no response to {method} in {limit:?}"))??;
+        from_slice(&reply).with_context(|| format!("the response of {server} to {method} cannot be read"))
     }
 }
 
 fn time_limit(text: &str) -> Result<Duration> {
     let limit = parse_duration(text)?;
-    ensure!(!limit.is_zero(), "nothing answers in no time");
+    ensure!(!limit.is_zero(), "a timeout of zero leaves no time for a response");
     Ok(limit)
 }

@@ -8,7 +8,7 @@ use crate::{operator::Remote, snapshot::Format};
 /// Subcommands of `proconsul peering`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make a token with which another cluster connects to this one.
+    /// Generate a peering token, with which another cluster connects to this cluster.
     GenerateToken {
         /// Addresses for the peer to dial in place of the servers' own, such as a load balancer's.
         #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
@@ -20,7 +20,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         peer: Named,
     },
-    /// Connect to the cluster that made a token.
+    /// Establish a peering with the cluster that generated a token.
     Establish {
         /// Output of `generate-token`; @FILE reads it from a file, - from the standard input.
         #[arg(long, value_name = "TOKEN")]
@@ -51,7 +51,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         peer: Named,
     },
-    /// End a peering. Both clusters remove what they have imported through it.
+    /// Delete a peering. Both clusters remove what they have imported through it.
     Delete(Named),
     /// Have both clusters send all their exports again.
     Resync(Named),
@@ -60,7 +60,7 @@ pub(crate) enum Command {
 /// Peering of a command, and the server to call.
 #[derive(Debug, Args)]
 pub(crate) struct Named {
-    /// Name that the other cluster has in this one.
+    /// Local name of the peer cluster.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(super) name: String,
     #[command(flatten)]
@@ -78,7 +78,7 @@ pub(crate) struct Shown {
 /// Metadata of a new peering.
 #[derive(Debug, Args)]
 pub(crate) struct Meta {
-    /// Pair to store with the peering; may be repeated.
+    /// Metadata to store with the peering; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     meta: Vec<(String, String)>,
 }

@@ -19,14 +19,14 @@ pub(crate) enum Command {
 }
 
 const LIST_HELP: &str = "Options of methods:
-  blocking    waits for news if it is given an index (call --index, --watch)
-  stale       any server may answer from what it has (call --stale)
-  consistent  the leader makes sure first that it still leads (call --consistent)
+  blocking    waits for a change if it is given an index (call --index, --watch)
+  stale       any server may respond from its local state (call --stale)
+  consistent  the leader confirms its leadership first (call --consistent)
 
 Methods of gRPC, whose names begin with a package:
   internal    offered on the server port (call --server)
   external    offered on the gRPC ports (call --grpc)
-  stream      takes or answers any number of messages";
+  stream      takes or returns any number of messages";
 
 const DESCRIBE_HELP: &str = "Examples:
   proconsul rpc describe KVS.Get
@@ -48,18 +48,18 @@ JSON: fields are named as in Consul's HTTP API, in any case; bytes are base64, d
 times RFC 3339. A field that is left out is zero. A field that the request does not have is refused.
 
 Exit codes:
-  0  answered; with --watch, and for streams: ended by SIGINT or SIGTERM, or by --count
-  1  not sent: there is no such method, the request does not fit, a file cannot be read; or the answer cannot be read
-  2  the command line is not understood
-  3  the server answered with an error, which is printed; of gRPC, with the name of its code
-  4  no answer: not reachable, closed, or too late";
+  0  success; with --watch, and for streams: stopped by SIGINT or SIGTERM, or by --count
+  1  not sent: there is no such method, the request does not fit, a file cannot be read; or the response cannot be read
+  2  the command line is invalid
+  3  the server returned an error, which is printed; for gRPC, with the name of its status code
+  4  no response: unreachable, connection closed, or timed out";
 
 /// Arguments of `proconsul rpc list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArguments {
-    /// Only methods whose name contains this, whatever its case.
+    /// Only methods whose name contains this text, ignoring case.
     pub(crate) pattern: Option<String>,
-    /// Show only methods that our server answers.
+    /// Show only methods that a proconsul server serves.
     #[arg(long)]
     pub(crate) served: bool,
 }
@@ -75,7 +75,7 @@ pub(crate) struct DescribeArguments {
     /// Print a request with every field filled in, as JSON to edit and give to `rpc call`.
     #[arg(long)]
     pub(crate) example: bool,
-    /// Print the example in the second form of JSON; see `rpc call --wire-json`.
+    /// Print the example in wire JSON; see `rpc call --wire-json`.
     #[arg(long, requires = "example")]
     pub(crate) wire_json: bool,
 }
@@ -88,10 +88,10 @@ pub(crate) struct CallArguments {
     /// Request as JSON; @FILE reads it from a file, - from standard input.
     #[arg(short, long, value_name = "JSON", default_value = "{}")]
     pub(crate) data: String,
-    /// Server port to call, ours or Consul's; 8300 if it is left out.
+    /// RPC address of a proconsul or Consul server; the default port is 8300.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8300", value_parser = crate::address::server)]
     pub(crate) server: String,
-    /// gRPC: port to call instead; 8502, or with --tls 8503, if it is left out.
+    /// gRPC: address to call instead of --server; the default port is 8502, or 8503 with --tls.
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::address::grpc, conflicts_with_all = ["server", "alpn", "insecure_rpc"])]
     pub(crate) grpc: Option<String>,
     /// gRPC: take the method's description from the server instead of from this program.
@@ -100,42 +100,42 @@ pub(crate) struct CallArguments {
     /// gRPC: metadata of the call; may be given more than once. Values of names that end in -bin are base64.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) metadata: Vec<String>,
-    /// gRPC: number of messages after which a stream is ended.
+    /// gRPC: number of messages after which a stream is cancelled.
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]
     pub(crate) count: Option<u64>,
     #[command(flatten)]
     pub(crate) tls: super::TlsArguments,
-    /// ACL token of the call. Other users can see a command line: better set CONSUL_HTTP_TOKEN.
+    /// ACL token of the call. Other users can see a command line, so prefer CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     pub(crate) token: Option<Token>,
-    /// Allow any server to answer from its own state, however old.
+    /// Allow a stale read: any server may respond from its local state, however old.
     #[arg(long, conflicts_with = "consistent")]
     pub(crate) stale: bool,
-    /// Make the leader confirm its leadership before it answers.
+    /// Make the leader confirm its leadership before it responds.
     #[arg(long)]
     pub(crate) consistent: bool,
-    /// Wait for a change after this index, which is the Index of an earlier answer.
+    /// Make a blocking query: wait for a change after this index, the Index of an earlier response.
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]
     pub(crate) index: Option<u64>,
     /// Maximum time to wait for a change, for example 30s. The server's default is 5 minutes, and its maximum 10.
     #[arg(long, value_name = "DURATION", value_parser = crate::config::parse_duration)]
     pub(crate) wait: Option<Duration>,
-    /// Repeat the call after every change, and print each answer that differs from the one before, until SIGINT.
+    /// Repeat the call after every change, and print each response that differs from the previous response, until SIGINT.
     #[arg(long)]
     pub(crate) watch: bool,
-    /// Show the state that the events of subscribe.StateChangeSubscription/Subscribe tell of, rather than the events: live on a
+    /// Show the state that the events of subscribe.StateChangeSubscription/Subscribe produce, rather than the events: live on a
     /// terminal, with --json a line for each change.
     #[arg(long, conflicts_with_all = ["reflect", "metadata", "grpc"])]
     pub(crate) view: bool,
-    /// Time limit for an answer; 0: none. The wait of a blocking query is added. Default: 30s, and none if gRPC answers with a
+    /// Timeout for a response; 0: none. The wait of a blocking query is added. Default: 30s, and none for a gRPC response
     /// stream.
     #[arg(long, value_name = "DURATION", value_parser = crate::config::parse_duration)]
     pub(crate) timeout: Option<Duration>,
-    /// Print the answer as received: msgpack, in hex.
+    /// Print the response as received: msgpack, in hex.
     #[arg(long, conflicts_with = "wire_json")]
     pub(crate) raw: bool,
-    /// Use the second form of JSON, for tests of encodings: fields by their names on the wire, durations as nanoseconds, nil and
-    /// empty told apart.
+    /// Use wire JSON, for testing encodings: fields by their names on the wire, durations as nanoseconds, nil
+    /// distinct from empty.
     #[arg(long)]
     pub(crate) wire_json: bool,
 }
@@ -144,7 +144,7 @@ pub(crate) struct CallArguments {
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl CallArguments {
-    /// Time limit for an answer; zero means none.
+    /// Timeout for a response; zero means none.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT)
     }

@@ -75,7 +75,7 @@ impl Call<'_> {
     /// Encodes the request for the wire.
     pub(super) fn encoded(&self) -> Result<Vec<u8>> {
         body::encode(self.row.arg, &self.request, self.form)
-            .with_context(|| format!("the request is not one of {} (`proconsul rpc describe {0}`)", self.row.name))
+            .with_context(|| format!("the request is not valid for {} (`proconsul rpc describe {0}`)", self.row.name))
     }
 
     /// Index after which the query waits for changes; zero if it does not wait.
@@ -111,7 +111,7 @@ impl Call<'_> {
     /// Decodes a reply to JSON.
     fn decoded(&self, reply: &Bytes) -> Result<Value> {
         body::decode(self.row.reply, reply, self.form).with_context(|| {
-            format!("what {} answered cannot be read (--raw prints it as it came)", self.arguments.server)
+            format!("the response of {} cannot be read (--raw prints it as it came)", self.arguments.server)
         })
     }
 
@@ -131,7 +131,7 @@ fn refuse_grpc_flags(arguments: &CallArguments) -> Result<()> {
         (arguments.view, "--view"),
     ];
     match given.iter().find(|(given, _)| *given) {
-        Some((_, flag)) => bail!("{flag} is for methods of gRPC, and {} is one of net/rpc", arguments.method),
+        Some((_, flag)) => bail!("{flag} is for gRPC methods, and {} is a net/rpc method", arguments.method),
         None => Ok(()),
     }
 }

@@ -123,7 +123,7 @@ fn facts(found: &MethodInfo) -> Vec<(&'static str, String)> {
 
 fn answered_by(row: &MethodRow) -> &'static str {
     match row.answered_by {
-        AnsweredBy::AnyServer => "the server that is asked",
+        AnsweredBy::AnyServer => "the server that receives the call",
         AnsweredBy::Datacenter => "any server of the datacenter",
         AnsweredBy::Leader if row.stale => "the leader of the datacenter; any server there if it may be stale",
         AnsweredBy::Leader => "the leader of the datacenter",

@@ -117,7 +117,7 @@ async fn why(connection: &mut Option<JoinHandle<Result<(), ConnectionError>>>, e
 
 /// Error of a call without an answer.
 #[derive(Debug, thiserror::Error)]
-#[error("{server} gave no answer to {method}: {why} ({hint})")]
+#[error("{server} gave no response to {method}: {why} ({hint})")]
 pub(crate) struct NoAnswer {
     pub(super) server: String,
     pub(super) method: String,
@@ -127,12 +127,12 @@ pub(crate) struct NoAnswer {
 
 fn no_answer(Callee { server, tls, method }: Callee<'_>, why: &str) -> NoAnswer {
     let hint = match (tls.is_plain(), tls.shows_a_certificate()) {
-        (true, _) => "is it a server port (--server)? if it takes TLS only, say --tls; `proconsul doctor` shows",
+        (true, _) => "is it a server port (--server)? if it requires TLS, pass --tls; `proconsul doctor` shows",
         // A server checks the certificate after our side of the handshake is complete, and its alert may be lost when it closes.
         (_, false) => {
-            "if it demands a certificate, give --client-cert and --client-key; `proconsul doctor` shows what it takes"
+            "if it demands a certificate, give --client-cert and --client-key; `proconsul doctor` shows what it accepts"
         }
-        (_, true) => "`proconsul doctor` shows what it takes, and with which certificates",
+        (_, true) => "`proconsul doctor` shows what it accepts, and with which certificates",
     };
     let hint = address::hint(server).unwrap_or_else(|| hint.to_owned());
     NoAnswer { server: server.to_owned(), method: method.to_owned(), why: why.to_owned(), hint }

@@ -92,7 +92,7 @@ fn refuse_netrpc_flags(arguments: &CallArguments) -> Result<()> {
         (arguments.tls.dc().is_some() && arguments.tls.is_plain(), "--dc"),
     ];
     match given.iter().find(|(given, _)| *given) {
-        Some((_, flag)) => bail!("{flag} is for methods of net/rpc, and {} is one of gRPC", arguments.method),
+        Some((_, flag)) => bail!("{flag} is for net/rpc methods, and {} is a gRPC method", arguments.method),
         None => Ok(()),
     }
 }
@@ -149,12 +149,12 @@ async fn show(
     while arguments.count.is_none_or(|count| shown < count) {
         let Some(reply) = replies.message().await.map_err(|status| failed(arguments, &status))? else {
             if shown == 0 && !method.is_server_streaming() {
-                bail!("{} ended its answer without a message", server(arguments));
+                bail!("{} closed its response stream without a message", server(arguments));
             }
             return Ok(());
         };
         shown += 1;
-        let value = protobuf::json(&reply).context("the answer cannot be shown as JSON")?;
+        let value = protobuf::json(&reply).context("the response cannot be shown as JSON")?;
         if !print::try_line(&print::json(&value, one_line)) {
             return Ok(());
         }
@@ -173,7 +173,7 @@ fn parts(name: &str) -> Result<(&str, &str)> {
         Some(path) => path.rsplit_once('/'),
         None => name.rsplit_once('/').or_else(|| name.rsplit_once('.')),
     };
-    parts.with_context(|| format!("{name} is no method of gRPC: package.Service.Method, or package.Service/Method"))
+    parts.with_context(|| format!("{name} is not a gRPC method: package.Service.Method, or package.Service/Method"))
 }
 
 fn method(pool: &prost_reflect::DescriptorPool, service: &str, name: &str) -> Result<MethodDescriptor> {
@@ -231,9 +231,9 @@ fn headers(arguments: &CallArguments) -> Result<HeaderMap> {
 /// Converts the final status of a call to an error that has an exit code.
 fn failed(arguments: &CallArguments, status: &Status) -> anyhow::Error {
     let hint = match (arguments.grpc.is_some(), arguments.tls.is_plain()) {
-        (true, true) => "is it a gRPC port (--grpc)? if it takes TLS, say --tls",
-        (false, true) => "is it a server port (--server)? if it takes TLS only, say --tls; `proconsul doctor` shows",
-        (_, false) => "`proconsul doctor` shows what it takes, and with which certificates",
+        (true, true) => "is it a gRPC port (--grpc)? if it requires TLS, pass --tls",
+        (false, true) => "is it a server port (--server)? if it requires TLS, pass --tls; `proconsul doctor` shows",
+        (_, false) => "`proconsul doctor` shows what it accepts, and with which certificates",
     };
     let server = server(arguments);
     let other = if arguments.grpc.is_none() { address::hint(&server) } else { None };

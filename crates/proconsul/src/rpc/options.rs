@@ -56,10 +56,10 @@ pub(super) fn fill(request: &mut Value, row: &MethodRow, arguments: &CallArgumen
     let wait = arguments.wait.map(|wait| i64::try_from(wait.as_nanos()).context("--wait is too long")).transpose()?;
     set(WAIT, wait.map(Value::from))?;
     if arguments.watch && !INDEX.is_for(row) {
-        bail!("{} never waits for news, so there is nothing to --watch; {}", row.name, has(row));
+        bail!("{} is not a blocking query, so there is nothing to --watch; {}", row.name, has(row));
     }
     if arguments.wait.is_some() && !arguments.watch && waits_after(request) == 0 {
-        bail!("--wait is how long to wait for news after an index: give --index, or --watch");
+        bail!("--wait is how long to wait for a change after an index: give --index, or --watch");
     }
     from_environment(request, row)
 }
@@ -75,7 +75,7 @@ fn set(request: &mut Map<String, Value>, row: &MethodRow, flag: &RequestFlag, va
             true => "does not honour it".to_owned(),
             false => format!("has no {}", flag.field),
         };
-        bail!("{} is of no use for {}, which {why}; {}", flag.name, row.name, has(row));
+        bail!("{} does not apply to {}, which {why}; {}", flag.name, row.name, has(row));
     }
     request.insert(flag.field.to_owned(), value);
     Ok(())

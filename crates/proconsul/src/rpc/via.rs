@@ -14,13 +14,13 @@ use rustls::{CertificateError, pki_types::ServerName};
 /// Flags of commands that call a server.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TlsArguments {
-    /// Dial in TLS after type byte 3.
+    /// Connect with TLS after type byte 3.
     #[arg(long, conflicts_with = "alpn")]
     tls: bool,
-    /// Dial in TLS by an ALPN name, which needs a client certificate.
+    /// Connect with TLS by an ALPN name, which needs a client certificate.
     #[arg(long)]
     alpn: bool,
-    /// Dial in TLS after type byte 7, for the methods that issue a client's first certificate.
+    /// Connect with TLS after type byte 7, for the methods that issue a client's first certificate.
     #[arg(long, conflicts_with_all = ["tls", "alpn"])]
     insecure_rpc: bool,
     /// CA certificates to verify the server's certificate with (PEM).
@@ -35,7 +35,7 @@ pub(crate) struct TlsArguments {
     /// Key of the client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
-    /// Datacenter that answers the call. In TLS the server's certificate must have the name server.DC.DOMAIN, with dc1 by default;
+    /// Datacenter that serves the call. In TLS the server's certificate must have the name server.DC.DOMAIN, with dc1 by default;
     /// --tls-server-name sets another name.
     #[arg(long, visible_alias = "datacenter", value_name = "NAME")]
     dc: Option<String>,
@@ -101,7 +101,7 @@ impl TlsArguments {
         let certificates = self.ca_file.is_some() || self.ca_path.is_some() || self.client_cert.is_some();
         if self.is_plain() {
             if certificates || self.tls_server_name.is_some() || self.any_name {
-                bail!("certificates and names are of use in TLS only: say --tls (type byte 3) or --alpn");
+                bail!("certificates and names apply only to TLS: pass --tls (type byte 3) or --alpn");
             }
             return Ok(Via::Plain);
         }
@@ -138,7 +138,7 @@ impl TlsArguments {
         let mut dial = tls.outgoing(to)?.context("TLS was asked for")?;
         if let Some(name) = &self.tls_server_name {
             let parsed = ServerName::try_from(name.clone());
-            dial.name = parsed.with_context(|| format!("--tls-server-name {name:?} is no name"))?;
+            dial.name = parsed.with_context(|| format!("--tls-server-name {name:?} is not a valid name"))?;
         }
         Ok(if self.alpn { Via::Native(dial) } else { Via::TypeByte(dial) })
     }

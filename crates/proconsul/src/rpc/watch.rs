@@ -57,7 +57,7 @@ async fn watch(mut call: Call<'_>) -> Result<()> {
                 session = None;
                 watching.failed();
                 let pause = watching.pause(random.hash_one(turn));
-                eprintln!("Error: {error:#}; asking again in {:.1} s", pause.as_secs_f64());
+                eprintln!("Error: {error:#}; retrying in {:.1} s", pause.as_secs_f64());
                 sleep(pause).await;
                 continue;
             }
@@ -99,10 +99,10 @@ impl Contents {
 
     /// Metadata of a reply, and a hash of its content. A server in Go writes maps in random order, which the hash leaves out.
     fn parts(&self, reply: &[u8], hasher: &RandomState) -> Result<(QueryMeta, u64)> {
-        let unread = "the answer cannot be read (--raw prints it as it came)";
+        let unread = "the response cannot be read (--raw prints it as it came)";
         let meta: QueryMeta = proconsul_msgpack::from_slice(reply).context(unread)?;
         let Value::Object(mut fields) = body::decode(self.reply, reply, Form::Wire).context(unread)? else {
-            bail!("the answer has no fields")
+            bail!("the response has no fields")
         };
         fields.retain(|key, _| !self.facts.contains(&key.as_str()));
         Ok((meta, hasher.hash_one(fields)))

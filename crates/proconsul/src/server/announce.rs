@@ -108,7 +108,7 @@ fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
         writeln!(out, "  data          {}", cluster.config.data_dir.display())?;
         writeln!(out, "\n{} Try:\n  proconsul operator raft list-peers{at}", status(server, cluster))?;
     } else {
-        writeln!(out, "\nNothing is kept when it stops. Try:")?;
+        writeln!(out, "\nNothing is persisted when it stops. Try:")?;
     }
     writeln!(
         out,
@@ -123,13 +123,15 @@ fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
 fn status(server: &Server, cluster: &Clustered) -> String {
     let servers = server.raft().map_or(0, |raft| raft.view().configuration.servers.len());
     match (servers, cluster.config.bootstrap) {
-        (2.., _) => format!("Its data is that of a cluster of {servers} servers."),
+        (2.., _) => format!("Its data belongs to a cluster of {servers} servers."),
         _ if cluster.alone_by_default => {
             "It is a cluster of one, as neither --bootstrap-expect nor --retry-join is given.".to_owned()
         }
         (1, _) | (_, Bootstrap::Alone) => "It is a cluster of one, which others may join.".to_owned(),
         (0, Bootstrap::Expect(servers)) => format!("It waits until it knows {servers} servers, or a leader adds it."),
-        (0, Bootstrap::Join) => "It waits until a leader adds it; --bootstrap-expect would found a cluster.".to_owned(),
+        (0, Bootstrap::Join) => {
+            "It waits until a leader adds it; --bootstrap-expect would bootstrap a cluster.".to_owned()
+        }
     }
 }
 

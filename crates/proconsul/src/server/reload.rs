@@ -12,7 +12,7 @@ use crate::cli::ServerArguments;
 pub(super) async fn reload(server: &Server, arguments: &Arc<ServerArguments>) {
     match take(server, Arc::clone(arguments)).await {
         Ok(()) => tracing::info!(
-            "SIGHUP: the tls stanza, certificates, acl.tokens and limits.request_limits are read again; new handshakes and calls take them"
+            "SIGHUP: the tls stanza, certificates, acl.tokens and limits.request_limits are reloaded; new handshakes and calls use them"
         ),
         Err(error) => tracing::error!("SIGHUP: nothing is changed: {error:#}"),
     }

@@ -46,7 +46,7 @@ fn read(file: &Path, counts: &mut Counts<'_>) -> Result<Meta> {
         serde_json::from_slice(&text).with_context(|| format!("{} is not what it should be", beside.display()))?
     } else {
         let read = read_archive(opened, |piece| counts.take(piece)).map_err(failure);
-        read.with_context(|| format!("{} is no whole snapshot", file.display()))?
+        read.with_context(|| format!("{} is not a complete snapshot", file.display()))?
     };
     bar.done();
     counts.records.end()?;

@@ -37,7 +37,7 @@ pub(crate) struct Refused {
 
 /// Error of a missing or incomplete answer.
 #[derive(Debug, thiserror::Error)]
-#[error("{server} gave no answer: {why} ({})", address::hint(.server).unwrap_or_else(|| {
+#[error("{server} gave no response: {why} ({})", address::hint(.server).unwrap_or_else(|| {
     format!("is it a server port? `proconsul doctor {server}` shows what it serves")
 }))]
 pub(crate) struct NoAnswer {
@@ -121,7 +121,7 @@ impl Stream {
             if read == 0 {
                 bail!(self.no_answer("it closed the connection"));
             }
-            let strange = || self.no_answer("what it sent is no answer to a request for snapshots");
+            let strange = || self.no_answer("what it sent is not a snapshot response");
             let scanned = scanner.feed(&piece[..read]).map_err(|_| strange())?;
             let Scan::Complete { used } = scanned else {
                 bytes.extend_from_slice(&piece[..read]);

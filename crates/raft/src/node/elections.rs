@@ -82,7 +82,7 @@ impl Node {
                     }
                 }
                 Due::StepDown(term) => {
-                    tracing::warn!(term, "no quorum of the servers answers: stepping down");
+                    tracing::warn!(term, "failed to contact a quorum of the servers: stepping down");
                     self.step_down(term).await;
                 }
                 Due::HandOver(term) => {
@@ -160,7 +160,7 @@ impl Node {
                 // Shorten the round so that it is asked again soon, rather than wait a whole timeout for an
                 // unresponsive voter.
                 Ok(Some(Ok(false))) => deadline = deadline.min(Instant::now() + self.timing.timeout / 4),
-                Ok(Some(Err(error))) => tracing::debug!(%error, "no answer to a pre-vote"),
+                Ok(Some(Err(error))) => tracing::debug!(%error, "no response to a pre-vote"),
                 Ok(None) | Err(_) => return false,
             }
         }

@@ -41,7 +41,7 @@ impl Node {
         let Addressed { request, voter_id } = request;
         request.validate().map_err(invalid)?;
         if request.header().id == self.header.id {
-            return Err(invalid("the sender has this server's id: give each server a node id of its own"));
+            return Err(invalid("the sender has this server's id: give each server a unique node id"));
         }
         match request {
             Request::AppendEntries(request) => {

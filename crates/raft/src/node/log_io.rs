@@ -134,7 +134,7 @@ impl Node {
         }
         self.update(|state| {
             if state.disk_error.replace(format!("the disk is full ({error})")).is_none() {
-                tracing::error!(%directory, %error, "the disk is full: this server takes no writes until there is room");
+                tracing::error!(%directory, %error, "the disk is full: this server rejects writes until there is room");
                 state.view_changed = true;
             }
             if state.is_read_only() {

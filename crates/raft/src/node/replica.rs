@@ -41,9 +41,9 @@ impl Replica {
         if std::mem::replace(&mut self.error, error.map(io::Error::kind)) != self.error {
             let (id, address) = (&peer.id, &peer.address);
             match error {
-                None => tracing::info!(id, address, "a server takes entries again"),
+                None => tracing::info!(id, address, "a follower accepts entries again"),
                 Some(_) if peer.node.state().tenure_of(term).is_none() => {}
-                Some(error) => tracing::warn!(id, address, %error, "a server takes no entries"),
+                Some(error) => tracing::warn!(id, address, %error, "a follower does not accept entries"),
             }
         }
         result

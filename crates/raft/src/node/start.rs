@@ -262,7 +262,7 @@ impl Node {
         let mut changes = engine.server_metrics();
         while changes.changed().await.is_ok() {}
         let cause = engine.is_initialized().await.err().map(|fatal| fatal.to_string()).unwrap_or_default();
-        self.stop(Some(format!("the consensus engine has ended ({cause}); start the server again")));
+        self.stop(Some(format!("the consensus engine has stopped ({cause}); start the server again")));
     }
 
     /// Writes the log until the server stops, then ends the engine.

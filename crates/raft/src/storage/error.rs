@@ -47,7 +47,7 @@ pub enum StorageError {
     )]
     Consul(PathBuf),
     /// Another server has the directory open.
-    #[error("{0} is in use by another server. Stop that one, or give this one a data directory of its own")]
+    #[error("{0} is in use by another server. Stop that server, or give this server a separate data directory")]
     Locked(PathBuf),
 }
 

@@ -144,7 +144,7 @@ impl Tables {
     }
 }
 
-const NO_ADDRESS: &str = "a virtual address in it is none";
+const NO_ADDRESS: &str = "it contains an invalid virtual IP";
 
 impl Transaction<'_> {
     /// Returns the service's address. Assigns one if there is none yet. The caller has checked that virtual IPs are turned on.

@@ -17,7 +17,7 @@ pub struct Control {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PingError {
     /// No answer within the write timeout. The session goes on.
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     /// The session ended.
     #[error("the session is over")]

@@ -21,9 +21,9 @@ use crate::{
 pub(crate) enum Command {
     /// Create a token.
     Create(Box<Create>),
-    /// Create a token with the rights and the expiry of another.
+    /// Clone a token, with its permissions and expiration time.
     Clone {
-        /// Note for people. Default: that of the original.
+        /// Description. Default: the description of the original token.
         #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
         description: Option<GoStr>,
         #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct Bootstrap {
 /// Arguments of a subcommand that names one token.
 #[derive(Debug, Args)]
 pub(crate) struct One {
-    /// Accessor id, enough of its first characters, or `anonymous`.
+    /// Accessor ID, a unique prefix of it, or `anonymous`.
     #[arg(long, visible_alias = "id", value_name = "ID")]
     pub(super) accessor_id: GoStr,
     #[command(flatten)]
@@ -61,10 +61,10 @@ pub(crate) struct One {
 /// Arguments of `read`.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
-    /// Accessor id, enough of its first characters, or `anonymous`.
+    /// Accessor ID, a unique prefix of it, or `anonymous`.
     #[arg(long, visible_alias = "id", value_name = "ID", required_unless_present = "own")]
     pub(super) accessor_id: Option<GoStr>,
-    /// Print the token of this call. That needs no rights.
+    /// Print the caller's token. This needs no permissions.
     #[arg(long = "self", switch())]
     pub(super) own: bool,
     /// Print the rules of its policies, roles and identities too.
@@ -77,10 +77,10 @@ pub(crate) struct Read {
 /// Fields of a token that can change.
 #[derive(Debug, Args)]
 pub(super) struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(super) description: Option<GoStr>,
-    /// Role by its id, or enough of its first characters. Repeatable.
+    /// Role by its ID or a unique ID prefix. Repeatable.
     #[arg(long, value_name = "ID")]
     pub(super) role_id: Vec<GoStr>,
     /// Role by its name. Repeatable.
@@ -100,7 +100,7 @@ pub(crate) struct Create {
     /// Secret id. Default: a random one.
     #[arg(long, value_name = "UUID", value_parser = crate::rpc::secret)]
     pub(super) secret: Option<Token>,
-    /// Let the token hold in this datacenter only.
+    /// Create a local token, which is valid in this datacenter only.
     #[arg(long, switch())]
     pub(super) local: bool,
     /// Time after which the token expires, 1m at least. Default: never.
@@ -137,16 +137,16 @@ pub(crate) struct Update {
     /// Node identity to add. Repeatable.
     #[arg(long, value_name = "NAME:DC", value_parser = node_identity, conflicts_with = "node_identity")]
     pub(super) append_node_identity: Vec<AclNodeIdentity>,
-    /// Keep the present policies.
+    /// Keep the current policies.
     #[arg(long, switch())]
     pub(super) merge_policies: bool,
-    /// Keep the present roles.
+    /// Keep the current roles.
     #[arg(long, switch())]
     pub(super) merge_roles: bool,
-    /// Keep the present service identities.
+    /// Keep the current service identities.
     #[arg(long, switch())]
     pub(super) merge_service_identities: bool,
-    /// Keep the present node identities.
+    /// Keep the current node identities.
     #[arg(long, switch())]
     pub(super) merge_node_identities: bool,
     #[command(flatten)]

@@ -13,7 +13,8 @@ use super::{
 };
 
 /// Help on keys, shown in the last line if there is no message.
-const KEYS: &str = "q quit  Tab/1-5 view  s/S sort  r reverse  arrows select  k end connection  p pause  Space refresh";
+const KEYS: &str =
+    "q quit  Tab/1-5 view  s/S sort  r reverse  arrows select  k kill connection  p pause  Space refresh";
 
 /// Greatest width of a column, except the last.
 const COLUMN_CHARS_MAX: usize = 32;
@@ -78,7 +79,7 @@ fn last_line(state: &State) -> Line<'static> {
     let alarm = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
     if let Some(id) = state.to_confirm {
         let peer = state.peer_of(id).map(|peer| format!(" of {peer}")).unwrap_or_default();
-        return Line::styled(format!("End connection {id}{peer}? y/n"), alarm);
+        return Line::styled(format!("Kill connection {id}{peer}? y/n"), alarm);
     }
     if let Some(message) = &state.message {
         return Line::from(message.clone());

@@ -97,12 +97,12 @@ async fn show(mut terminal: DefaultTerminal, client: &Client, watch: &Watch, mut
                     }
                     Answer::Snapshot(Err(error)) => state.refresh_error = Some(format!("{error}; trying again")),
                     Answer::Killed(id, Ok(true)) => {
-                        state.message = Some(format!("connection {id} was ended"));
+                        state.message = Some(format!("connection {id} was closed"));
                         pending = Some(snapshot(client));
                     }
-                    Answer::Killed(id, Ok(false)) => state.message = Some(format!("connection {id} had gone already")),
+                    Answer::Killed(id, Ok(false)) => state.message = Some(format!("connection {id} was already closed")),
                     Answer::Killed(id, Err(error)) => {
-                        state.message = Some(format!("connection {id} was not ended: {:#}", crate::admin::explain(error)));
+                        state.message = Some(format!("connection {id} was not closed: {:#}", crate::admin::explain(error)));
                     }
                 }
             }

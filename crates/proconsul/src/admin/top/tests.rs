@@ -155,7 +155,7 @@ fn a_connection_is_ended_only_after_a_yes() {
     assert_eq!(press(&mut state, "k"), Action::Nothing);
     assert!(drawn(&state, 100, 9)[8].contains("select a connection first"));
     press(&mut state, "↓k");
-    assert_eq!(drawn(&state, 100, 9)[8], "End connection 2 of 10.0.0.2:4000? y/n");
+    assert_eq!(drawn(&state, 100, 9)[8], "Kill connection 2 of 10.0.0.2:4000? y/n");
     assert_eq!(press(&mut state, "n"), Action::Nothing);
     assert!(state.to_confirm.is_none());
     assert_eq!(press(&mut state, "kq"), Action::Nothing, "any other key is a no, and nothing else");

@@ -94,7 +94,7 @@ impl View {
             Self::Connections => "Connections",
             Self::Methods => "Methods",
             Self::Routes => "Routes",
-            Self::Refusals => "Ended and refused",
+            Self::Refusals => "Closed and refused",
             Self::Slow => "Slow calls",
         }
     }

@@ -25,7 +25,7 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
     findings.extend(facts.unanswered.iter().map(|error| problem(Cause::NotExamined, error, "")));
     findings.extend(facts.duties.iter().flatten().map(|duty| {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);
-        warning(Cause::DutyMissing, what, "keep voters of Consul's")
+        warning(Cause::DutyMissing, what, "keep Consul servers as voters")
     }));
     findings.sort_by_key(|finding| finding.severity);
     findings
@@ -102,8 +102,12 @@ fn of_peer(facts: &Facts, peer: &Peer) -> Option<Finding> {
             "unless it has just started, read its log and the leader's: it may reject the leader",
         ),
         (None, Some(health)) => {
-            let lag = |behind| format!("is {behind} entries behind, and heard the leader {} ago", health.last_contact);
-            let why = facts.behind(peer).map_or_else(|| "has not told the leader of its log yet".to_owned(), lag);
+            let lag = |behind| {
+                format!("is {behind} entries behind, and last heard from the leader {} ago", health.last_contact)
+            };
+            let why = facts
+                .behind(peer)
+                .map_or_else(|| "has not reported its last log index to the leader yet".to_owned(), lag);
             (why, "wait while it catches up; if it does not, check its disk and its network")
         }
     };

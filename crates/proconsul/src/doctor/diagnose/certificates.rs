@@ -145,7 +145,7 @@ fn trust(view: &View<'_>, one: &Presented) -> Vec<Finding> {
     if leaf.self_signed && !itself {
         findings.push(problem(
             Cause::ServerSelfSigned,
-            format!("the server's certificate ({}) is signed by itself", one.at),
+            format!("the server's certificate ({}) is self-signed", one.at),
             "give the server a certificate of the cluster's CA (`proconsul tls cert create -server`)",
         ));
     } else if !authorities.is_empty() && !itself {
@@ -159,18 +159,18 @@ fn trust(view: &View<'_>, one: &Presented) -> Vec<Finding> {
                 findings.push(problem(
                     Cause::ServerWrongCa,
                     format!(
-                        "the server's certificate ({}) is of another CA: issued by {}, and the given one is {}",
+                        "the server's certificate ({}) is from another CA: issued by {}, and the given one is {}",
                         one.at,
                         leaf.issuer,
                         known.join(", ")
                     ),
-                    "give the CA of this cluster, or the server a certificate of it (with what lies between in its cert_file)",
+                    "give the CA of this cluster, or give the server a certificate from that CA (with the intermediates in its cert_file)",
                 ));
             }
             Err(ChainProblem::Other(told)) => findings.push(problem(
                 Cause::ServerChain,
                 format!("the server's chain ({}) does not verify: {told}", one.at),
-                "look at the chain in the server's cert_file: the leaf first, then what lies between",
+                "look at the chain in the server's cert_file: the leaf first, then the intermediates",
             )),
         }
     }
@@ -187,7 +187,7 @@ fn names(view: &View<'_>, one: &Presented) -> Vec<Finding> {
             "the server's certificate ({}) has no names (subject alternative names): {}",
             one.at,
             match &leaf.common_name {
-                Some(name) => format!("its CN, {name}, is not looked at any more"),
+                Some(name) => format!("its CN, {name}, is ignored"),
                 None => "nobody can check whose it is".to_owned(),
             }
         );
@@ -207,7 +207,7 @@ fn names(view: &View<'_>, one: &Presented) -> Vec<Finding> {
     }
     vec![problem(
         Cause::ServerName,
-        format!("the server's certificate ({}) lacks {wanted}, which those who dial by ALPN name check", one.at),
+        format!("the server's certificate ({}) lacks {wanted}, which clients that dial by ALPN name check", one.at),
         format!("make one with {wanted} among its names (`proconsul tls cert create -server -node …`)"),
     )]
 }
@@ -220,14 +220,14 @@ fn no_name(view: &View<'_>, one: &Presented, wanted: &str, change: String) -> Fi
         return warning(
             Cause::ServerWildcard,
             format!("the server's certificate ({at}) has {wanted} only by a wildcard: {}", leaf.described()),
-            format!("{change}: whoever has a wildcard passes for a server"),
+            format!("{change}: any holder of a wildcard certificate can impersonate a server"),
         );
     }
     if let Some(wildcard) = leaf.names.iter().find(|name| name.starts_with("*.")) {
         return problem(
             Cause::ServerWildcard,
             format!(
-                "the server's certificate ({at}) has a wildcard, {wildcard}, which stands for one label and not for {wanted}"
+                "the server's certificate ({at}) has a wildcard, {wildcard}, which covers one label and does not match {wanted}"
             ),
             change,
         );
@@ -239,7 +239,7 @@ fn no_name(view: &View<'_>, one: &Presented, wanted: &str, change: String) -> Fi
             leaf.described()
         ),
         None => format!(
-            "the server's certificate ({at}) has not the name of a server: expected {wanted}, presented {}",
+            "the server's certificate ({at}) does not have the name of a server: expected {wanted}, presented {}",
             leaf.described()
         ),
     };

@@ -108,7 +108,7 @@ fn to_have_udp(view: &View<'_>, port: &GossipFacts) -> String {
 /// Describes the answer of a port that does not speak gossip.
 fn instead(heard: &Heard) -> String {
     match heard {
-        Heard::Silent => "takes connections and does not answer a ping".to_owned(),
+        Heard::Silent => "accepts connections and does not answer a ping".to_owned(),
         Heard::Other(bytes) => format!("speaks another protocol: {}", OtherProtocol::classify(bytes).words()),
         Heard::Reply(Reply::Error(told)) => format!("refuses a ping: {}", printable(told)),
         _ => "closes the connection after a ping".to_owned(),

@@ -27,7 +27,7 @@ fn plain(view: &View<'_>) -> Option<Finding> {
         Reading::OtherProtocol(OtherProtocol::Tls) | Reading::Refused => Some(problem(
             Cause::GrpcIsTls,
             "the gRPC port (--grpc) closes a plain HTTP/2 client: it speaks TLS, or no gRPC",
-            "dial it in TLS (--grpc-tls), or set ports.grpc",
+            "connect with TLS (--grpc-tls), or set ports.grpc",
         )),
         other => Some(wrong("--grpc", other)),
     }
@@ -45,7 +45,7 @@ fn tls(view: &View<'_>) -> Option<Finding> {
         return Some(problem(
             Cause::GrpcIsPlain,
             "the gRPC port for TLS (--grpc-tls) is plain: it answers a ClientHello with HTTP/2",
-            "dial it in clear (--grpc), or set ports.grpc_tls and tls.grpc",
+            "connect in plaintext (--grpc), or set ports.grpc_tls and tls.grpc",
         ));
     }
     match (without, with) {
@@ -79,7 +79,7 @@ fn wrong(flag: &str, reading: &Reading) -> Finding {
         Reading::OtherProtocol(OtherProtocol::Http1) => "speaks HTTP/1, not gRPC".to_owned(),
         Reading::OtherProtocol(_) => "speaks another protocol".to_owned(),
         Reading::RefusedWith(alert) => format!("refuses TLS: alert {}", super::tls::alert_name(*alert)),
-        Reading::Incompatible(told) => format!("does not come to TLS: {told}"),
+        Reading::Incompatible(told) => format!("fails the TLS handshake: {told}"),
         _ => "closes the connection".to_owned(),
     };
     problem(

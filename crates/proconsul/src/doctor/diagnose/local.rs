@@ -15,20 +15,20 @@ pub(super) fn findings(view: &View<'_>) -> Vec<Finding> {
         .unusable
         .iter()
         .map(|(file, why)| {
-            problem(Cause::File, format!("{file} is of no use: {why}"), "check the path and its content (PEM)")
+            problem(Cause::File, format!("{file} cannot be used: {why}"), "check the path and its content (PEM)")
         })
         .collect();
     for ca in credentials.authorities.iter().filter(|ca| ca.not_after < now) {
         findings.push(problem(
             Cause::CaExpired,
             format!("the CA {} expired on {}", ca.issuer, date(ca.not_after)),
-            "make a new CA, and certificates of it for all",
+            "create a new CA, and issue new certificates to all agents",
         ));
     }
     if credentials.key_fits == Some(false) {
         findings.push(problem(
             Cause::KeyMismatch,
-            "the client's key is not that of its certificate, so none was shown",
+            "the client's key does not match its certificate, so no certificate was presented",
             "give the --client-key that was made with --client-cert",
         ));
     }
@@ -59,8 +59,8 @@ pub(super) fn findings(view: &View<'_>) -> Vec<Finding> {
         if check(&chain, &credentials.authorities, Usage::Client, now) == Err(ChainProblem::UnknownIssuer) {
             findings.push(warning(
                 Cause::ClientWrongCa,
-                format!("the client's certificate is not of the given CA: it was issued by {}", leaf.issuer),
-                "fine if servers trust that CA, too; otherwise give a certificate of theirs",
+                format!("the client's certificate is not from the given CA: it was issued by {}", leaf.issuer),
+                "fine if servers trust that CA, too; otherwise give a certificate from the servers' CA",
             ));
         }
     }

@@ -19,7 +19,7 @@ pub(super) fn finding(view: &View<'_>) -> Option<Finding> {
     {
         return Some(problem(
             Cause::ClosesAtOnce,
-            format!("{at} closes every connection before a byte is said"),
+            format!("{at} closes every connection before a byte is sent"),
             "this client may have more than limits.rpc_max_conns_per_client connections there, or a load balancer has no \
              server behind it: look at the server's log",
         ));
@@ -36,8 +36,8 @@ pub(super) fn finding(view: &View<'_>) -> Option<Finding> {
     readings.iter().all(quiet).then(|| {
         problem(
             Cause::Silent,
-            format!("{at} takes connections and answers nothing within {timeout:?}, neither in clear nor in TLS"),
-            "the process may hang, or a firewall or proxy holds what is sent; a higher --timeout tells whether it is slow",
+            format!("{at} accepts connections and does not respond within {timeout:?}, neither in plaintext nor in TLS"),
+            "the process may hang, or a firewall or proxy holds what is sent; a higher --timeout shows whether it is slow",
         )
     })
 }
@@ -85,10 +85,10 @@ fn wrong_port(at: &str, protocol: &OtherProtocol) -> Finding {
             let shown: String = bytes.escape_ascii().to_string();
             return problem(
                 Cause::WrongPort,
-                format!("{at} is no server port: it answers \"{shown}\", which is none of its protocols"),
+                format!("{at} is not a server port: it answers \"{shown}\", which is none of its protocols"),
                 "give the server port (ports.server, 8300)",
             );
         }
     };
-    problem(Cause::WrongPort, format!("{at} is no server port: it speaks {what}"), change)
+    problem(Cause::WrongPort, format!("{at} is not a server port: it speaks {what}"), change)
 }

@@ -65,7 +65,10 @@ fn closed(view: &View<'_>) -> Option<Finding> {
     view.server().all(|(_, reading)| closed(reading)).then(|| {
         problem(
             Cause::ClosesEverything,
-            format!("{} closes whatever comes, in clear and in TLS: it may be no server port", view.facts.server),
+            format!(
+                "{} closes every connection, in plaintext and in TLS: it may not be a server port",
+                view.facts.server
+            ),
             "give the server port (ports.server, 8300), and look at the server's log",
         )
     })
@@ -124,14 +127,14 @@ impl Outliers {
             findings.push(warning(
                 Cause::RouteRefused,
                 format!("{ways}, {routes} refused, while other routes are open"),
-                "the server may be of another version, or not serve this (yet): look at its log",
+                "the server may be of another version, or not serve this route: look at its log",
             ));
         }
         if let Some((ways, routes)) = listed(&self.silent) {
             findings.push(warning(
                 Cause::RouteSilent,
-                format!("{ways}, {routes} reached, without an answer within {:?}", view.facts.timeout),
-                "the server may be overloaded, or not serve this (yet)",
+                format!("{ways}, {routes} reached, without a response within {:?}", view.facts.timeout),
+                "the server may be overloaded, or not serve this route",
             ));
         }
         for ((way, route), told) in &self.errors {
@@ -191,7 +194,7 @@ fn not_a_server(view: &View<'_>, refused: &[RouteByWay]) -> Option<Finding> {
     Some(if view.expected.as_server {
         problem(Cause::NotAServer, what, format!("make the server's certificate with {name} among its names"))
     } else {
-        note(Cause::NotAServer, what, "right for a client; a server's certificate must carry that name")
+        note(Cause::NotAServer, what, "correct for a client; a server's certificate must carry that name")
     })
 }
 

@@ -33,7 +33,7 @@ fn in_front(view: &View<'_>) -> Option<Finding> {
     if all_unknown && shaken(h2) {
         return Some(problem(
             Cause::TlsTerminated,
-            "TLS with the name h2 is the only one that is taken: this is a gRPC port for TLS, or a proxy that ends TLS",
+            "TLS with the name h2 is the only protocol accepted: this is a gRPC port for TLS, or a proxy that terminates TLS",
             "give the server port (8300); a load balancer in front of it must pass TCP through",
         ));
     }
@@ -41,7 +41,7 @@ fn in_front(view: &View<'_>) -> Option<Finding> {
         return Some(problem(
             Cause::AlpnUnknown,
             "TLS is spoken, and none of the names consul/… is known there (alert no_application_protocol)",
-            "this may be another TLS server, or a proxy that ends TLS: give the server port, or pass TCP through",
+            "this may be another TLS server, or a proxy that terminates TLS: give the server port, or pass TCP through",
         ));
     }
     let ignored = view.facts.probed.iter().any(|(probe, outcome)| {
@@ -52,7 +52,7 @@ fn in_front(view: &View<'_>) -> Option<Finding> {
         problem(
             Cause::AlpnIgnored,
             "TLS is spoken, and the name that the client offers (ALPN) is not answered",
-            "this may be a gRPC port for TLS (8503), a web server, or a proxy that ends TLS: give the server port, or pass TCP through",
+            "this may be a gRPC port for TLS (8503), a web server, or a proxy that terminates TLS: give the server port, or pass TCP through",
         )
     })
 }
@@ -67,7 +67,7 @@ fn by_type_byte(view: &View<'_>) -> Option<Finding> {
         return automatic.then(|| {
             no_tls(
                 view,
-                "the server has no certificate of its own: it presents the automatic one of Connect, and knows no CA",
+                "the server has no configured certificate: it presents Connect's automatic certificate, and knows no CA",
             )
         });
     }
@@ -84,7 +84,7 @@ fn by_type_byte(view: &View<'_>) -> Option<Finding> {
         NoTls::Silent => Some(problem(
             Cause::TlsSilent,
             format!("the TLS handshake was not answered within {:?} (type byte 3)", view.facts.timeout),
-            "the server may be overloaded, or a firewall looks into TLS; a higher --timeout tells whether it is slow",
+            "the server may be overloaded, or a firewall looks into TLS; a higher --timeout shows whether it is slow",
         )),
         NoTls::Incompatible(told) => Some(mismatch(told)),
         NoTls::Alert(alert @ (Alert::ProtocolVersion | Alert::HandshakeFailure | Alert::InsufficientSecurity))
@@ -101,7 +101,7 @@ fn by_type_byte(view: &View<'_>) -> Option<Finding> {
         }
         NoTls::Alert(alert) => Some(problem(
             Cause::TlsFailed,
-            format!("the server ends the TLS handshake with alert {}", alert_name(*alert)),
+            format!("the server aborts the TLS handshake with alert {}", alert_name(*alert)),
             "look at the server's log",
         )),
         NoTls::Closed | NoTls::NotTls(_) if plain => Some(no_tls(view, "the server speaks no TLS: byte 3 is closed")),
@@ -110,7 +110,7 @@ fn by_type_byte(view: &View<'_>) -> Option<Finding> {
         NoTls::Other(told) => Some(problem(
             Cause::TlsFailed,
             format!("the TLS handshake cannot be finished on this side: {told}"),
-            "the server refused nothing: look at its certificate, and for what lies between",
+            "the server refused nothing: look at its certificate, and for a proxy in between",
         )),
     }
 }
@@ -136,7 +136,7 @@ fn natively(view: &View<'_>) -> Vec<Finding> {
     }
     let readings: Vec<_> = readings.collect();
     if readings.iter().all(|(_, reading)| *reading == Reading::Refused) {
-        let what = "type byte 3 leads to TLS, and a ClientHello as the first bytes is closed: no route can be had by ALPN name";
+        let what = "type byte 3 leads to TLS, and a ClientHello as the first bytes is closed: no route is reachable by ALPN name";
         return vec![if view.tls_wanted() {
             problem(
                 Cause::NativeClosed,
@@ -224,12 +224,12 @@ fn client_certificate(view: &View<'_>) -> Option<Finding> {
         ),
         Alert::CertificateExpired => problem(
             Cause::ClientExpired,
-            "the server says that the client's certificate is expired",
+            "the server reports that the client's certificate is expired",
             "give the client a new certificate, and check the server's clock",
         ),
         Alert::UnsupportedCertificate => problem(
             Cause::ClientPurpose,
-            "the server says that the client's certificate is not made for a client",
+            "the server reports that the client's certificate is not made for a client",
             "give it the extended key usage clientAuth",
         ),
         alert => problem(

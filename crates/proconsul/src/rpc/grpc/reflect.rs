@@ -51,7 +51,7 @@ pub(super) async fn pool(channel: &GrpcChannel, request: Request<()>, service: &
 
 async fn ask(asked: &mpsc::Sender<ServerReflectionRequest>, what: MessageRequest) -> Result<(), Status> {
     let question = ServerReflectionRequest { host: String::new(), message_request: Some(what) };
-    asked.send(question).await.map_err(|_| Status::unavailable("the server takes no more questions"))
+    asked.send(question).await.map_err(|_| Status::unavailable("the server accepts no more reflection requests"))
 }
 
 async fn answer(answers: &mut Streaming<ServerReflectionResponse>) -> Result<Vec<FileDescriptorProto>, Status> {
@@ -64,6 +64,6 @@ async fn answer(answers: &mut Streaming<ServerReflectionResponse>) -> Result<Vec
         Some(MessageResponse::ErrorResponse(error)) => {
             Err(Status::new(error.error_code.into(), format!("reflection: {}", error.error_message)))
         }
-        _ => Err(Status::internal("reflection: no answer")),
+        _ => Err(Status::internal("reflection: no response")),
     }
 }

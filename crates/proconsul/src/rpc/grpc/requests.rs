@@ -69,8 +69,8 @@ fn lines(text: &str, input: &MessageDescriptor) -> Result<Vec<DynamicMessage>> {
 fn message(value: Value, input: &MessageDescriptor) -> Result<DynamicMessage> {
     let value = with_field_names(value, input);
     DynamicMessage::deserialize(input.clone(), &value).with_context(|| match misspelt(&value, input) {
-        Some(meant) => format!("the request is no {}: did you mean {meant}?", input.full_name()),
-        None => format!("the request is no {}", input.full_name()),
+        Some(meant) => format!("the request is not a valid {}: did you mean {meant}?", input.full_name()),
+        None => format!("the request is not a valid {}", input.full_name()),
     })
 }
 
@@ -103,13 +103,13 @@ mod tests {
         assert_eq!(said(json!({"resource": {"id": {"name": "a"}}})), None);
         assert_eq!(said(json!({"Resource": {"ID": {"Name": "a"}, "owner": {"UID": "b"}}})), None, "in any case");
         let meant = |field: &str| {
-            Some(format!("the request is no hashicorp.consul.resource.WriteRequest: did you mean {field}?"))
+            Some(format!("the request is not a valid hashicorp.consul.resource.WriteRequest: did you mean {field}?"))
         };
         assert_eq!(said(json!({"resorce": {}})), meant("resource"));
         assert_eq!(said(json!({"resource": {"id": {"nmae": "a"}}})), meant("name"));
         assert_eq!(
             said(json!({"resource": {"nothing_like_it_at_all": 1}})),
-            Some("the request is no hashicorp.consul.resource.WriteRequest".to_owned())
+            Some("the request is not a valid hashicorp.consul.resource.WriteRequest".to_owned())
         );
     }
 }

@@ -33,7 +33,7 @@ impl State {
         rows: Vec<Vec<String>>,
     ) -> Result<Self> {
         let mut answer = from_wire_of(answer)?;
-        let found = answer.get_mut(list).map(Value::take).with_context(|| format!("the answer has no {list}"))?;
+        let found = answer.get_mut(list).map(Value::take).with_context(|| format!("the response has no {list}"))?;
         // An empty list has no other form in events.
         let found = if found.is_null() { json!([]) } else { found };
         let rows: Vec<Vec<String>> =
