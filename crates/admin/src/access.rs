@@ -83,7 +83,7 @@ impl Caller {
     }
 }
 
-/// Returns the ACL token of a request: that of `X-Consul-Token`, of `Authorization: Bearer`, or of the admin token's header, so that a
+/// Returns the ACL token of a request, from `X-Consul-Token`, `Authorization: Bearer` or the admin token's header, so that a
 /// client need not know which kind of token it was given. It is empty if there is none.
 pub(crate) fn acl_token(headers: &HeaderMap) -> String {
     let value = |name: &HeaderName| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).trim().to_owned());

@@ -182,7 +182,8 @@ fn lock(path: &Path) -> Result<File, BindError> {
     }
 }
 
-/// Removes the socket of a dead server. A process that answers there without the lock is no server of ours, and keeps its socket.
+/// Removes the socket of a dead server. A process that answers there without the lock is not a proconsul server, and keeps its
+/// socket.
 fn clear(path: &Path) -> Result<(), BindError> {
     let failed = |cause| BindError::Unix { path: path.to_owned(), cause };
     let kind = match fs::symlink_metadata(path) {

@@ -136,7 +136,7 @@ impl Client {
         }
     }
 
-    /// Gets the members of the datacenter's gossip pool, or with `wan` of the one between datacenters.
+    /// Gets the members of the datacenter's gossip pool, or with `wan` of the WAN pool.
     ///
     /// # Errors
     /// It was not answered, or there is no such pool.
@@ -144,7 +144,7 @@ impl Client {
         self.get(if wan { "/v1/members/wan" } else { "/v1/members" }).await
     }
 
-    /// Gets the servers that calls are passed on to.
+    /// Gets the servers that calls are forwarded to.
     ///
     /// # Errors
     /// It was not answered, or the server passes no calls on.

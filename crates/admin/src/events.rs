@@ -80,7 +80,8 @@ impl Feed {
         Some(Subscription { next: None, latest: Some(latest), _permit: permit, has_started: false })
     }
 
-    /// Adds a subscriber that gets none of the shared snapshots, but those of the returned feed; `None`: there are too many already.
+    /// Adds a subscriber that gets its snapshots from the returned feed instead of the shared feed; `None`: there are too many
+    /// already.
     pub(crate) fn subscribe_filtered(&self) -> Option<(Subscription, FilteredFeed)> {
         let permit = Arc::clone(&self.permits).try_acquire_owned().ok()?;
         let (sender, latest) = watch::channel(Latest::Nothing);

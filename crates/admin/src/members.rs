@@ -20,7 +20,7 @@ pub const WHY_CHARS_MAX: usize = 300;
 /// Tags that a snapshot shows.
 const TAGS_SHOWN: [&str; 3] = ["build", "dc", "role"];
 
-/// Members of the datacenter, and those of other datacenters: failed ones first, then those in trouble.
+/// Members of the datacenter, and members of other datacenters: failed members first, then members in trouble.
 #[derive(Debug, Serialize)]
 pub(crate) struct Members {
     members: Vec<MemberView>,

@@ -22,7 +22,7 @@ pub trait Source: Send + Sync + 'static {
     /// Number of connections on the server port.
     fn conns_total(&self) -> u64;
 
-    /// Streams, by connection and number: those of the newest connections, `at_most` in all.
+    /// Streams, by connection and number, from the newest connections, `at_most` in all.
     fn streams(&self, at_most: usize) -> impl Future<Output = Vec<StreamView>> + Send;
 
     /// Streams that the server gave up, the latest first. The default is for a source that gives up none.
@@ -45,7 +45,7 @@ pub trait Source: Send + Sync + 'static {
     /// Ends connection `id`; `false`: there is none.
     fn kill(&self, id: u64) -> impl Future<Output = bool> + Send;
 
-    /// Members of the datacenter's gossip pool, or with `wan` of the one between datacenters, by name. The default is for a source
+    /// Members of the datacenter's gossip pool, or with `wan` of the WAN pool, by name. The default is for a source
     /// without gossip.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ pub trait Source: Send + Sync + 'static {
         async { Err(NO_GOSSIP.to_owned()) }
     }
 
-    /// Servers that calls are passed on to, by datacenter. The default is for a source that knows none.
+    /// Servers that calls are forwarded to, by datacenter. The default is for a source that knows none.
     ///
     /// # Errors
     /// The server passes no calls on.

@@ -4,7 +4,7 @@
 mod agent_token; // change of a server's own ACL tokens
 mod gossip; // members of the gossip pools, requests to them
 mod raft; // a server's place in its cluster
-mod routed; // servers that calls are passed on to
+mod routed; // servers that calls are forwarded to
 
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub struct ConnView {
     pub certificate_names: Vec<String>,
     /// Time for which it is open.
     pub age_ms: u64,
-    /// Bytes that the peer sent, those of TLS not counted.
+    /// Bytes that the peer sent, without TLS overhead.
     pub bytes_in: u64,
     /// Bytes that the peer was sent, likewise.
     pub bytes_out: u64,

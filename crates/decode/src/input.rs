@@ -1,6 +1,6 @@
 //! Recordings: detects their format, and converts them to bytes of connections.
 //!
-//! Every reader streams: it passes on items at once, and buffers as little as possible.
+//! Every reader streams: it emits items at once, and buffers as little as possible.
 
 mod capture; // pcap and pcapng
 mod cassette; // a line of JSON per chunk
@@ -127,7 +127,7 @@ impl Form {
 /// Reads a recording of any format, compressed with gzip or not, to its end, and passes its events to `each`.
 ///
 /// # Errors
-/// The recording cannot be read to its end, or has no traffic of a server port; the text gives the reason. Items passed on before
+/// The recording cannot be read to its end, or has no traffic of a server port; the text gives the reason. Items emitted before
 /// remain valid.
 pub fn read(source: impl Read + Send, options: &Options, each: &mut dyn FnMut(Item)) -> Result<(), InputError> {
     let mut found = Findings::default();

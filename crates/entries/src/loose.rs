@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::refusal::{Within, require};
 
-/// Tolerance of a decoding. Each mode takes all that the one before it takes.
+/// Tolerance of a decoding. Each mode accepts everything that the previous mode accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     /// Only numbers are converted, among each other.

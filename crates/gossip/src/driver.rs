@@ -50,7 +50,7 @@ const PACKET_BYTES: usize = 65_536;
 pub struct PoolOptions {
     /// Address for UDP and TCP; port 0: the operating system chooses.
     pub bind: SocketAddr,
-    /// Address that others reach the member at; `None`: the one it is bound to.
+    /// Address that others reach the member at; `None`: the bind address.
     pub advertise: Option<IpAddr>,
     /// Keeps the members that are there, to rejoin them at the next start; `None`: nothing is kept.
     pub snapshot: Option<PathBuf>,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerId(Instant, u64);
 
-/// Timers by their time. Those of the same time fire in the order in which they were set.
+/// Timers by their time. Timers with the same deadline fire in the order in which they were set.
 #[derive(Debug)]
 pub(crate) struct Timers<T> {
     timers: BTreeMap<TimerId, T>,

@@ -144,7 +144,7 @@ pub struct FailedProbe {
     pub at: Instant,
     /// Members that were asked to probe it.
     pub asked: usize,
-    /// Those of them that got no answer either, and said so.
+    /// The members among them that reported getting no response either.
     pub confirmed: usize,
     /// Result of the probe over TCP.
     pub tcp: TcpProbe,

@@ -108,7 +108,7 @@ pub fn write_request_header(out: &mut Vec<u8>, method: &str, seq: RequestSeq, ti
     write_passed_on_header(out, method, seq, timeout, None);
 }
 
-/// As [`write_request_header`], plus `Caller` if there is one: the address of the first caller of a call that is passed on.
+/// As [`write_request_header`], plus `Caller` if there is one: the address of the original caller of a forwarded call.
 pub fn write_passed_on_header(
     out: &mut Vec<u8>,
     method: &str,

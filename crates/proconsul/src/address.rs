@@ -89,7 +89,7 @@ fn url(scheme: &str, rest: &str, port: u16) -> String {
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let authority = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     let is_http = matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https");
-    // The port in an HTTP URL is that of the HTTP API, so it is dropped.
+    // The port in an HTTP URL belongs to the HTTP API, so it is dropped.
     let host = match authority.rsplit_once(':') {
         Some((host, _)) if is_http && !host.is_empty() => host,
         _ => authority,

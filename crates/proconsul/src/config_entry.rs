@@ -190,7 +190,7 @@ fn load(file: &Path) -> Result<ConfigEntry> {
         .map_err(|fault| anyhow!("Failed to decode config entry input: {}", fault.trim_end()))
 }
 
-/// Entry with nothing but its name. Its deletion needs no rights on the services that the stored one refers to.
+/// Entry with nothing but its name. Its deletion needs no permissions on the services that the stored entry refers to.
 fn bare(kind: &ConfigEntryKind, name: GoStr) -> Result<ConfigEntry> {
     let mut fields = vec![("Kind".into(), Value::Str(kind.into()))];
     if *kind != ConfigEntryKind::Mesh {

@@ -5,7 +5,7 @@ mod arguments; // command lines, and the requests that they stand for
 mod keyring; // keygen and keyring
 mod members; // table of members
 mod request; // requests to the admin listener, and their failures
-mod servers; // table of servers that calls are passed on to
+mod servers; // table of servers that calls are forwarded to
 
 use anyhow::Result;
 use proconsul_admin::view::{GossipAnswer, GossipRequest};

@@ -1,6 +1,6 @@
 //! `proconsul operator`: Consul's commands for Raft and autopilot, over the server port.
 //!
-//! Source: Consul 1.21.4, flags and output of `consul operator`; the JSON is that of its HTTP API below `/v1/operator`.
+//! Source: Consul 1.21.4, flags and output of `consul operator`; the JSON matches its HTTP API below `/v1/operator`.
 mod arguments; // the command line
 mod autopilot; // operator autopilot
 mod grpc; // gRPC calls to one server

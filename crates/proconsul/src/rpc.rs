@@ -1,4 +1,4 @@
-//! `proconsul rpc`: lists, describes and calls a server's methods, those of net/rpc and those of gRPC.
+//! `proconsul rpc`: lists, describes and calls a server's net/rpc and gRPC methods.
 mod arguments; // the command line
 mod body; // requests and replies between JSON and the wire
 mod call; // rpc call

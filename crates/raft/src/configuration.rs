@@ -23,7 +23,8 @@ pub struct Configuration {
 /// Change of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds the server, or gives the one with its id the address, and a vote if it is to have one. It never takes a vote away.
+    /// Adds the server, or updates the address of the server with its id, and promotes it if it is to be a voter. It never takes
+    /// a vote away.
     Add(Server),
     /// Takes the vote from the server with this id.
     Demote(String),

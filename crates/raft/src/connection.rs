@@ -13,7 +13,7 @@ use crate::{
     wire::{Decoder, encode_reply, extended::Addressed},
 };
 
-/// Longest time in which a peer neither sends the rest of a message nor takes ours.
+/// Longest time in which a peer neither sends the rest of a message nor reads what this server sends.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Room for one read, in bytes.

@@ -1,7 +1,7 @@
 //! openraft, behind hashicorp/raft's log and wire.
 //!
 //! openraft matches logs, counts votes, commits, and tracks replication. Its clock is off: heartbeats, leases, pre-votes and
-//! transfers are [`node`](crate::node)'s, because they must agree with those of Go's servers.
+//! transfers are [`node`](crate::node)'s, because they must be compatible with Go's servers.
 mod applier; // committed entries and snapshots for the state machine
 mod log_store; // the log and the vote
 mod network; // requests to other servers

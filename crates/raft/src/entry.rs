@@ -21,7 +21,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// An entry of the log. Every field is stored and passed on as its leader made it.
+/// An entry of the log. Every field is stored and replicated as its leader made it.
 #[derive(Clone, Default, PartialEq, Wire)]
 pub struct Entry {
     /// Number of the entry; the first has 1.

@@ -3,7 +3,7 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
-/// Settings of a server. Defaults are those of Consul with `raft_multiplier = 1`.
+/// Settings of a server. Defaults match Consul's with `raft_multiplier = 1`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {

@@ -148,8 +148,8 @@ impl Raft {
         self.0.detach(Arc::clone(&self.0).change(change)).await
     }
 
-    /// Hands leadership to the voter with the id `to`, or to the one with the longest log. Earlier commands end first; later ones
-    /// are refused.
+    /// Transfers leadership to the voter with the id `to`, or to the voter with the longest log. Earlier commands end first;
+    /// later ones are refused.
     ///
     /// # Errors
     /// This server does not lead, or no such voter took over within the heartbeat timeout.

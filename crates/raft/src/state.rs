@@ -201,7 +201,7 @@ impl State {
         self.view_changed = true;
     }
 
-    /// Takes the engine's new vote. True if it differs from the one on disk.
+    /// Takes the engine's new vote. True if it differs from the vote on disk.
     pub(crate) fn set_vote(&mut self, vote: Vote, decided: bool) -> bool {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;

@@ -139,7 +139,7 @@ entries! {
     FederationState(federation::FederationStateRequest),
     /// Changes metadata that servers keep about themselves. It also stands for the census and the feature gates of newer Consul.
     SystemMetadata(system_metadata::SystemMetadataRequest),
-    /// Assigns manual virtual addresses to a service.
+    /// Assigns manual virtual IPs to a service.
     UpdateVirtualIp(internal::ServiceVirtualIp),
     ;
     protobuf:
@@ -187,7 +187,7 @@ impl Entry {
     /// Decodes an entry.
     ///
     /// # Errors
-    /// [`EntryError`] names the type, also that of an entry which cannot be applied.
+    /// [`EntryError`] names the type, even for an entry that cannot be applied.
     pub fn decode(bytes: &[u8]) -> Result<Entry, EntryError> {
         let (&byte, body) = bytes.split_first().ok_or(EntryError::Empty)?;
         let may_ignore = byte & IGNORE_UNKNOWN_TYPE_FLAG != 0;

@@ -4,7 +4,7 @@
 //! like, and applies one log [`Entry`] after another.
 //!
 //! * **Tables** ([`Tables`]) are immutable values on persistent radix trees ([`radix`]): KV entries with the tombstones of deleted
-//!   ones, nodes, service instances, checks, sessions, virtual addresses, resources. `apply` depends on nothing but the tables,
+//!   ones, nodes, service instances, checks, sessions, virtual IPs, resources. `apply` depends on nothing but the tables,
 //!   the entry and its index, and has no clock: every server with the same log has the same tables.
 //! * **Indexes** ([`Indexes`]) are what blocking queries compare. A read returns the index of its answer: the entry's own, the
 //!   service's, or the table's. When an answer changes, its index grows. Consul has exceptions, in which a waiter misses a change;
@@ -14,8 +14,8 @@
 //!   other. A change of an answer always affects one of its watches. The converse does not always hold: a waiter may be woken
 //!   though its answer stays the same.
 //!
-//! An index that only follows a whole table (that of a missing key or of an empty list) may grow while the answer stays the same.
-//! Such a change wakes no waiter.
+//! An index that only follows a whole table (the index of a missing key or of an empty list) may grow while the answer stays the
+//! same. Such a change wakes no waiter.
 //!
 //! ```
 //! use proconsul_msgpack::GoStr;
@@ -46,7 +46,7 @@
 //! assert_eq!(found, ["the query"]);
 //! ```
 //!
-//! Out of scope: the log and access to it, time (of sessions and lock delays), rights, filters, and anything that waits.
+//! Out of scope: the log and access to it, time (of sessions and lock delays), permissions, filters, and anything that waits.
 //!
 //! Facts about Consul's tables and indexes: Consul 1.21.4, `agent/consul/state`; golden groups `kv`, `catalog`,
 //! `blocking`.

@@ -18,7 +18,7 @@ pub enum Outcome {
     Bool(bool),
     /// Success, with the id of the new record.
     Id(GoStr),
-    /// Result of a manual assignment: whether the service has a virtual address, and which services lost a manual one.
+    /// Result of a manual assignment: whether the service has a virtual IP, and which services lost a manual virtual IP.
     VirtualIps(Box<AssignServiceManualVipsResponse>),
     /// Success, with the number that was issued.
     Number(u64),

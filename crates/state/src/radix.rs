@@ -161,7 +161,7 @@ impl<V> Radix<V> {
         }
     }
 
-    /// Compares the keys that begin with `prefix` with those of an earlier version of this tree.
+    /// Compares the keys that begin with `prefix` with the keys of an earlier version of this tree.
     pub fn since<'a>(&'a self, before: &'a Radix<V>, prefix: &[u8]) -> Differences<'a, V> {
         let position = |tree: &'a Radix<V>| {
             let (node, beyond) = tree.subtree(prefix)?;
@@ -207,7 +207,7 @@ impl<V> Radix<V> {
 }
 
 impl<V: Clone> Radix<V> {
-    /// Sets a key's value and returns the one it had.
+    /// Sets a key's value and returns the previous value.
     pub fn insert(&mut self, key: &[u8], value: V) -> Option<V> {
         let old = self.slot_mut(key).replace(value);
         self.len += usize::from(old.is_none());

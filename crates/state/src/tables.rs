@@ -27,7 +27,7 @@ mod topology; // services that call each other by registration
 mod transaction; // state of one entry while it is applied
 mod txn; // transactions of several steps
 mod usage; // usage counts
-mod virtual_ip; // virtual addresses of mesh services
+mod virtual_ip; // virtual IPs of mesh services
 
 #[cfg(test)]
 mod tests;

@@ -32,17 +32,17 @@ pub enum Watch {
     Prefix(GoStr),
     /// The instances of one service, connect proxies for it included, with fields of their nodes.
     Service(PeeredName),
-    /// Like `Service`, with all checks that count for the instances: their own, and those of their nodes.
+    /// Like `Service`, with all checks that count for the instances: their service checks and their nodes' checks.
     Health(PeeredName),
     /// The endpoints by which the mesh reaches one name, its proxies and native instances, with all checks that count for them.
     Connect(PeeredName),
-    /// The checks that name one service as theirs.
+    /// The checks that belong to one service name.
     ServiceChecks(PeeredName),
     /// Every service instance of one peer, by the peer's name.
     AllServices(GoStr),
     /// One node's record and the services on it.
     Node(PeeredName),
-    /// The checks of one node, those of its services included.
+    /// The checks of one node, including the checks of its services.
     NodeChecks(PeeredName),
     /// Every node's record of one peer, by the peer's name.
     Nodes(GoStr),
@@ -113,7 +113,7 @@ pub enum RecordTable {
     PeeringTrustBundles,
     /// Secrets shared with peers, by the peering's id.
     PeeringSecrets,
-    /// Virtual addresses of services, by service.
+    /// Virtual IPs of services, by service.
     VirtualIps,
 }
 

@@ -2,7 +2,7 @@ use std::{error::Error, fmt, sync::Arc};
 
 /// Batch of events of one log index. It is immutable, and all subscribers share it.
 pub trait Batch {
-    /// Index of the log entry that made the events: 2 or more, and higher than that of the subject's batch before it.
+    /// Index of the log entry that made the events: 2 or more, and higher than the index of the subject's previous batch.
     fn index(&self) -> u64;
 
     /// Number of bytes that it holds.
@@ -48,7 +48,7 @@ impl<B> Clone for Message<B> {
 pub enum End {
     /// The state was replaced, or its history is broken. The subscriber can start over.
     Reset,
-    /// The rights of the subscriber changed. It can start over, if it still may.
+    /// The permissions of the subscriber changed. It can start over, if it still may.
     RightsChanged,
     /// The subscriber was further behind than [`Limits`](crate::Limits) allow. It can start over.
     TooSlow,

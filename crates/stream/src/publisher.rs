@@ -61,7 +61,7 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
 
     /// Publishes a batch to a subject and wakes its subscribers. Returns false, and keeps nothing, if it has none.
     ///
-    /// A batch whose index is not higher than that of the batch before it ends the subject's subscriptions with [`End::Reset`].
+    /// A batch whose index is not higher than the index of the previous batch ends the subject's subscriptions with [`End::Reset`].
     pub fn publish(&mut self, subject: &K, batch: impl Into<Arc<B>>) -> bool {
         self.publish_quietly(subject, batch, &mut Wakes::default())
     }

@@ -23,7 +23,7 @@ pub trait Events: Batch {
     /// One event.
     type Event;
 
-    /// The events in their order, each with its own index, which should be that of the batch.
+    /// The events in their order, each with its own index, which should equal the batch's index.
     fn events(&self) -> impl Iterator<Item = (u64, &Self::Event)>;
 }
 

@@ -199,7 +199,7 @@ impl<T> Session<T> {
         self.over
     }
 
-    /// Returns the time at which the peer's last bytes came; before the first ones, that of the session's creation.
+    /// Returns the time at which the peer's last bytes came; before any have come, the time of the session's creation.
     pub fn last_input(&self) -> Instant {
         self.last_input
     }

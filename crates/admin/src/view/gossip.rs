@@ -164,7 +164,7 @@ pub enum KeyringOperation {
     List,
     /// Adds a key.
     Install,
-    /// Makes an installed key the one that encrypts.
+    /// Makes an installed key the primary key.
     Use,
     /// Removes a key that does not encrypt.
     Remove,

@@ -1,4 +1,4 @@
-//! Servers that calls are passed on to.
+//! Servers that calls are forwarded to.
 use serde::{Deserialize, Serialize};
 
 /// A server that this one calls, at `/v1/servers`.
@@ -16,7 +16,7 @@ pub struct RoutedServerView {
     pub position: u64,
     /// Smoothed time of its answers; `None`: it has answered no call lately.
     pub latency_us: Option<u64>,
-    /// Calls to it in progress, but for those that wait for news.
+    /// Calls to it in progress, except blocking queries.
     pub calls: u64,
     /// Calls that failed since its last answer.
     pub failures: u64,

@@ -1,5 +1,5 @@
 //! Splits a stream that holds both directions, as Wireshark saves a whole conversation as Raw. The sender is derived from the bytes
-//! themselves; a stream of one direction is passed on unchanged.
+//! themselves; a stream of one direction is emitted unchanged.
 
 use std::collections::HashMap;
 
@@ -63,13 +63,13 @@ impl DirectionSplitter {
         Self { protocol: said.map_or(Protocol::Unknown, Protocol::One), ..Self::default() }
     }
 
-    /// Passes on the next bytes with their directions, as far as those are known.
+    /// Emits the next bytes with their directions, as far as those are known.
     pub(super) fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(Direction, &[u8])) {
         self.held.extend_from_slice(bytes);
         self.advance(each, false);
     }
 
-    /// Passes on the remaining bytes.
+    /// Emits the remaining bytes.
     pub(super) fn finish(&mut self, each: &mut dyn FnMut(Direction, &[u8])) {
         self.advance(each, true);
     }

@@ -146,7 +146,7 @@ impl Tcp {
         }
     }
 
-    /// Ends the recording: passes on held segments, and adds notes on packets that were skipped or cut. Returns the reason to give if
+    /// Ends the recording: emits held segments, and adds notes on packets that were skipped or cut. Returns the reason to give if
     /// there are no findings.
     pub(super) fn finish(mut self, decoder: &mut Decoder, note: &mut dyn FnMut(String)) -> EmptyReason {
         let mut left: Vec<_> = self.open.drain().map(|(_, connection)| connection).collect();
@@ -272,7 +272,7 @@ impl Connection {
         half.end(decoder, self.id, at, direction);
     }
 
-    /// Passes on all held segments, and reports the gaps between them.
+    /// Emits all held segments, and reports the gaps between them.
     fn flush(&mut self, decoder: &mut Decoder) {
         for direction in [Direction::ToServer, Direction::ToClient] {
             let half = &mut self.halves[direction.index()];
@@ -294,7 +294,7 @@ impl Half {
         }
     }
 
-    /// Passes on held segments that continue the stream.
+    /// Emits held segments that continue the stream.
     fn hand_on(&mut self, decoder: &mut Decoder, id: ConnId, direction: Direction) {
         while let (Some(next), Some(first)) = (self.next, self.early.first_entry())
             && *first.key() <= next

@@ -1,6 +1,6 @@
 //! Extensions that make a proxy call a service: `ext-authz` and `otel-access-logging`.
 //!
-//! The structures have every argument, also those of which only the type is checked.
+//! The structures have every argument, including the arguments whose type alone is checked.
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_structs::{GoDuration, List, proxy::Opaque};
 

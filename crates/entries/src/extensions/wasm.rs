@@ -1,4 +1,4 @@
-//! The extension `wasm`. The structures have every argument, also those of which only the type is checked.
+//! The extension `wasm`. The structures have every argument, including the arguments whose type alone is checked.
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_structs::{List, Map, proxy::Opaque};
 

@@ -9,7 +9,7 @@ const TOO_SHORT: &str = "unexpected end of JSON input";
 /// Checks that a text is one JSON value.
 ///
 /// # Errors
-/// It is not. The text is that of Go.
+/// It is not. The text is Go's.
 pub fn check(text: &[u8]) -> Verdict {
     let (mut text, mut closers) = (Text(text), Vec::new());
     loop {

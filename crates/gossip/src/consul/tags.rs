@@ -26,7 +26,7 @@ pub struct ServerTags {
     pub read_replica: bool,
     /// Has a CA for the server port.
     pub use_tls: bool,
-    /// Enforces access rights.
+    /// Enforces ACLs.
     pub acls: bool,
 }
 

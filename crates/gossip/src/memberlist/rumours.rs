@@ -157,7 +157,7 @@ impl<D: Delegate> Memberlist<D> {
         let Some(member) = self.table.get_mut(name).filter(|member| incarnation >= member.incarnation) else { return };
         let message = || encode(Kind::Suspect, &Suspect { incarnation, node: name.into(), from: from.into() });
         if let Some(suspicion) = self.suspicions.get_mut(name) {
-            // Only news is gossiped on.
+            // Only changes are gossiped further.
             let Some(at) = suspicion.confirm(from) else { return };
             self.timers.cancel(suspicion.timer);
             suspicion.timer = self.timers.set(at, Timer::Suspicion(name.into()));

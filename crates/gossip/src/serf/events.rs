@@ -16,7 +16,7 @@ pub const EVENT_BYTES_PER_TIME_MAX: usize = 32 * 1024;
 const EVENT_BYTES_LIMIT: usize = 9 * 1024;
 
 impl State {
-    /// Takes a user event. Returns whether it is news.
+    /// Takes a user event. Returns true if it was not known before.
     pub(super) fn user_event(&mut self, event: &UserEvent<'_>) -> bool {
         self.event_clock.witness(event.l_time);
         if event.l_time < self.event_time_min || is_too_old(event.l_time, self.event_clock.time()) {

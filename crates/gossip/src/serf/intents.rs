@@ -16,7 +16,7 @@ use crate::node::NAME_BYTES_MAX;
 const INTENT_TIME: Duration = Duration::from_secs(300);
 
 impl State {
-    /// Takes a join. Returns whether it is news.
+    /// Takes a join. Returns true if it was not known before.
     pub(super) fn join_intent(&mut self, name: &str, time: u64, now: Instant) -> bool {
         self.clock.witness(time);
         let Some(known) = self.members.get_mut(name) else { return self.early_intent(name, false, time, now) };
@@ -30,7 +30,7 @@ impl State {
         true
     }
 
-    /// Takes a leave. Returns whether it is news.
+    /// Takes a leave. Returns true if it was not known before.
     pub(super) fn leave_intent(&mut self, leave: &Leave<'_>, now: Instant) -> bool {
         self.clock.witness(leave.l_time);
         let own = *self.own == *leave.node;

@@ -18,7 +18,7 @@ pub enum KeyOperation {
     List,
     /// Installs a key for decryption.
     Install,
-    /// Makes an installed key the one that encrypts.
+    /// Makes an installed key the primary key.
     Use,
     /// Removes a key.
     Remove,

@@ -149,7 +149,7 @@ pub(crate) struct QueryResponse<'a> {
     pub(crate) payload: Cow<'a, [u8]>,
 }
 
-/// Header of a message that is to be passed on. The message follows.
+/// Header of a message that is to be relayed. The message follows.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct RelayHeader {
     pub(crate) dest_addr: UdpAddress,

@@ -16,7 +16,7 @@ pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 #[deprecated(note = "renamed to `LINGERING_CLOSE_MAX`")]
 pub const FAREWELL_MAX: Duration = LINGERING_CLOSE_MAX;
 
-/// Number of reads in one turn before other connections have theirs.
+/// Number of reads in one turn, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
 /// Shuts down writing, then reads and drops bytes until the peer closes its side. TCP resets a connection that is closed with

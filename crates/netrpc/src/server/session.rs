@@ -85,7 +85,7 @@ pub struct SessionServer<IO, S, F> {
     lingering_close: LingeringClose,
 }
 
-/// State that a session keeps for each stream, besides that of yamux.
+/// State that a session keeps for each stream, in addition to yamux's state.
 #[derive(Debug, Default)]
 struct StreamEntry {
     stream: Stream,

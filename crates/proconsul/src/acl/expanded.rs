@@ -11,7 +11,7 @@ use proconsul_structs::{
 
 use super::text_output::{TextOutput, node, service, variable};
 
-/// Adds the rules of a token, those of its roles, and the server's defaults.
+/// Adds the rules of a token, the rules of its roles, and the server's defaults.
 pub(super) fn describe(out: &mut TextOutput, token: &AclToken, expanded: &ExpandedTokenInfo) {
     (out.width, out.step) = (0, "\t");
     let policies: HashMap<_, _> = expanded.expanded_policies.iter().flatten().map(|it| (&*it.id, &**it)).collect();

@@ -149,7 +149,7 @@ impl Rules {
     }
 }
 
-/// Datacenter of the command line, else that of the server, which it lists first.
+/// Datacenter of the command line, else the server's datacenter, which it lists first.
 async fn datacenter(remote: &Remote) -> Result<GoStr> {
     if !remote.datacenter().is_empty() {
         return Ok(remote.datacenter());

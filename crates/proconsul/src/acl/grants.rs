@@ -31,7 +31,7 @@ pub(super) struct Grants {
 }
 
 impl Grants {
-    /// Adds the grants to those of a record.
+    /// Adds the grants to a record's existing grants.
     pub(super) async fn add(
         &self,
         common: &Common,
@@ -116,7 +116,7 @@ pub(super) struct Variables {
 }
 
 impl Variables {
-    /// The named policy with these variables, then those of the file. `None`: neither is given.
+    /// The named policy with these variables, then the policies in the file. `None`: neither is given.
     pub(super) fn policies(&self, name: &Option<GoStr>, file: &Option<PathBuf>) -> Result<List<AclTemplatedPolicy>> {
         let mut policies = name.clone().map(|name| vec![templated(name, self.var.clone())]);
         if let Some(file) = file {

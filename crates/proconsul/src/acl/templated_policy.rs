@@ -1,4 +1,4 @@
-//! `proconsul acl templated-policy`. The server port has no method for templates: they are those of this program.
+//! `proconsul acl templated-policy`. The server port has no method for templates: they are built into this program.
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};

@@ -133,7 +133,7 @@ impl Subscribers {
         Self { connections: tasks, arrivals }
     }
 
-    /// Waits until `count` have arrived, and passes on when and how many.
+    /// Waits until `count` have arrived, and reports when and how many.
     async fn all(
         &mut self,
         count: u64,

@@ -1,4 +1,4 @@
-//! `proconsul doctor cluster`: asks a cluster, ours or Consul's, about its servers and its data. It changes nothing.
+//! `proconsul doctor cluster`: asks a proconsul or Consul cluster about its servers and its data. It changes nothing.
 mod diagnose; // from facts to findings
 mod versions; // versions of Consul, and features of newer ones
 
@@ -52,7 +52,7 @@ pub(crate) struct Arguments {
 #[derive(Default)]
 struct Facts {
     peers: Vec<Peer>,
-    /// Duties that the cluster uses and proconsul lacks; `None`: not known.
+    /// Leader tasks that the cluster uses and proconsul lacks; `None`: not known.
     duties: Option<Vec<&'static Duty>>,
     /// Servers and client agents whose version is known.
     agents: Vec<Agent>,
@@ -228,7 +228,7 @@ async fn has_acls(remote: &Remote, address: &str) -> Option<bool> {
     };
     match error.downcast_ref()? {
         CallError::Answered(text) if *text == WireText::ACL_DISABLED.as_str() => Some(false),
-        // Any other error, such as that of a rate limit, may have come before the server looked at its ACLs.
+        // Any other error, such as a rate limit error, may have come before the server looked at its ACLs.
         CallError::Answered(text) => {
             ["ACL", "Permission denied"].iter().any(|word| text.to_string().contains(word)).then_some(true)
         }
@@ -251,7 +251,7 @@ fn download(runtime: &Runtime, arguments: &Arguments) -> Result<(Snapshot, bool)
     Ok((snapshot, is_secondary))
 }
 
-/// Name of the datacenter, which a request for a snapshot must have: that of the flag, or of the servers in the catalog.
+/// Name of the datacenter, which a request for a snapshot must have: from the flag, or from the servers in the catalog.
 async fn datacenter(remote: &Remote) -> Result<GoStr> {
     let DcSpecificRequest { datacenter, query_options, .. } = remote.query();
     if !datacenter.is_empty() {

@@ -56,7 +56,7 @@ const TAPPED_BYTES: usize = 64;
 #[derive(Clone, Debug)]
 pub(super) struct Dialer {
     pub(super) client: Option<Arc<CertifiedKey>>,
-    /// Server name (SNI) of handshakes after a type byte; `native_name` is that of handshakes with ALPN.
+    /// Server name (SNI) of handshakes after a type byte; `native_name` is the SNI of handshakes with ALPN.
     pub(super) server_name: ServerName<'static>,
     pub(super) native_name: ServerName<'static>,
     pub(super) timeout: Duration,

@@ -150,7 +150,7 @@ pub(super) struct GossipFacts {
     pub(super) key_given: bool,
     /// Answer to a ping over TCP.
     pub(super) tcp: Heard,
-    /// Answer to a ping over UDP; none if the one over TCP showed that none would come.
+    /// Response to a ping over UDP; none if the ping over TCP showed that none would come.
     pub(super) udp: Option<Heard>,
     /// Datacenters of the pool's members; empty if they are unknown.
     pub(super) datacenters: BTreeSet<String>,

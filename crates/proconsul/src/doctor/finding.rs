@@ -164,13 +164,13 @@ causes! {
     NotExamined = "not-examined",
     /// The next failure of a voter stops the cluster.
     NoTolerance = "no-tolerance",
-    /// The cluster uses a leader's duty that proconsul lacks.
+    /// The cluster uses a leader task that proconsul lacks.
     DutyMissing = "duty-missing",
     /// One voter adds no failure tolerance.
     EvenVoters = "even-voters",
     /// A proconsul server among Consul's asks for no vote.
     VoteDeclined = "vote-declined",
-    /// A server's id is not the one that the Raft configuration has for it.
+    /// A server's id differs from its id in the Raft configuration.
     NodeIdChanged = "node-id-changed",
     /// Some servers have ACLs enabled, and this one has not.
     AclsNotEnforced = "acls-not-enforced",

@@ -21,7 +21,7 @@ pub(super) fn route(route: &ServiceRoute) -> String {
     with(text, settings)
 }
 
-/// Place of a target, then its main settings and those of its resolver.
+/// Place of a target, then its main settings and its resolver's settings.
 pub(super) fn target(target: &DiscoveryTarget, node: Option<&DiscoveryGraphNode>) -> String {
     let place = [set("subset", &target.service_subset), set("in", &target.datacenter), set("at peer", &target.peer)];
     let text = format!("{} {}", target.service, Vec::from_iter(place.into_iter().flatten()).join(" "));

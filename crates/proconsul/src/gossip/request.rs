@@ -44,7 +44,7 @@ pub(super) fn members(listener: &AdminListener, wan: bool) -> Result<Vec<MemberV
     wait(listener.client()?.members(wan))
 }
 
-/// Gets the servers that calls are passed on to.
+/// Gets the servers that calls are forwarded to.
 ///
 /// # Errors
 /// A [`Failure`], or a listener that is no address.

@@ -1,4 +1,4 @@
-//! Choice of a server: the one that answered last, then the others in order.
+//! Choice of a server: first the server that responded last, then the others in order.
 use std::{
     fmt,
     sync::atomic::{AtomicUsize, Ordering},

@@ -13,8 +13,8 @@ use super::Remote;
 use crate::rpc::status_error;
 
 impl Remote {
-    /// Channel that repeats no call. `calls` names them in the error for a server of another datacenter than the one asked for: their
-    /// requests have no datacenter, so they would act on the wrong one.
+    /// Channel that repeats no call. `calls` names them in the error for a server outside the requested datacenter: their
+    /// requests have no datacenter field, so they would act on the wrong datacenter.
     pub(crate) async fn grpc_channel(&self, calls: &str) -> Result<GrpcChannel> {
         let server = &self.at.server;
         if let Some(datacenter) = self.at.tls.dc() {

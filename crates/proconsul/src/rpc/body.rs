@@ -52,7 +52,7 @@ pub(super) fn accepted(name: &str, request: Value, form: Form) -> Result<Value> 
 /// Encodes a value for the wire.
 ///
 /// # Errors
-/// The value does not fit the type. The error names the field, and the one that was probably meant.
+/// The value does not fit the type. The error names the field, and the field that was probably meant.
 pub(super) fn encode(name: &str, value: &Value, form: Form) -> Result<Vec<u8>> {
     Ok(reader(form).to_wire(shape(name)?, value)?)
 }

@@ -105,7 +105,8 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Finds the reason of a failed call. Only the connection's own error, which follows that of the stream, tells of a TLS alert or a reset.
+/// Finds the reason of a failed call. Only the connection's own error, which follows the stream's error, reveals a TLS alert or a
+/// reset.
 async fn why(connection: &mut Option<JoinHandle<Result<(), ConnectionError>>>, error: CallError) -> String {
     let Some(task) = connection.take() else { return error.to_string() };
     match timeout(CONNECTION_END_MAX, task).await {

@@ -1,4 +1,5 @@
-//! `proconsul rpc call` of a gRPC method. Messages are converted from and to JSON by their descriptors, ours or the server's.
+//! `proconsul rpc call` of a gRPC method. Messages are converted from and to JSON by their descriptors, built in or fetched from
+//! the server.
 mod codec; // codec for messages without generated types
 mod reflect; // descriptors from the server
 mod requests; // messages to send

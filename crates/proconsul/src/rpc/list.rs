@@ -44,7 +44,7 @@ fn options(row: &'static MethodRow, grpc: Option<&GrpcRow>) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Type bytes of the routes that a server of ours serves, each as `route:4`.
+/// Type bytes of the routes that a proconsul server serves, each as `route:4`.
 fn served_routes() -> impl Iterator<Item = String> {
     let bytes = Server::served_routes().filter_map(|row| row.byte).filter(|byte| *byte <= LAST_TYPE_BYTE);
     bytes.map(|byte| format!("route:{byte}"))

@@ -14,7 +14,7 @@ pub(super) struct MethodInfo {
     pub(super) grpc: Option<&'static GrpcRow>,
 }
 
-/// Lists every method: those of net/rpc by name, then those of gRPC.
+/// Lists every method: the net/rpc methods by name, then the gRPC methods.
 pub(super) fn all() -> impl Iterator<Item = MethodInfo> {
     let netrpc =
         METHODS.iter().zip(0..).map(|(row, index)| MethodInfo { row, meaning: methods::meaning(index), grpc: None });

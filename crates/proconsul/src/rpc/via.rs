@@ -70,7 +70,7 @@ impl TlsArguments {
         self.dc.as_deref()
     }
 
-    /// Route for net/rpc calls: that of many streams, or that of type byte 7.
+    /// Route for net/rpc calls: the yamux route, or the route of type byte 7.
     pub(crate) fn route(&self) -> Route {
         if self.insecure_rpc { Route::RpcInsecure } else { Route::RpcMulti }
     }

@@ -24,7 +24,7 @@ use crate::{
     node::{Peer, Replica},
 };
 
-/// Time for which news of a commit waits for the next entries, to travel with them.
+/// Time for which a new commit index waits for the next entries, to travel with them.
 const COMMIT_DELAY: Duration = Duration::from_millis(2);
 
 /// One of openraft's links to another server.

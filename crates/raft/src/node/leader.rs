@@ -163,7 +163,7 @@ impl Node {
         Ok(())
     }
 
-    /// The voter `wanted`, or the one with the longest log among those that answer.
+    /// The voter `wanted`, or the responsive voter with the longest log.
     fn successor(&self, wanted: Option<&str>) -> Result<String, Error> {
         if wanted == Some(&self.header.id) {
             return Err(Error::Refused("cannot transfer leadership to itself".to_owned()));

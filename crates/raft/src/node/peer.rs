@@ -181,7 +181,7 @@ impl Peer {
         Ok(response.granted)
     }
 
-    /// Asks the server to stand for election at once.
+    /// Asks the server to start an election at once.
     pub(super) async fn timeout_now(&mut self) -> io::Result<()> {
         self.call::<Header>(Request::TimeoutNow(self.node.header.clone()), self.patience(0)).await.map(drop)
     }

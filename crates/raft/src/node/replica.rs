@@ -79,7 +79,7 @@ impl Replica {
             self.matched = Some(matched);
             return Ok(true);
         }
-        // Entries that it has are not sent again: it may have compacted the one before them.
+        // Entries that it has are not sent again: it may have compacted the entry before them.
         let from = matched.max(previous);
         entries.retain(|entry| entry.index > from.index);
         let last = entries.last().map_or(from, Entry::position);

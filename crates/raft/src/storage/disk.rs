@@ -17,7 +17,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Runs a job that blocks on this disk, away from the caller's thread.
     fn offload(&self, job: Box<dyn FnOnce() + Send>);
 
-    /// Creates a file that only its owner may use, or empties the one that is there.
+    /// Creates a file that only its owner may use, or truncates the existing file.
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
     /// Opens a file for reading and writing.

@@ -62,7 +62,7 @@ impl Decoder {
         self.value_after(0)
     }
 
-    /// Takes up to `most` bytes that follow a request: those of a snapshot.
+    /// Takes up to `most` bytes that follow a request: a snapshot's data.
     pub fn raw(&mut self, most: usize) -> Bytes {
         (self.scanner, self.scanned) = Default::default();
         self.buffer.split_to(most.min(self.buffer.len())).freeze()

@@ -15,7 +15,7 @@ use crate::{Record, Snapshot};
 /// Reason why a snapshot cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The bytes are not those of a snapshot.
+    /// The bytes are not a snapshot.
     #[error(transparent)]
     Records(#[from] RecordsError),
     /// A record does not decode.

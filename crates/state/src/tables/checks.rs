@@ -40,7 +40,7 @@ impl CheckTable {
         self.by_node.values_below(&of_peer(peer, [node]))
     }
 
-    /// The checks of one service on a node; those of the node itself if the service id is empty.
+    /// The checks of one service on a node, or the node's checks if the service id is empty.
     pub(super) fn of_instance(
         &self,
         peer: Peer<'_>,
@@ -100,15 +100,15 @@ fn peer_of(check: &HealthCheck) -> Peer<'_> {
 }
 
 impl Tables {
-    /// The checks of one node, those of its services included, in order of folded ids. Watches them.
-    /// The index is that of all checks.
+    /// The checks of one node, including the checks of its services, in order of folded ids. Watches them.
+    /// The index is the index of the checks table.
     pub fn node_checks(&self, peer: Peer<'_>, node: &[u8], watches: &mut WatchSet) -> (u64, Vec<Shared<HealthCheck>>) {
         watches.add(|| Watch::node_checks(peer, node));
         (self.indexes.of(peer).checks, shared(self.checks.on(peer, node)))
     }
 
-    /// The checks that name one service as theirs, in order of folded nodes and ids. Watches them.
-    /// The index is that of all checks.
+    /// The checks that belong to one service name, in order of folded nodes and ids. Watches them.
+    /// The index is the index of the checks table.
     pub fn service_checks(
         &self,
         peer: Peer<'_>,
@@ -140,7 +140,7 @@ impl Tables {
     }
 
     /// The checks in one state, letter case aside, in order of folded nodes and ids; all of them if it is [`ANY`]. Watches
-    /// them. The index is that of all checks.
+    /// them. The index is the index of the checks table.
     pub fn checks_in_state(
         &self,
         peer: Peer<'_>,
@@ -174,13 +174,13 @@ impl Tables {
         own.checks.max(own.nodes)
     }
 
-    /// Every check, in order of folded nodes and ids. Watches all of them. The index is theirs.
+    /// Every check, in order of folded nodes and ids. Watches all of them. The index is the index of the checks table.
     pub fn checks(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<Shared<HealthCheck>>) {
         watches.add(|| Watch::checks(peer));
         (self.indexes.of(peer).checks, shared(self.checks.by_node.values_below(&of_peer(peer, []))))
     }
 
-    /// One check. Watches the checks of its node. The index is that of all checks.
+    /// One check. Watches the checks of its node. The index is the index of the checks table.
     pub fn node_check(
         &self,
         peer: Peer<'_>,

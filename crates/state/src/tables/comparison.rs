@@ -58,7 +58,7 @@ impl<'a> Comparison<'a> {
         changed(&self.before.kv.entries, &self.after.kv.entries, prefix.as_bytes())
     }
 
-    /// The nodes of a peer, or the one with this name.
+    /// The nodes of a peer, or only the node with this name.
     pub fn nodes(
         &self,
         peer: Peer<'_>,
@@ -67,7 +67,7 @@ impl<'a> Comparison<'a> {
         changed(&self.before.nodes.by_name, &self.after.nodes.by_name, &below(peer, name))
     }
 
-    /// The checks of a peer, or those of the node with this name.
+    /// The checks of a peer, or only those on the node with this name.
     pub fn checks(
         &self,
         peer: Peer<'_>,
@@ -76,7 +76,7 @@ impl<'a> Comparison<'a> {
         changed(&self.before.checks.by_node, &self.after.checks.by_node, &below(peer, node))
     }
 
-    /// The sessions, or those of the node with this name.
+    /// The sessions, or only those on the node with this name.
     pub fn sessions(&self, node: Option<&[u8]>) -> impl Iterator<Item = Difference<&'a Arc<Session>>> + use<'a> {
         let (before, after) = (&self.before.sessions, &self.after.sessions);
         match node {

@@ -36,7 +36,7 @@ impl Tables {
         (self.indexes.coordinates, self.coordinates.by_node.values().cloned().collect())
     }
 
-    /// The coordinates of one node, in order of folded segments. Watches these. The index is that of all coordinates.
+    /// The coordinates of one node, in order of folded segments. Watches these. The index is the index of the coordinates table.
     pub fn node_coordinates(&self, node: &[u8], watches: &mut WatchSet) -> (u64, Vec<Arc<Coordinate>>) {
         watches.add(|| Watch::node_coordinates(node));
         (self.indexes.coordinates, self.coordinates.of(node).cloned().collect())
@@ -55,7 +55,7 @@ impl Tables {
         self.coordinates.by_node.values()
     }
 
-    /// Restores coordinates. Those of missing nodes are skipped: nothing would ever remove them.
+    /// Restores coordinates. Coordinates of missing nodes are skipped: nothing would ever remove them.
     pub(crate) fn restore_coordinates(&mut self, coordinates: Vec<Coordinate>) {
         for coordinate in coordinates {
             if self.has_node(Peer::LOCAL, &coordinate.node) {

@@ -17,19 +17,21 @@ pub struct NodeWithAll {
     pub node: Shared<Node>,
     /// Its services, in order of folded ids.
     pub services: Vec<Shared<NodeService>>,
-    /// Its checks and those of its services, in order of folded ids.
+    /// Its checks and the checks of its services, in order of folded ids.
     pub checks: Vec<Shared<HealthCheck>>,
 }
 
 impl Tables {
-    /// One node by name, with its services and checks. Watches these. The index is that of all nodes, services and checks.
+    /// One node by name, with its services and checks. Watches these. The index is the highest index of the nodes, services and
+    /// checks tables.
     pub fn node_with_all(&self, peer: Peer<'_>, name: &[u8], watches: &mut WatchSet) -> (u64, Option<NodeWithAll>) {
         watches.add(|| Watch::node(peer, name));
         watches.add(|| Watch::node_checks(peer, name));
         (self.catalog_index(peer), self.nodes.by_name(peer, name).map(|node| self.with_all(peer, node)))
     }
 
-    /// Every node with its services and checks, in order of folded names. Watches all of them; the index is theirs.
+    /// Every node with its services and checks, in order of folded names. Watches all of them; the index is the highest index of
+    /// the three tables.
     pub fn nodes_with_all(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<NodeWithAll>) {
         watches.add(|| Watch::nodes(peer));
         watches.add(|| Watch::all_services(peer));

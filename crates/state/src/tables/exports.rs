@@ -127,7 +127,7 @@ impl Tables {
         (index, bundles.into_values().collect())
     }
 
-    /// Imported services that have a virtual address, by peer and name.
+    /// Imported services that have a virtual IP, by peer and name.
     pub fn imported_upstreams(&self, watches: &mut WatchSet) -> (u64, Vec<PeeredServiceName>) {
         watches.add(|| Watch::Records(RecordTable::VirtualIps));
         let imported = self.virtual_ips.all().map(|row| &row.service).filter(|service| !service.peer.is_empty());

@@ -3,7 +3,7 @@
 //! The table is derived from these entries and from the catalog, see [`derive`]. Snapshots do not have it; a restore derives it
 //! again. Source: `catalog.go`, `gateway-services`.
 
-mod addresses; // virtual addresses of services behind terminating gateways
+mod addresses; // virtual IPs of services behind terminating gateways
 mod derive; // derives the services behind a gateway
 
 use super::Tables;
@@ -84,8 +84,8 @@ fn with_port(mut key: Vec<u8>, port: i64) -> Vec<u8> {
 }
 
 impl Tables {
-    /// The services behind one gateway, in order of folded names. Watches them. The index is that of all gateways, or that of the
-    /// newest row if it is greater.
+    /// The services behind one gateway, in order of folded names. Watches them. The index is the index of the gateway services
+    /// table, or the modify index of the newest row if that is higher.
     pub fn gateway_services(&self, gateway: &[u8], watches: &mut WatchSet) -> (u64, Vec<Shared<GatewayService>>) {
         watches.add(|| Watch::gateway_services(gateway));
         self.shown(self.gateways.of(gateway), watches)
@@ -131,8 +131,8 @@ impl Tables {
         self.indexes.gateway_services.max(self.passed_over_index(Peer::LOCAL))
     }
 
-    /// Protocol of a service, in lower case. Its own settings hide those of all proxies even if they name no protocol. Watches
-    /// both. The index is that of config entries.
+    /// Protocol of a service, in lower case. Its `service-defaults` override the `proxy-defaults` even if they name no protocol.
+    /// Watches both. The index is the index of the config entries table.
     pub fn protocol_of(&self, service: &[u8], watches: &mut WatchSet) -> (u64, GoStr) {
         let (index, own) = self.record::<ConfigEntry>(&[b"service-defaults", service], watches);
         let (_, all) = self.proxy_defaults(watches);
@@ -143,7 +143,7 @@ impl Tables {
         (index, said.filter(|name| !name.is_empty()).map_or(DEFAULT_PROTOCOL, |name| folded(name)))
     }
 
-    /// The settings of all proxies. Watches them. The index is that of config entries.
+    /// The settings of all proxies. Watches them. The index is the index of the config entries table.
     pub fn proxy_defaults(&self, watches: &mut WatchSet) -> (u64, Option<Shared<Nested<ProxyDefaults>>>) {
         let (index, entry) = self.record::<ConfigEntry>(&[b"proxy-defaults", b"global"], watches);
         let found = match entry.as_deref() {

@@ -27,7 +27,7 @@ pub struct Indexes {
     pub instances: u64,
     /// Some usage count changed. Consul has no such record.
     pub usage: u64,
-    /// `service-virtual-ips`: some service got or lost its virtual address.
+    /// `service-virtual-ips`: some service got or lost its virtual IP.
     pub virtual_ips: u64,
     /// `service-virtual-ips.imported`: the same for services of peers.
     pub imported_virtual_ips: u64,
@@ -37,7 +37,7 @@ pub struct Indexes {
     pub all: PeerIndexes,
     local: PeerIndexes,
     names: CopyOnWrite<NameIndexes>,
-    /// Other indexes, by Consul's name: those of record tables, and any that a snapshot file had besides.
+    /// Other indexes, by Consul's name: the indexes of record tables, and any that a snapshot file had besides.
     named: CopyOnWrite<Radix<u64>>,
 }
 

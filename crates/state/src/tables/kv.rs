@@ -91,7 +91,7 @@ pub struct KvRead<'a> {
 }
 
 impl KvRead<'_> {
-    /// Index of a query for this key: that of the entry, else that of the table.
+    /// Index of a query for this key: the entry's index, or the table's index if there is no entry.
     pub fn index(&self) -> u64 {
         self.entry.map_or(self.table_index, |entry| entry.raft_index.modify_index)
     }
@@ -112,10 +112,10 @@ impl Tables {
 
     /// Every entry whose key begins with `prefix`, in byte order of the keys. Watches the prefix.
     ///
-    /// The index is that of the newest change below the prefix, deletions included. If nothing is known below the prefix, or the
-    /// prefix is empty, it is that of the whole table. It then moves with every change of any key, which wakes no waiter since
-    /// the answer stays the same. The index goes back when tombstones are reaped, which does not change the answer either. It
-    /// also goes back when a tree above the prefix is deleted while an older tombstone is below the prefix:
+    /// The index is the Raft index of the newest change below the prefix, deletions included. If nothing is known below the
+    /// prefix, or the prefix is empty, it is the index of the whole table. It then moves with every change of any key, which
+    /// wakes no waiter since the answer stays the same. The index goes back when tombstones are reaped, which does not change the
+    /// answer either. It also goes back when a tree above the prefix is deleted while an older tombstone is below the prefix:
     /// [`Changes::took_tree`](crate::Changes::took_tree) then wakes the waiters.
     pub fn kv_list(&self, prefix: &GoStr, watches: &mut WatchSet) -> (u64, Vec<Arc<DirEntry>>) {
         watches.add(|| Watch::Prefix(prefix.clone()));

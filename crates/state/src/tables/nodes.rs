@@ -140,7 +140,7 @@ impl Tables {
         (self.indexes.of(peer).nodes, fitting.cloned().map(Shared).collect())
     }
 
-    /// One node by name. Watches the node. The index is that of all nodes.
+    /// One node by name. Watches the node. The index is the index of the nodes table.
     pub fn node(&self, peer: Peer<'_>, name: &[u8], watches: &mut WatchSet) -> (u64, Option<Shared<Node>>) {
         watches.add(|| Watch::node(peer, name));
         (self.indexes.of(peer).nodes, self.nodes.by_name(peer, name).cloned().map(Shared))
@@ -193,7 +193,7 @@ impl Tables {
 }
 
 impl Tables {
-    /// Finds the node whose id begins with this text; of several, the one with the lowest id.
+    /// Finds the node whose id begins with this text; if several match, the node with the lowest id.
     pub(super) fn first_node_by_id(&self, peer: Peer<'_>, part: &[u8]) -> Result<Option<Shared<Node>>, String> {
         let digits = part_of_id(part)?;
         Ok(self.nodes.first_by_id(peer, &digits).cloned().map(Shared))

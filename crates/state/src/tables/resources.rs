@@ -43,7 +43,7 @@ pub enum ResourceMissing {
     OtherVersion(Arc<Resource>),
 }
 
-/// Selects the resources of a list: those of one type in any version, in one tenancy or all, with a prefix of the name.
+/// Selects the resources of a list: the resources of one type in any version, in one tenancy or all, with a prefix of the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceQuery {
     group: String,

@@ -22,7 +22,7 @@ impl Tables {
         &self.records
     }
 
-    /// Virtual addresses; those of imported services first, as in Consul.
+    /// Virtual IPs; imported services come first, as in Consul.
     pub(crate) fn saved_virtual_ips(&self) -> impl Iterator<Item = ServiceVirtualIp> {
         let is_local = |record: &ServiceVirtualIp| record.service.peer.is_empty();
         let imported = self.all_virtual_ips().filter(move |record| !is_local(record));

@@ -25,7 +25,7 @@ impl Tables {
         self.checks.all()
     }
 
-    /// Every service's virtual addresses, as snapshots hold them, in order of peers and folded names.
+    /// Every service's virtual IPs, as snapshots hold them, in order of peers and folded names.
     pub fn all_virtual_ips(&self) -> impl Iterator<Item = ServiceVirtualIp> {
         self.virtual_ips.all().map(|row| ServiceVirtualIp {
             service: row.service.clone(),

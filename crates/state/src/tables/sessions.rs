@@ -83,13 +83,13 @@ fn check_ids(session: &Session) -> impl Iterator<Item = &GoStr> {
 }
 
 impl Tables {
-    /// One session. Watches it and nothing else. The index is that of all sessions.
+    /// One session. Watches it and nothing else. The index is the index of the sessions table.
     pub fn session(&self, id: &[u8], watches: &mut WatchSet) -> (u64, Option<Shared<Session>>) {
         watches.add(|| Watch::session(id));
         (self.indexes.sessions, self.sessions.get(id).cloned().map(Shared))
     }
 
-    /// The sessions of one node, in order of folded ids. Watches them. The index is that of all sessions.
+    /// The sessions of one node, in order of folded ids. Watches them. The index is the index of the sessions table.
     pub fn node_sessions(&self, node: &[u8], watches: &mut WatchSet) -> (u64, Vec<Shared<Session>>) {
         watches.add(|| Watch::node_sessions(node));
         (self.indexes.sessions, self.sessions.on(node).cloned().map(Shared).collect())
@@ -259,7 +259,7 @@ impl Transaction<'_> {
         self.changes.note(Change::Sessions);
     }
 
-    /// Stores a check that follows a session. Its own modify index stays, as in Consul; that of all checks moves.
+    /// Stores a check that follows a session. Its own modify index stays, as in Consul; the index of the checks table advances.
     fn store_session_check(&mut self, mut check: HealthCheck) {
         let joined = self.tables.join_service(&mut check).is_ok();
         let known = self.tables.checks.get(Peer::LOCAL, &check.node, &check.check_id);

@@ -51,7 +51,7 @@ fn is_link(row: &GatewayService) -> bool {
 
 impl Tables {
     /// The services that a service's proxies list as upstreams, or that it serves as an ingress gateway. Watches them. The index
-    /// is that of all links.
+    /// is the index of all links.
     pub fn registered_upstreams(&self, service: &[u8], watches: &mut WatchSet) -> (u64, BTreeSet<GoStr>) {
         watches.add(|| Watch::service(Peer::LOCAL, service));
         watches.add(|| Watch::gateway_services(service));
@@ -61,7 +61,7 @@ impl Tables {
     }
 
     /// The services with a registered upstream whose discovery chain, in `datacenter`, ends at a service. Watches all instances
-    /// and config entries. The index is that of all links or of the entries.
+    /// and config entries. The index is the index of all links or of the entries.
     ///
     /// # Errors
     /// The chain of the service, or of such an upstream, does not compile.

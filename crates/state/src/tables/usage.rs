@@ -67,8 +67,8 @@ impl Counts {
 impl Tables {
     /// Usage counts. Watches them.
     ///
-    /// The index is that of the last change of any instance, even if no count changed. It misses nodes that come and go without
-    /// services; wait by [`Indexes::usage`](crate::Indexes) as well.
+    /// The index is the Raft index of the last change of any instance, even if no count changed. It misses nodes that come and go
+    /// without services; wait by [`Indexes::usage`](crate::Indexes) as well.
     pub fn usage(&self, watches: &mut WatchSet) -> (u64, ServiceUsage) {
         watches.add(|| Watch::Usage);
         let (counts, nodes) = self.counted();

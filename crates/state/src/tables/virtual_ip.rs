@@ -1,4 +1,4 @@
-//! Virtual addresses of mesh services.
+//! Virtual IPs of mesh services.
 //!
 //! A service that the mesh can reach gets one address out of 240.0.0.0/4. Once that is freed, it goes to the next service. A
 //! service with an address may also have manual ones, each of which belongs to one service only. Source: `catalog.go`; golden case
@@ -32,10 +32,10 @@ pub const VIRTUAL_IP_START: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// Offset from the start at which the range is exhausted.
 pub const VIRTUAL_IP_OFFSET_END: u32 = Ipv4Addr::new(15, 255, 255, 254).to_bits();
 
-/// Tag of the virtual address among a service's tagged addresses.
+/// Tag of the virtual IP among a service's tagged addresses.
 pub const TAGGED_ADDRESS_VIRTUAL_IP: &str = "consul-virtual";
 
-/// Virtual addresses of a service.
+/// Virtual IPs of a service.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct VirtualIp {
     pub(super) service: PeeredServiceName,
@@ -90,12 +90,12 @@ impl VirtualIps {
 }
 
 impl Tables {
-    /// The virtual address of a mesh service, if it has one.
+    /// The virtual IP of a mesh service, if it has one.
     pub fn virtual_ip(&self, peer: Peer<'_>, service: &[u8]) -> Option<Ipv4Addr> {
         self.virtual_ips.assigned.get(&of_peer(peer, [service])).map(|row| address(row.offset))
     }
 
-    /// True if a service with this name in this spelling has a virtual address, in this cluster or imported from any peer.
+    /// True if a service with this name in this spelling has a virtual IP, in this cluster or imported from any peer.
     pub fn has_virtual_ip_in_any_peer(&self, service: &GoStr) -> bool {
         let assigned = &self.virtual_ips.assigned;
         let first_of_next_peer = |row: &&Arc<VirtualIp>| {
@@ -200,7 +200,7 @@ impl Transaction<'_> {
     }
 
     /// Assigns these manual addresses to a service, and takes them from other services. Does nothing if the service has no
-    /// virtual address.
+    /// virtual IP.
     pub(super) fn assign_manual_ips(&mut self, request: &ServiceVirtualIp) -> AssignServiceManualVipsResponse {
         let peer = Peer::named(&request.service.peer);
         let key = of_peer(peer, [&request.service.service_name.name]);

@@ -83,8 +83,8 @@ impl Changes {
         self.tree = true;
     }
 
-    /// True if a whole tree of keys was deleted. Lists of such keys may then go by the index of an older deletion, or by the one
-    /// they had. So their waiters must be woken whatever the index is.
+    /// True if a whole tree of keys was deleted. Lists of such keys may then go by the index of an older deletion, or by their
+    /// previous index. So their waiters must be woken whatever the index is.
     pub fn took_tree(&self) -> bool {
         self.tree
     }

@@ -1,7 +1,7 @@
 //! Messages that break the rules of a subscription.
 use std::{error::Error, fmt};
 
-/// Message that does not fit the ones before it. The view has to be built anew.
+/// Message that does not fit the earlier messages. The view has to be built anew.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Violation {

@@ -125,7 +125,7 @@ impl<'t> Dump<'t> {
         Ok(())
     }
 
-    /// Checks that a row continues the one before it. Squeezed rows between them are filled in; characters that were taken for bytes
+    /// Checks that a row continues the previous row. Squeezed rows between them are filled in; characters that were taken for bytes
     /// are removed.
     fn goes_on(&mut self, row: &Row<'_>, by: Origin) -> Result<bool, String> {
         let Some((last, _)) = self.last.as_ref().filter(|(_, before)| *before == by) else { return Ok(false) };

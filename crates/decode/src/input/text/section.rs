@@ -55,7 +55,7 @@ pub(super) struct Parties {
 }
 
 impl Section {
-    /// Determines the client by the bytes, by the ports, or as the one that speaks first.
+    /// Determines the client by the bytes, by the ports, or as the side that sends first.
     pub(super) fn parties(&self, options: &Options) -> Parties {
         let mut indents: Vec<usize> = self.pieces.iter().filter_map(|piece| piece.by.indent()).collect();
         indents.sort_unstable();
@@ -120,7 +120,7 @@ impl Parties {
         }
     }
 
-    /// Passes on a piece with its direction, which is derived from the bytes if the text does not tell it.
+    /// Emits a piece with its direction, which is derived from the bytes if the text does not tell it.
     pub(super) fn emit(&mut self, piece: &Piece, each: &mut dyn FnMut(Direction, &[u8])) {
         let told = match piece.by {
             Origin::Stated(direction) => Some(direction),

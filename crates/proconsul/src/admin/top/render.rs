@@ -67,7 +67,7 @@ fn rows(frame: &mut Frame<'_>, area: Rect, state: &State) {
     frame.render_stateful_widget(table, area, &mut selection);
 }
 
-/// Width of a column: that of its widest cell, up to [`COLUMN_CHARS_MAX`].
+/// Width of a column: the width of its widest cell, up to [`COLUMN_CHARS_MAX`].
 fn width(at: usize, name: &str, rows: &[Row]) -> u16 {
     let cells = rows.iter().filter_map(|row| row.cells.get(at)).map(|cell| cell.chars().count());
     let widest = cells.chain([name.chars().count() + 1]).max().unwrap_or_default();

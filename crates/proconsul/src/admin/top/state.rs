@@ -131,7 +131,7 @@ impl State {
         self.selected = rows.get(to).and_then(|row| row.conn);
     }
 
-    /// Index of the selected row: that of the selected connection, or in other views `selected_at`.
+    /// Index of the selected row: the row of the selected connection, or in other views `selected_at`.
     pub(super) fn selected_row(&self, rows: &[Row]) -> Option<usize> {
         let last = rows.len().checked_sub(1)?;
         match self.selected {

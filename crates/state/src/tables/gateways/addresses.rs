@@ -1,4 +1,4 @@
-//! Virtual addresses of services behind terminating gateways. A gateway's instances have them among their tagged addresses, one
+//! Virtual IPs of services behind terminating gateways. A gateway's instances have them among their tagged addresses, one
 //! for each service that the gateway's entry names. The mesh sends requests for a service without a proxy there. Source:
 //! `catalog.go`.
 
@@ -15,7 +15,7 @@ use proconsul_structs::gateway::GatewayService;
 use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind};
 use std::collections::BTreeMap;
 
-/// Prefix of the tags of such addresses: the tag of a service's own virtual address, and a colon. The service's name follows.
+/// Prefix of the tags of such addresses: the tag of a service's own virtual IP, and a colon. The service's name follows.
 const PREFIX: &str = "consul-virtual:";
 
 type Addresses = BTreeMap<GoStr, ServiceAddress>;
@@ -57,8 +57,8 @@ impl Transaction<'_> {
     }
 
     /// Updates addresses after the entry of a terminating gateway changed. Its instances get other addresses, and services that
-    /// it no longer names may lose theirs. In a cluster Consul's rules hold: the removal of an entry changes nothing, and
-    /// every instance with the gateway's name counts, of whatever kind.
+    /// it no longer names may lose their virtual IPs. In a cluster Consul's rules hold: the removal of an entry changes nothing,
+    /// and every instance with the gateway's name counts, of whatever kind.
     pub(super) fn update_service_addresses(
         &mut self,
         old: Option<&ConfigEntry>,
@@ -94,7 +94,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Stores an instance again, with these addresses in place of those of its old entry.
+    /// Stores an instance again, with these addresses in place of the addresses of its old entry.
     fn refresh_addresses(&mut self, instance: &Instance, addresses: &Addresses) {
         let mut service = NodeService::clone(&instance.service);
         let tagged = service.tagged_addresses.get_or_insert_default();

@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Tables {
-    /// The config entries of one kind, in order of folded names. Watches all config entries. The index is theirs.
+    /// The config entries of one kind, in order of folded names. Watches all config entries. The index is the index of
+    /// the config entries table.
     pub fn config_entries_of_kind(&self, kind: &[u8], watches: &mut WatchSet) -> (u64, Vec<Arc<ConfigEntry>>) {
         watches.add(|| Watch::Records(RecordTable::ConfigEntries));
         let found = self.records.config_entries.values_below(&compose(&[kind])).cloned().collect();
@@ -103,7 +104,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Assigns a virtual address to a service that only config entries may know: it can be reached too.
+    /// Assigns a virtual IP to a service that only config entries may know: it can be reached too.
     fn config_entry_has_virtual_ip(&mut self, entry: &ConfigEntry) -> Result<(), WireText> {
         if let Some(service) = service_with_virtual_ip(entry).filter(|_| self.tables.assigns_virtual_ips()) {
             self.assign_virtual_ip(Peer::LOCAL, &service).map_err(refused)?;
@@ -113,7 +114,7 @@ impl Transaction<'_> {
 }
 
 impl Tables {
-    /// True if a config entry gives the service a virtual address.
+    /// True if a config entry gives the service a virtual IP.
     pub(in crate::tables) fn has_virtual_ip_by_config(&self, service: &[u8]) -> bool {
         WITH_VIRTUAL_IP.iter().any(|kind| {
             let key = super::key::folded(&[kind.as_bytes(), service]);
@@ -157,7 +158,7 @@ fn protocol_in(config: &Opaque) -> GoStr {
     }
 }
 
-/// Kinds of config entries that give the service of their name a virtual address.
+/// Kinds of config entries that give the service of their name a virtual IP.
 const WITH_VIRTUAL_IP: [&str; 5] =
     ["service-router", "service-resolver", "service-splitter", "service-defaults", "service-intentions"];
 
@@ -192,7 +193,7 @@ fn keep_status(entry: &mut ConfigEntry, old: Option<&ConfigEntry>) {
     keep!(ApiGateway, HttpRoute, TcpRoute);
 }
 
-/// Checks the older form's ids of new sources against those of stored ones, and keeps the creation times.
+/// Checks the older form's ids of new sources against the ids of stored sources, and keeps the creation times.
 fn intentions_over(mut new: ServiceIntentions, old: &ServiceIntentions) -> Result<ServiceIntentions, WireText> {
     let before = || old.sources.iter().flatten();
     let by_name: BTreeMap<_, _> = before().map(|old| ((&old.peer, &old.name), old)).collect();

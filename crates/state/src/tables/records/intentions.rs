@@ -1,4 +1,4 @@
-//! Intentions: those of the older form, and changes of one source within a config entry. Source: `intention.go`.
+//! Intentions: legacy intentions, and changes of one source within a config entry. Source: `intention.go`.
 
 pub(super) mod normalize; // stored form of an entry
 pub(super) mod validate; // checks of an entry

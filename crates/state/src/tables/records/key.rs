@@ -7,7 +7,7 @@ const UUID_DIGITS: usize = 32;
 /// Characters of a UUID, hyphens included.
 const UUID_TEXT_BYTES: usize = 36;
 
-/// Error for names that are not a valid key. The text is that of Consul's tables.
+/// Error for names that are not a valid key. The text matches Consul's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadKey {
     /// A name is empty.

@@ -91,7 +91,7 @@ impl Tables {
     }
 
     /// The prepared query with this id or name, else the template with the longest prefix of the name, filled in. `segment` is
-    /// that of the caller's agent.
+    /// the network segment of the caller's agent.
     ///
     /// # Errors
     /// The name is empty or the id of a template, or the template cannot be filled in.

@@ -25,10 +25,10 @@ pub struct NodeWithServices {
 /// Result of [`Tables::node_services`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeServicesRead {
-    /// Index of the node. Without a node, that of the last removal of any; zero if the given text is too short for an id, or a
-    /// prefix of several.
+    /// Index of the node. Without a node, the index of the last removal of any node; zero if the given text is too short for an
+    /// id, or a prefix of several.
     pub index: u64,
-    /// Second index to wait by, if any node may come to match: that of all nodes.
+    /// Second index to wait by, if any node may come to match: the index of the nodes table.
     pub also: Option<u64>,
     /// The node with its services.
     pub found: Option<NodeWithServices>,
@@ -102,7 +102,7 @@ impl Tables {
     /// The endpoints by which the mesh reaches a name: the proxies for it, its native instances, and the terminating gateways in
     /// front of it. Watches the service and these gateways.
     ///
-    /// The index is as for [`service_nodes`](Self::service_nodes): that of the service with this name, as in Consul, whatever
+    /// The index is as for [`service_nodes`](Self::service_nodes): the index of the service with this name, as in Consul, whatever
     /// happens to its endpoints; wait by [`connect_index`](Self::connect_index).
     pub fn connect_service_nodes(
         &self,
@@ -152,7 +152,7 @@ impl Tables {
         (0, rows)
     }
 
-    /// One service on one node. Watches the node. The index is that of all services.
+    /// One service on one node. Watches the node. The index is the index of the services table.
     pub fn node_service(
         &self,
         peer: Peer<'_>,
@@ -186,7 +186,7 @@ impl Tables {
     }
 
     /// The names of all services, each as its first instance spells it, in order of folded names. Watches all instances. The
-    /// index is that of all services.
+    /// index is the index of the services table.
     pub fn service_names(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<GoStr>) {
         watches.add(|| Watch::all_services(peer));
         let mut names: Vec<GoStr> = Vec::new();

@@ -1,4 +1,4 @@
-//! Rules for freeing a virtual address.
+//! Rules for freeing a virtual IP.
 //!
 //! Each server computes addresses from the log by itself, so in a cluster all must free them at the same entry: Consul's rules
 //! hold there. They may reassign an address that a proxy still shows, and never free some others. A store that no cluster's
@@ -44,7 +44,7 @@ impl Tables {
 }
 
 impl Transaction<'_> {
-    /// Frees a name's virtual address, unless the rules let it keep the address.
+    /// Frees a name's virtual IP, unless the rules let it keep the address.
     pub(in crate::tables) fn release_virtual_ip(&mut self, peer: Peer<'_>, name: &GoStr, event: Release) {
         if self.tables.virtual_ip(peer, name).is_some() && !self.tables.keeps_virtual_ip(peer, name, event) {
             self.free_virtual_ip(peer, name);

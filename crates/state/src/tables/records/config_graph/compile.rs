@@ -23,7 +23,7 @@ use crate::tables::records::refusal::refuse_if;
 /// Bytes of names and filters in the targets of one chain, at most. Each failover target repeats its subset's filter.
 const TARGETS_BYTES_MAX: usize = 16 << 20;
 
-/// Compiles all of a chain but its virtual addresses.
+/// Compiles all of a chain but its virtual IPs.
 pub(super) fn compile(chain: &Chain<'_>, mut endpoints: Endpoints<'_>) -> Result<CompiledDiscoveryChain, WireText> {
     let (resolution, scope) = (&chain.resolution, &chain.resolution.scope);
     let mut nodes = dividing_nodes(chain)?;
@@ -97,7 +97,7 @@ fn catch_all(service: &GoStr) -> ServiceRoute {
     }
 }
 
-/// Extensions of all proxies, then those of the service.
+/// Extensions of all proxies, then the service's extensions.
 fn extensions(scope: &Scope<'_>) -> List<EnvoyExtension> {
     let mut all = scope.global().and_then(|global| global.envoy_extensions.clone());
     if let Some(own @ [_, ..]) = scope.defaults(scope.service).and_then(|own| own.envoy_extensions.as_deref()) {

@@ -81,7 +81,7 @@ fn in_order<'a>(entries: impl Iterator<Item = &'a Arc<ConfigEntry>>) -> impl Ite
 
 impl Tables {
     /// The `service-intentions` entries with a local source of this name in any letter case, in order of folded names. Watches all
-    /// config entries. The index is theirs.
+    /// config entries. The index is the index of the config entries table.
     pub fn intentions_with_source(&self, source: &[u8], watches: &mut WatchSet) -> (u64, Vec<Arc<ConfigEntry>>) {
         watches.add(|| Watch::Records(RecordTable::ConfigEntries));
         let found = in_order(self.dependents.by_source.values_below(&compose(&[source])));

@@ -30,8 +30,8 @@ impl<'a> Exported<'a> {
         Self { view, listed, has_wildcard }
     }
 
-    /// The wildcard stands for all chains. Consul counts the name of a write among them and that of a removal not, whatever the kind
-    /// of the entry is.
+    /// The wildcard stands for all chains. Consul counts the name of a write among them, but not the name of a removal, whatever
+    /// the kind of the entry is.
     pub(super) fn contains(&self, service: &GoStr) -> bool {
         use ConfigEntryKind::{ServiceResolver, ServiceRouter, ServiceSplitter};
         let has_entry =

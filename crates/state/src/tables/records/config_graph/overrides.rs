@@ -1,4 +1,4 @@
-//! Settings by which one caller overrides those of a chain, and their hash.
+//! Settings by which one caller overrides a chain's settings, and their hash.
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::GoDuration;

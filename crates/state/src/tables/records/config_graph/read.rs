@@ -36,7 +36,7 @@ pub struct ChainRead {
 
 impl Tables {
     /// Compiles the chain of a service for the request's `evaluate_in_datacenter` and overrides. Watches its entries and
-    /// peerings. As in Consul, a change of virtual addresses alone is not watched.
+    /// peerings. As in Consul, a change of virtual IPs alone is not watched.
     ///
     /// # Errors
     /// The mesh has no certificate authority, the entries contradict each other, or the splits exceed their bound.
@@ -71,7 +71,7 @@ impl Tables {
     }
 
     /// The services whose chains, in `datacenter`, have a target with the name of this one. Only chains of wanted services are
-    /// walked. Watches all config entries. The index is theirs.
+    /// walked. Watches all config entries. The index is the index of the config entries table.
     ///
     /// # Errors
     /// A chain that may have such a target does not compile.

@@ -85,7 +85,7 @@ impl<'a> Scope<'a> {
             .filter(|_| service == self.service.as_bytes() || self.resolved.contains(service))
     }
 
-    /// Protocol of a service, in lower case. Its own defaults hide those of all proxies even if they name no protocol.
+    /// Protocol of a service, in lower case. Its `service-defaults` override the `proxy-defaults` even if they name no protocol.
     pub(super) fn protocol(&self, service: &[u8]) -> GoStr {
         let global = || self.global().map(|all| &all.protocol);
         let named = self.defaults(service).map(|own| &own.protocol).or_else(global);
