@@ -3,7 +3,7 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
-/// Settings of a server. Defaults are those of Consul with `raft_multiplier = 1`.
+/// Settings of a server. Defaults match Consul's with `raft_multiplier = 1`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
@@ -13,7 +13,7 @@ pub struct Options {
     pub address: String,
     /// Directory of log, vote and snapshots: `data_dir/raft`.
     pub directory: PathBuf,
-    /// Silence of the leader after which a follower may stand for election. Heartbeats go out ten times in it, and a leader
+    /// Silence of the leader after which a follower may start an election. Heartbeats go out ten times in it, and a leader
     /// that no quorum answers for half of it stops leading. Servers of one cluster may differ in it.
     pub heartbeat_timeout: Duration,
     /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.

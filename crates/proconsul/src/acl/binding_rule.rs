@@ -14,7 +14,7 @@ use proconsul_structs::{
 use super::{
     flags::{Common, Switch, assign},
     grants, ids,
-    sheet::{Sheet, variable},
+    text_output::{TextOutput, variable},
 };
 use crate::operator::Output;
 
@@ -33,9 +33,9 @@ pub(crate) enum Command {
     },
     /// Print a binding rule.
     Read(One),
-    /// Change a binding rule; fields without a flag stay.
+    /// Change a binding rule; fields without a flag are unchanged.
     Update {
-        /// Empty the fields that have no flag.
+        /// Clear the fields that are not given by a flag.
         #[arg(long, switch())]
         no_merge: bool,
         #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         one: One,
     },
-    /// Delete a binding rule. Tokens of earlier logins keep their rights.
+    /// Delete a binding rule. Tokens of earlier logins keep their permissions.
     Delete(One),
     /// List binding rules.
     List {
@@ -58,7 +58,7 @@ pub(crate) enum Command {
 /// Arguments of a subcommand that names one binding rule.
 #[derive(Debug, Args)]
 pub(crate) struct One {
-    /// Id, or enough of its first characters.
+    /// ID, or a unique ID prefix.
     #[arg(long)]
     id: GoStr,
     #[command(flatten)]
@@ -68,16 +68,16 @@ pub(crate) struct One {
 /// Fields of a binding rule that can change.
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
-    /// Filter expression that a login's attributes must pass. Default: all pass.
+    /// Filter expression that a login's attributes must match. Default: all logins match.
     #[arg(long, value_name = "EXPRESSION")]
     selector: Option<GoStr>,
-    /// Kind of grant: service (the default), node, role, policy or templated-policy.
+    /// Type of the binding: service (the default), node, role, policy or templated-policy.
     #[arg(long, value_name = "TYPE")]
     bind_type: Option<GoStr>,
-    /// Name of the grant; ${…} inserts an attribute of the login.
+    /// Name to bind to; ${…} inserts an attribute of the login.
     #[arg(long, value_name = "NAME")]
     bind_name: Option<GoStr>,
     /// Variable of a templated policy; ${…} inserts an attribute of the login.
@@ -137,23 +137,23 @@ async fn store(common: &Common, mut rule: AclBindingRule, fields: &Fields) -> Re
     common.one(&common.remote.call::<BindingRuleSet>(&request).await?, describe)
 }
 
-fn describe(sheet: &mut Sheet, rule: &AclBindingRule) {
-    sheet.field("ID", &rule.id);
-    details(sheet, rule, "     -");
+fn describe(out: &mut TextOutput, rule: &AclBindingRule) {
+    out.field("ID", &rule.id);
+    details(out, rule, "     -");
 }
 
-fn describe_listed(sheet: &mut Sheet, rule: &AclBindingRule) {
-    sheet.under(format!("{}:", rule.id), |sheet| details(sheet, rule, "   -"));
+fn describe_listed(out: &mut TextOutput, rule: &AclBindingRule) {
+    out.under(format!("{}:", rule.id), |out| details(out, rule, "   -"));
 }
 
-fn details(sheet: &mut Sheet, rule: &AclBindingRule, bullet: &str) {
-    sheet.field("AuthMethod", &rule.auth_method);
-    sheet.field("Description", &rule.description);
-    sheet.field("BindType", &rule.bind_type);
-    sheet.field("BindName", &rule.bind_name);
+fn details(out: &mut TextOutput, rule: &AclBindingRule, bullet: &str) {
+    out.field("AuthMethod", &rule.auth_method);
+    out.field("Description", &rule.description);
+    out.field("BindType", &rule.bind_type);
+    out.field("BindName", &rule.bind_name);
     if let Some(name) = variable(&rule.bind_vars) {
-        sheet.field("BindVars", format!("\n{bullet} Name: {name}"));
+        out.field("BindVars", format!("\n{bullet} Name: {name}"));
     }
-    sheet.field("Selector", &rule.selector);
-    sheet.meta(None, rule.raft_index);
+    out.field("Selector", &rule.selector);
+    out.meta(None, rule.raft_index);
 }

@@ -15,7 +15,7 @@ use proconsul_structs::{
 use super::{
     flags::{Common, One, Switch, assign},
     ids,
-    sheet::{Sheet, joined},
+    text_output::{TextOutput, joined},
 };
 use crate::{input::inline_or_file, operator::Output};
 
@@ -34,9 +34,9 @@ pub(crate) enum Command {
     },
     /// Print a policy with its rules.
     Read(One),
-    /// Change a policy; fields without a flag stay.
+    /// Change a policy; fields without a flag are unchanged.
     Update {
-        /// Empty the fields that have no flag.
+        /// Clear the fields that are not given by a flag.
         #[arg(long, switch())]
         no_merge: bool,
         #[command(flatten)]
@@ -53,13 +53,13 @@ pub(crate) enum Command {
 /// Fields of a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     /// Rules in HCL or JSON; @FILE reads a file, - the standard input.
     #[arg(long, value_name = "TEXT")]
     rules: Option<String>,
-    /// Datacenter in which the policy holds. Repeatable. Default: all.
+    /// Datacenter in which the policy is valid. Repeatable. Default: all.
     #[arg(long, value_name = "NAME")]
     valid_datacenter: Option<Vec<GoStr>>,
 }
@@ -116,23 +116,23 @@ async fn store(common: &Common, mut policy: AclPolicy, fields: &Fields) -> Resul
     common.one(&common.remote.call::<PolicySet>(&request).await?, describe)
 }
 
-pub(super) fn describe(sheet: &mut Sheet, policy: &AclPolicy) {
-    sheet.field("ID", &policy.id);
-    sheet.field("Name", &policy.name);
-    details(sheet, &policy.into());
-    sheet.line("Rules:");
-    sheet.verbatim(&policy.rules);
+pub(super) fn describe(out: &mut TextOutput, policy: &AclPolicy) {
+    out.field("ID", &policy.id);
+    out.field("Name", &policy.name);
+    details(out, &policy.into());
+    out.line("Rules:");
+    out.verbatim(&policy.rules);
 }
 
-fn describe_listed(sheet: &mut Sheet, policy: &AclPolicyListStub) {
-    sheet.under(format!("{}:", policy.name), |sheet| {
-        sheet.field("ID", &policy.id);
-        details(sheet, policy);
+fn describe_listed(out: &mut TextOutput, policy: &AclPolicyListStub) {
+    out.under(format!("{}:", policy.name), |out| {
+        out.field("ID", &policy.id);
+        details(out, policy);
     });
 }
 
-fn details(sheet: &mut Sheet, policy: &AclPolicyListStub) {
-    sheet.field("Description", &policy.description);
-    sheet.field("Datacenters", joined(&policy.datacenters));
-    sheet.meta(policy.hash.as_ref(), policy.raft_index);
+fn details(out: &mut TextOutput, policy: &AclPolicyListStub) {
+    out.field("Description", &policy.description);
+    out.field("Datacenters", joined(&policy.datacenters));
+    out.meta(policy.hash.as_ref(), policy.raft_index);
 }

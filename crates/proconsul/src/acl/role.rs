@@ -12,7 +12,7 @@ use super::{
     flags::{Common, One, Switch, assign},
     grants::{ChangedTemplated, Grants, NewTemplated, any_grant},
     ids,
-    sheet::Sheet,
+    text_output::TextOutput,
 };
 use crate::operator::Output;
 
@@ -23,9 +23,9 @@ pub(crate) enum Command {
     Create(Create),
     /// Print a role.
     Read(One),
-    /// Change a role; policies and identities are added to those that it has.
+    /// Change a role; policies and identities are added to its current ones.
     Update(Update),
-    /// Delete a role. Tokens lose its rights.
+    /// Delete a role. Tokens lose its permissions.
     Delete(One),
     /// List all roles.
     List(Common),
@@ -49,7 +49,7 @@ pub(crate) struct Create {
 /// Arguments of `update`.
 #[derive(Debug, Args)]
 pub(crate) struct Update {
-    /// Keep only what the flags give.
+    /// Replace the role with what the flags give, instead of merging.
     #[arg(long, switch())]
     no_merge: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(crate) struct Update {
 /// Fields of a role.
 #[derive(Debug, Args)]
 struct Fields {
-    /// Note for people.
+    /// Human-readable description.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     description: Option<GoStr>,
     #[command(flatten)]
@@ -118,22 +118,22 @@ async fn store(common: &Common, mut role: AclRole, fields: &Fields) -> Result<Ou
     common.one(&common.remote.call::<RoleSet>(&AclRoleSetRequest { role, datacenter, write_request }).await?, describe)
 }
 
-fn describe(sheet: &mut Sheet, role: &AclRole) {
-    sheet.field("ID", &role.id);
-    sheet.field("Name", &role.name);
-    details(sheet, role);
+fn describe(out: &mut TextOutput, role: &AclRole) {
+    out.field("ID", &role.id);
+    out.field("Name", &role.name);
+    details(out, role);
 }
 
-fn describe_listed(sheet: &mut Sheet, role: &AclRole) {
-    sheet.under(format!("{}:", role.name), |sheet| {
-        sheet.field("ID", &role.id);
-        details(sheet, role);
+fn describe_listed(out: &mut TextOutput, role: &AclRole) {
+    out.under(format!("{}:", role.name), |out| {
+        out.field("ID", &role.id);
+        details(out, role);
     });
 }
 
-fn details(sheet: &mut Sheet, role: &AclRole) {
-    sheet.field("Description", &role.description);
-    sheet.meta(role.hash.as_ref(), role.raft_index);
-    sheet.links("Policies", &role.policies);
-    sheet.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
+fn details(out: &mut TextOutput, role: &AclRole) {
+    out.field("Description", &role.description);
+    out.meta(role.hash.as_ref(), role.raft_index);
+    out.links("Policies", &role.policies);
+    out.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
 }

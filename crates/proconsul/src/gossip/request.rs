@@ -44,7 +44,7 @@ pub(super) fn members(listener: &AdminListener, wan: bool) -> Result<Vec<MemberV
     wait(listener.client()?.members(wan))
 }
 
-/// Gets the servers that calls are passed on to.
+/// Gets the servers that calls are forwarded to.
 ///
 /// # Errors
 /// A [`Failure`], or a listener that is no address.
@@ -87,7 +87,7 @@ impl Failure {
 fn hint(error: &ClientError) -> &'static str {
     match error {
         ClientError::Connect { .. } => {
-            "; is the server running, and is this its admin listener? It says where that is when it starts: name it with \
+            "; is the server running, and is this its admin listener? The server prints the address when it starts: pass it with \
              --admin or PROCONSUL_ADMIN"
         }
         ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,

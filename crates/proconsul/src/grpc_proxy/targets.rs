@@ -1,4 +1,4 @@
-//! Choice of a server: the one that answered last, then the others in order.
+//! Choice of a server: first the server that responded last, then the others in order.
 use std::{
     fmt,
     sync::atomic::{AtomicUsize, Ordering},
@@ -112,9 +112,9 @@ impl Targets {
 
     fn advice(&self) -> &'static str {
         match self.via {
-            Via::Plain => "it may demand TLS: try --tls with certificates; `proconsul doctor` says more",
+            Via::Plain => "it may demand TLS: try --tls with certificates; `proconsul doctor` shows details",
             Via::TypeByte(_) | Via::Native(_) => {
-                "check --ca-file, --dc, --domain and --client-cert; `proconsul doctor` says more"
+                "check --ca-file, --dc, --domain and --client-cert; `proconsul doctor` shows details"
             }
         }
     }

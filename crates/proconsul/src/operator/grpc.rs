@@ -13,15 +13,15 @@ use super::Remote;
 use crate::rpc::status_error;
 
 impl Remote {
-    /// Channel that repeats no call. `calls` names them in the error for a server of another datacenter than the one asked for: their
-    /// requests have no datacenter, so they would act on the wrong one.
+    /// Channel that repeats no call. `calls` names them in the error for a server outside the requested datacenter: their
+    /// requests have no datacenter field, so they would act on the wrong datacenter.
     pub(crate) async fn grpc_channel(&self, calls: &str) -> Result<GrpcChannel> {
         let server = &self.at.server;
         if let Some(datacenter) = self.at.tls.dc() {
             let own = DcSpecificRequest { datacenter: GoStr::default(), ..self.query() };
             ensure!(
                 self.call::<Leader>(&own).await? == self.call::<Leader>(&self.query()).await?,
-                "{server} is not in datacenter {datacenter}, and {calls} are not passed on: name a server of it (--server)"
+                "{server} is not in datacenter {datacenter}, and {calls} are not forwarded: name a server of it (--server)"
             );
         }
         let options = GrpcOptions { dial_timeout: self.timeout, retries: false, ..GrpcOptions::default() };
@@ -44,6 +44,6 @@ impl Remote {
 
     /// Error of a failed call, of the type that gives its exit code.
     pub(crate) fn grpc_error(&self, method: &'static str, status: &Status) -> anyhow::Error {
-        status_error(status, self.at.server.clone(), method, "`proconsul doctor` shows what it takes".to_owned())
+        status_error(status, self.at.server.clone(), method, "`proconsul doctor` shows what it accepts".to_owned())
     }
 }

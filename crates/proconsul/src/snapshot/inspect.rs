@@ -46,7 +46,7 @@ fn read(file: &Path, counts: &mut Counts<'_>) -> Result<Meta> {
         serde_json::from_slice(&text).with_context(|| format!("{} is not what it should be", beside.display()))?
     } else {
         let read = read_archive(opened, |piece| counts.take(piece)).map_err(failure);
-        read.with_context(|| format!("{} is no whole snapshot", file.display()))?
+        read.with_context(|| format!("{} is not a complete snapshot", file.display()))?
     };
     bar.done();
     counts.records.end()?;
@@ -224,20 +224,7 @@ const BETWEEN: usize = 6;
 const COLUMN_MIN: usize = 8;
 
 fn columns(rows: &[Vec<String>]) -> String {
-    let cells = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        let longest = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-        (longest.unwrap_or(0) + BETWEEN).max(COLUMN_MIN)
-    };
-    let widths: Vec<usize> = (0..cells).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let last = row.len().saturating_sub(1);
-        let cell = |(at, cell): (usize, &String)| {
-            if at == last { cell.clone() } else { format!("{cell:<width$}", width = widths[at]) }
-        };
-        row.iter().enumerate().map(cell).collect::<String>()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    print::spaced_columns(rows, BETWEEN, COLUMN_MIN)
 }
 
 /// Formats a number of bytes as Consul's command does.

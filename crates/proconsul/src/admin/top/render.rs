@@ -13,7 +13,8 @@ use super::{
 };
 
 /// Help on keys, shown in the last line if there is no message.
-const KEYS: &str = "q quit  Tab/1-5 view  s/S sort  r reverse  arrows select  k end connection  p pause  Space refresh";
+const KEYS: &str =
+    "q quit  Tab/1-5 view  s/S sort  r reverse  arrows select  k kill connection  p pause  Space refresh";
 
 /// Greatest width of a column, except the last.
 const COLUMN_CHARS_MAX: usize = 32;
@@ -66,7 +67,7 @@ fn rows(frame: &mut Frame<'_>, area: Rect, state: &State) {
     frame.render_stateful_widget(table, area, &mut selection);
 }
 
-/// Width of a column: that of its widest cell, up to [`COLUMN_CHARS_MAX`].
+/// Width of a column: the width of its widest cell, up to [`COLUMN_CHARS_MAX`].
 fn width(at: usize, name: &str, rows: &[Row]) -> u16 {
     let cells = rows.iter().filter_map(|row| row.cells.get(at)).map(|cell| cell.chars().count());
     let widest = cells.chain([name.chars().count() + 1]).max().unwrap_or_default();
@@ -78,7 +79,7 @@ fn last_line(state: &State) -> Line<'static> {
     let alarm = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
     if let Some(id) = state.to_confirm {
         let peer = state.peer_of(id).map(|peer| format!(" of {peer}")).unwrap_or_default();
-        return Line::styled(format!("End connection {id}{peer}? y/n"), alarm);
+        return Line::styled(format!("Kill connection {id}{peer}? y/n"), alarm);
     }
     if let Some(message) = &state.message {
         return Line::from(message.clone());

@@ -25,10 +25,10 @@ pub struct NodeWithServices {
 /// Result of [`Tables::node_services`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeServicesRead {
-    /// Index of the node. Without a node, that of the last removal of any; zero if the given text is too short for an id, or a
-    /// prefix of several.
+    /// Index of the node. Without a node, the index of the last removal of any node; zero if the given text is too short for an
+    /// id, or a prefix of several.
     pub index: u64,
-    /// Second index to wait by, if any node may come to match: that of all nodes.
+    /// Second index to wait by, if any node may come to match: the index of the nodes table.
     pub also: Option<u64>,
     /// The node with its services.
     pub found: Option<NodeWithServices>,
@@ -68,11 +68,12 @@ impl Tables {
         (self.with_nodes_index(peer), rows)
     }
 
-    /// The instances of one service, in order of folded nodes and ids. Watches the service.
+    /// Returns the instances of a service, ordered by lower-case node name and service id, and watches the service.
     ///
-    /// The index is the service's own. It misses an instance that took another name, so wait by
-    /// [`passed_over_index`](Self::passed_over_index) as well. Without an instance it is that of the last extinction of any
-    /// service; before the first extinction, that of all services and nodes.
+    /// The index is the index of the service's name. It does not advance when an instance is renamed, so a blocking
+    /// query must also compare [`passed_over_index`](Self::passed_over_index). For a service without instances it is
+    /// the index at which any service last lost its last instance or, if that has never happened, the highest index of
+    /// the nodes and services tables.
     pub fn service_nodes(
         &self,
         peer: Peer<'_>,
@@ -101,7 +102,7 @@ impl Tables {
     /// The endpoints by which the mesh reaches a name: the proxies for it, its native instances, and the terminating gateways in
     /// front of it. Watches the service and these gateways.
     ///
-    /// The index is as for [`service_nodes`](Self::service_nodes): that of the service with this name, as in Consul, whatever
+    /// The index is as for [`service_nodes`](Self::service_nodes): the index of the service with this name, as in Consul, whatever
     /// happens to its endpoints; wait by [`connect_index`](Self::connect_index).
     pub fn connect_service_nodes(
         &self,
@@ -128,8 +129,9 @@ impl Tables {
         own.max(gateways).max(self.passed_over_index(peer))
     }
 
-    /// Second index for a service's instances, to wait by besides the answer's own: that of the last change of any name that its
-    /// own index missed.
+    /// Returns the Raft index of the last write that removed an instance or mesh endpoint from some service without
+    /// advancing that service's index, such as renaming an instance. A blocking query compares it in addition to the
+    /// index of its result.
     pub fn passed_over_index(&self, peer: Peer<'_>) -> u64 {
         self.indexes.of(peer).passed_over
     }
@@ -150,7 +152,7 @@ impl Tables {
         (0, rows)
     }
 
-    /// One service on one node. Watches the node. The index is that of all services.
+    /// One service on one node. Watches the node. The index is the index of the services table.
     pub fn node_service(
         &self,
         peer: Peer<'_>,
@@ -184,7 +186,7 @@ impl Tables {
     }
 
     /// The names of all services, each as its first instance spells it, in order of folded names. Watches all instances. The
-    /// index is that of all services.
+    /// index is the index of the services table.
     pub fn service_names(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<GoStr>) {
         watches.add(|| Watch::all_services(peer));
         let mut names: Vec<GoStr> = Vec::new();
