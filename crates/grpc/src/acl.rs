@@ -1,17 +1,17 @@
 //! `hashicorp.consul.acl.ACLService`: login and logout, at the leader of the datacenter that the message names.
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
-use proconsul_netrpc::Fault;
 use proconsul_proto_public::pbacl::{
     LoginRequest, LoginResponse, LoginToken, LogoutRequest, LogoutResponse,
     acl_service_server::{AclService, SERVICE_NAME},
 };
 use proconsul_services::{
-    Services,
+    ForwardTarget, Services,
     acl::login::{self, LoginError, LogoutError},
+    call::Consistency,
 };
 use proconsul_structs::{Secret, Token, acl::AclLoginParams};
-use proconsul_types::{GrpcListener, WireText};
+use proconsul_types::{AnsweredBy, GrpcListener, WireText};
 use prost::Message;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -31,7 +31,7 @@ impl AclService for Acl {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
         let request = request.into_inner();
         self.check_enabled()?;
-        if let Some(reply) = self.pass_on("Login", &request.datacenter, &request).await? {
+        if let Some(reply) = self.forward("Login", &request.datacenter, &request).await? {
             return Ok(Response::new(reply));
         }
         self.check_available()?;
@@ -45,6 +45,7 @@ impl AclService for Acl {
             LoginError::UnusableMethod(fault) => internal("failed to load auth method", fault),
             LoginError::Unverified(_) => Status::unauthenticated(error.to_string()),
             LoginError::NotCreated(fault) => internal("failed to create token", fault),
+            LoginError::NotLeader => internal("failed to create token", &error),
             _ => Status::permission_denied(error.to_string()),
         })?;
         let token =
@@ -58,7 +59,7 @@ impl AclService for Acl {
         if request.token.is_empty() {
             return Err(Status::invalid_argument("token is required"));
         }
-        if let Some(reply) = self.pass_on("Logout", &request.datacenter, &request).await? {
+        if let Some(reply) = self.forward("Logout", &request.datacenter, &request).await? {
             return Ok(Response::new(reply));
         }
         self.check_available()?;
@@ -69,6 +70,7 @@ impl AclService for Acl {
                 self.logout(Request::new(request)).await
             }
             Err(LogoutError::NotDeleted(fault)) => Err(internal("failed to delete token", &fault)),
+            Err(error @ LogoutError::NotLeader) => Err(internal("failed to delete token", &error)),
             Err(refusal) => Err(Status::permission_denied(refusal.to_string())),
         }
     }
@@ -89,23 +91,26 @@ impl Acl {
         Ok(())
     }
 
-    /// Makes the call at the server that must answer it; `None` if that is this one.
-    async fn pass_on<M, Reply>(&self, method: &str, datacenter: &str, message: &M) -> Result<Option<Reply>, Status>
+    /// Forwards the call and returns the reply; `None` if this server handles the call.
+    async fn forward<M, Reply>(&self, method: &str, datacenter: &str, message: &M) -> Result<Option<Reply>, Status>
     where
         M: Message + Clone + Default + 'static,
         Reply: Message + Default + 'static,
     {
         let context = &self.services.context;
         let request = || unary_request(&format!("/{SERVICE_NAME}/{method}"), message.clone());
-        let answer = if !datacenter.is_empty() && context.datacenter != datacenter {
-            let others = self.others.as_ref().ok_or_else(unknown_datacenter)?;
-            others.call(datacenter, request()?)
-        } else if let Some(cluster) = &self.cluster
-            && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
-        {
-            leader.call(request()?)
-        } else {
-            return Ok(None);
+        let answer = match (
+            context.forward_target(AnsweredBy::Leader, datacenter.as_bytes(), Consistency::Default),
+            &self.cluster,
+        ) {
+            (Some(ForwardTarget::Datacenter), _) => {
+                self.others.as_ref().ok_or_else(unknown_datacenter)?.call(datacenter, request()?)
+            }
+            (Some(_), Some(cluster)) => match cluster.leader(context, GrpcListener::Internal).await? {
+                Some(leader) => leader.call(request()?),
+                None => return Ok(None),
+            },
+            _ => return Ok(None),
         };
         let Ok(answer) = answer.await;
         match unary_reply(answer).await {
@@ -121,7 +126,7 @@ fn unknown_datacenter() -> Status {
 }
 
 /// Logs a cause that Consul does not tell the caller.
-fn internal(step: &'static str, cause: &Fault) -> Status {
+fn internal(step: &'static str, cause: &dyn Display) -> Status {
     tracing::warn!(step, %cause, "a login or logout failed");
     Status::internal(step)
 }

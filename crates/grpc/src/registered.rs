@@ -153,25 +153,29 @@ impl Surfaces {
         let connect_ca = ConnectCaServiceServer::new(ConnectCa::new(services, &read_waiters));
         let peers = Peers::new(services, &read_waiters);
         let peer_streams = PeerStreamServiceServer::new(PeerStreams(Arc::clone(&peers)));
-        let internal = new(Internal)
-            .with(FieldLimit(acl.clone()))
-            .with(routing.around(connect_ca.clone()))
-            .with(routing.around(ConfigEntryServiceServer::new(ConfigEntries::new(&deps.context, &read_waiters))))
-            .with(FieldLimit(routing.around(peer_streams.clone())))
-            .with(FieldLimit(routing.around(PeeringServiceServer::new(Peerings::new(&peers)))))
-            .with(routing.around(operator.clone()))
-            .with(FieldLimit(routing.around(resources.clone())))
+        let internal = routing
+            .serve(new(Internal))
+            .with_field_limit(acl.clone())
+            .with(connect_ca.clone())
+            .with(ConfigEntryServiceServer::new(ConfigEntries::new(&deps.context, &read_waiters)))
+            .with_field_limit(peer_streams.clone())
+            .with_field_limit(PeeringServiceServer::new(Peerings::new(&peers)))
+            .with(operator.clone())
+            .with_field_limit(resources.clone())
             .with(Subscribe::new(&deps.context, others).in_cluster(cluster))
+            .surface
             .with(health_service.clone());
-        let external = new(External)
-            .with(FieldLimit(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(routing.around(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(FieldLimit(routing.around(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))))
-            .with(routing.around(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
+        let external = routing
+            .serve(new(External))
+            .with_field_limit(acl.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with(connect_ca.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with_field_limit(peer_streams.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with(operator.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
             .with(discovery.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
-            .with(routing.around(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(routing.around(dns.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX)))
-            .with(FieldLimit(routing.around(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))))
+            .with(dataplane.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with(dns.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .with_field_limit(resources.max_decoding_message_size(EXTERNAL_MESSAGE_BYTES_MAX))
+            .surface
             .with(health_service);
         let raft_forwarding =
             new(RaftForwarding).with(FieldLimit(ForwardingServiceServer::new(Forwarding::new(&deps.context))));

@@ -1,52 +1,32 @@
-//! Choice of the server that answers a call: this one, or the leader.
+//! Choice of the server that handles a call, by the method's row: this server, or the leader.
 //!
 //! Source: Consul 1.21.4, the callers of `ForwardGRPC`.
 use std::{convert::Infallible, sync::Arc};
 
 use http::{HeaderMap, Request, Response};
-use proconsul_services::Context;
-use proconsul_types::GrpcListener;
+use proconsul_services::{Context, call::Consistency};
+use proconsul_types::{AnsweredBy, GrpcListener, GrpcRow, MethodRow, Operation};
 use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 
-use crate::{Cluster, Handler, options};
+use crate::{Cluster, Handler, Surface, field_limit::FieldLimit, options};
 
-/// Server that may answer a method.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Needs {
-    /// The leader.
-    Leader,
-    /// The leader, or any server with data if the caller allows stale answers.
-    LeaderUnlessStale,
-    /// Any server that has caught up since its start.
-    Data,
-}
-
-/// Methods by the end of their path. Any server answers the others. `Subscribe` waits for data by itself, as it may be for another
-/// datacenter, and the resource store reaches the leader by a route of its own.
-const ROUTED: &[(&str, Needs)] = &[
-    (".ConfigEntryService/GetResolvedExportedServices", Needs::LeaderUnlessStale),
-    (".ConnectCAService/Sign", Needs::Leader),
-    (".ConnectCAService/WatchRoots", Needs::Data),
-    (".DataplaneService/GetEnvoyBootstrapParams", Needs::Data),
-    (".DNSService/Query", Needs::Data),
-    (".OperatorService/TransferLeader", Needs::Leader),
-    (".PeeringService/Establish", Needs::Leader),
-    (".PeeringService/GenerateToken", Needs::Leader),
-    (".PeeringService/PeeringDelete", Needs::Leader),
-    (".PeeringService/PeeringList", Needs::LeaderUnlessStale),
-    (".PeeringService/PeeringRead", Needs::LeaderUnlessStale),
-    (".PeeringService/PeeringWrite", Needs::Leader),
-    (".PeeringService/TrustBundleListByService", Needs::LeaderUnlessStale),
-    (".PeeringService/TrustBundleRead", Needs::LeaderUnlessStale),
-    (".PeerStreamService/ExchangeSecret", Needs::Leader),
-    (".ResourceService/Delete", Needs::Data),
-    (".ResourceService/List", Needs::Data),
-    (".ResourceService/ListByOwner", Needs::Data),
-    (".ResourceService/Read", Needs::Data),
-    (".ResourceService/WatchList", Needs::Data),
-    (".ResourceService/Write", Needs::Data),
-    (".ResourceService/WriteStatus", Needs::Data),
+/// Methods that a server may handle before it has caught up with its cluster, by the end of their path. Every other method for any server
+/// waits for that, so that it never replies from an empty state store.
+const NEEDS_NO_DATA: &[&str] = &[
+    ".DataplaneService/GetSupportedDataplaneFeatures",
+    ".ResourceService/MutateAndValidate",
+    ".ServerDiscoveryService/WatchServers",
 ];
+
+/// Methods whose message names a datacenter. Their handlers decode it first, and then ask [`Context::forward_target`].
+const NAMES_A_DATACENTER: &[&str] = &[".ACLService/Login", ".ACLService/Logout", ".StateChangeSubscription/Subscribe"];
+
+/// True if a call may have to wait or be forwarded before its handler runs.
+fn is_routed(method: &GrpcRow) -> bool {
+    // A method for the leader that is never forwarded is rejected by its handler on a follower.
+    let is_never_forwarded = method.row.answered_by == AnsweredBy::Leader && method.row.forwarded_as.is_none();
+    !is_never_forwarded && !NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER).any(|end| method.path.ends_with(end))
+}
 
 /// Maker of [`Routed`] services.
 #[derive(Clone)]
@@ -57,13 +37,31 @@ pub(crate) struct Routing {
 }
 
 impl Routing {
-    pub(crate) fn around<S>(&self, service: S) -> Routed<S> {
-        Routed { service, routing: self.clone() }
+    /// Adds services to a surface, each behind the routing.
+    pub(crate) fn serve(&self, surface: Surface) -> RoutedSurface<'_> {
+        RoutedSurface { surface, routing: self }
     }
 }
 
-/// Service whose calls go to the server that [`ROUTED`] names.
-pub(crate) struct Routed<S> {
+/// Surface to which no service can be added without its routing.
+pub(crate) struct RoutedSurface<'a> {
+    pub(crate) surface: Surface,
+    routing: &'a Routing,
+}
+
+impl RoutedSurface<'_> {
+    pub(crate) fn with<S: Handler + NamedService + Clone + 'static>(self, service: S) -> Self {
+        Self { surface: self.surface.with(Routed { service, routing: self.routing.clone() }), ..self }
+    }
+
+    /// Like [`with`](Self::with), with a limit on the repeated fields of requests, also of those that are forwarded.
+    pub(crate) fn with_field_limit<S: Handler + NamedService + Clone + 'static>(self, service: S) -> Self {
+        Self { surface: self.surface.with(FieldLimit(Routed { service, routing: self.routing.clone() })), ..self }
+    }
+}
+
+/// Service whose calls go to the server that their rows name.
+struct Routed<S> {
     service: S,
     routing: Routing,
 }
@@ -75,13 +73,14 @@ impl<S: NamedService> NamedService for Routed<S> {
 impl<S: Handler + Clone + 'static> Handler for Routed<S> {
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
         if let Some(cluster) = &self.routing.cluster
-            && let Some((_, needs)) = ROUTED.iter().find(|(method, _)| request.uri().path().ends_with(method))
+            && let Some(method) =
+                proconsul_proto::methods::find(request.uri().path()).filter(|method| is_routed(method))
         {
             let (service, cluster, context) =
                 (self.service.clone(), cluster.clone(), Arc::clone(&self.routing.context));
             return Box::pin(async move {
                 let (head, body) = request.into_parts();
-                let destination = destination(&cluster, &context, *needs, &head.headers).await;
+                let destination = destination(&cluster, &context, &method.row, &head.headers).await;
                 let request = Request::from_parts(head, body);
                 match destination {
                     Ok(None) => service.call(request).await,
@@ -98,28 +97,32 @@ impl<S: Handler + Clone + 'static> Handler for Routed<S> {
 async fn destination(
     cluster: &Cluster,
     context: &Context,
-    needs: Needs,
+    row: &MethodRow,
     headers: &HeaderMap,
 ) -> Result<Option<Box<dyn Handler>>, Status> {
-    if needs == Needs::Data {
+    if row.answered_by != AnsweredBy::Leader {
         return cluster.caught_up(context, 0).await.map(|()| None);
     }
-    let option = |key: &str| Some(headers.get(key).filter(|_| needs == Needs::LeaderUnlessStale)?.as_bytes());
-    let is_set = |key: &str| option(key).is_some_and(|value| proconsul_bexpr::go_bool(value).unwrap_or(false));
-    let seen = option(options::MIN_QUERY_INDEX_KEY).and_then(|value| proconsul_bexpr::go_uint(value).ok());
-    let is_consistent = is_set("require-consistent");
-    let has_data = context.leadership.last_contact().is_some() && seen <= Some(context.store.snapshot().index);
-    if is_set("allow-stale") && !is_consistent && has_data {
-        return Ok(None);
+    let consistency = consistency(row, headers);
+    if context.forward_target(row.answered_by, b"", consistency).is_some()
+        && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
+    {
+        return Ok(Some(leader));
     }
-    let leader = cluster.leader(context, GrpcListener::Internal).await?;
-    if leader.is_none()
-        && is_consistent
+    if consistency == Consistency::Consistent
         && let Some(confirmation) = context.leadership.confirm()
     {
         confirmation.await.map_err(|fault| options::unknown(&fault))?;
     }
-    Ok(leader)
+    Ok(None)
+}
+
+/// Reads the consistency mode from a call's metadata. A write has none.
+fn consistency(row: &MethodRow, headers: &HeaderMap) -> Consistency {
+    let option = |key: &str| Some(headers.get(key).filter(|_| row.forwarded_as == Some(Operation::Read))?.as_bytes());
+    let is_set = |key: &str| option(key).is_some_and(|value| proconsul_bexpr::go_bool(value).unwrap_or(false));
+    let seen = option(options::MIN_QUERY_INDEX_KEY).and_then(|value| proconsul_bexpr::go_uint(value).ok());
+    Consistency::new(is_set("allow-stale"), is_set("require-consistent"), seen.unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -16,11 +16,12 @@ use proconsul_netrpc::Fault;
 use proconsul_proto::pbsubscribe::{SubscribeRequest, state_change_subscription_server::StateChangeSubscriptionServer};
 use proconsul_services::{
     Context,
+    call::Consistency,
     events::{Ended, Refused, Subscription},
 };
 use proconsul_stream::End;
 use proconsul_structs::Token;
-use proconsul_types::WireText;
+use proconsul_types::{AnsweredBy, WireText};
 use tonic::{
     Code, Status,
     body::Body,
@@ -82,7 +83,9 @@ impl Subscribe {
     }
 
     fn is_for_another(&self, request: &SubscribeRequest) -> bool {
-        !request.datacenter.is_empty() && request.datacenter.as_bytes() != self.context.datacenter.as_bytes()
+        self.context
+            .forward_target(AnsweredBy::Datacenter, request.datacenter.as_bytes(), Consistency::Default)
+            .is_some()
     }
 
     async fn subscribe(&self, request: SubscribeRequest) -> Result<Events, Status> {
@@ -92,8 +95,9 @@ impl Subscribe {
         }
         // Another server may have to be asked for the token first.
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
-        self.context.rights(token.as_ref()).await.map_err(|fault| options::unknown(&fault))?;
-        let subscription = self.context.feed.serve(&request, &*self.context.authorizers).map_err(refused)?;
+        let rights = self.context.rights(token.as_ref()).await.map_err(|fault| options::unknown(&fault))?;
+        let subscription =
+            self.context.feed.serve_resolved(&request, token, &rights, &*self.context.authorizers).map_err(refused)?;
         Ok(Events { service: self.clone(), subscription, has_ended: false })
     }
 

@@ -1,11 +1,9 @@
-//! Calls that another server answers: passed on, and the answer passed back.
+//! Forwards calls to the leader and to other datacenters, and returns their replies.
 //!
-//! A handler refuses such a call before it does anything, see [`Context::check_destination`]. The refusal costs calls that are answered
-//! here nothing.
+//! Every call is first tried on this server. [`Failure::Forward`] says that another server must handle it and that the request was not
+//! applied, so a call that is handled here pays nothing for forwarding.
 //!
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
-//!
-//! [`Context::check_destination`]: proconsul_services::Context::check_destination
 mod addressed; // datacenter and token of any request
 mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
@@ -22,13 +20,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt, future::BoxFuture};
 use proconsul_client::{Cause, Next, Options, Retries, changes_nothing, lifetime};
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Answer, Call, Dispatch, Fault, HandlerFuture, Registry, Reply};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
 use proconsul_router::{Destination, waits_for_news};
-use proconsul_services::{Authorizers, Elsewhere, Entrance, Leadership, acl::Resolver, is_unresolved};
+use proconsul_services::{
+    Failure, ForwardTarget, Leadership,
+    acl::Resolver,
+    call::{Attempt, Forwarding, Methods},
+};
 use proconsul_types::{Advice, CallInfo, Operation, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
@@ -36,37 +38,72 @@ use tower_service::Service;
 use self::addressed::{Addressed, without_token};
 pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, servers::OtherServers};
 
-/// Time between two looks of a held call for a new leader.
+/// Interval at which a held call checks for a new leader.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
-/// Ends of the errors of Consul's servers that have appended nothing, because they no longer lead.
+/// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
 
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
-    /// Passes a call on.
-    fn pass_on<'a>(&'a self, to: Destination<'a>, call: &'a PassedOn) -> BoxFuture<'a, Result<Bytes, Fault>>;
+    /// Sends a call, and returns the encoded reply.
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>>;
+}
+
+/// Reason why a forwarded call has no reply.
+#[derive(Clone, Debug)]
+pub(crate) enum SendError {
+    /// No server of the datacenter is known.
+    UnknownDatacenter,
+    /// No connection or stream could be opened, so the other server has not seen the call.
+    NotSent(Fault),
+    /// The other server's error, or that of a connection that broke during the call.
+    Failed(Fault),
+}
+
+impl SendError {
+    /// Decides whether the call is sent again. A write is sent again only if it surely changed nothing.
+    fn advice(&self, is_read: bool) -> Advice {
+        let text = match self {
+            Self::UnknownDatacenter => return Advice::Report,
+            Self::NotSent(_) => return Advice::TryLater,
+            Self::Failed(fault) => fault.text.to_string(),
+        };
+        if NOT_LEADING.iter().any(|end| text.ends_with(end)) {
+            return Advice::TryLater;
+        }
+        Cause::Answered(WireText::other(text)).advice(if is_read { Operation::Read } else { Operation::Write })
+    }
+}
+
+impl From<SendError> for Failure {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::UnknownDatacenter => Self::Forward(ForwardTarget::Datacenter),
+            SendError::NotSent(fault) | SendError::Failed(fault) => Self::Refused(fault),
+        }
+    }
 }
 
 /// A call for another server.
 #[derive(Clone, Debug)]
-pub(crate) struct PassedOn {
+pub(crate) struct ForwardedCall {
     pub(crate) info: CallInfo,
     pub(crate) body: Bytes,
-    /// A query that waits for news.
+    /// True for a blocking query.
     pub(crate) waits: bool,
-    /// Time limit of its answer; `None`: it has none.
+    /// Time limit of its reply; `None`: it has none.
     pub(crate) timeout: Option<Duration>,
 }
 
-impl PassedOn {
+impl ForwardedCall {
     /// True if the call changes nothing, so that it may be made again when a connection is lost.
     pub(crate) fn is_read(&self) -> bool {
         changes_nothing(self.info.method)
     }
 }
 
-/// Passes on calls for other servers.
+/// Forwards calls for other servers.
 pub(crate) struct Forwarder {
     pub(crate) servers: Arc<dyn Servers>,
     pub(crate) leadership: Arc<dyn Leadership>,
@@ -80,63 +117,82 @@ pub(crate) struct Forwarder {
     pub(crate) options: Options,
 }
 
-/// Handlers of this server's methods, in front of which calls for other servers are passed on.
+/// The innermost net/rpc service: it tries a call on this server, and forwards it if it must be.
 #[derive(Clone)]
 pub struct Forward {
-    dispatch: Dispatch,
+    methods: Arc<Methods>,
     /// `None`: no other server is known.
     forwarder: Option<Arc<Forwarder>>,
 }
 
+impl Forwarding for Forwarder {
+    fn forward(
+        self: Arc<Self>,
+        target: ForwardTarget,
+        methods: Arc<Methods>,
+        call: Call<'_>,
+    ) -> BoxFuture<'static, Result<Answer, Failure>> {
+        Box::pin(self.send(target, methods, call))
+    }
+}
+
 impl Forwarder {
-    fn to_datacenter(self: &Arc<Self>, call: Call<'_>) -> HandlerFuture {
+    /// Copies a call out of its connection's buffer, and returns the future that forwards it.
+    fn send(
+        self: Arc<Self>,
+        target: ForwardTarget,
+        methods: Arc<Methods>,
+        call: Call<'_>,
+    ) -> impl Future<Output = Result<Answer, Failure>> + use<> {
+        let prepared = match target {
+            ForwardTarget::Leader => Ok((None, self.forwarded(call))),
+            _ => self.for_datacenter(call).map(|(datacenter, call)| (Some(datacenter), call)),
+        };
+        async move {
+            let (datacenter, call) = prepared?;
+            match datacenter {
+                None => self.send_to_leader(&methods, &call).await,
+                // A name that is not UTF-8 is the name of no datacenter.
+                Some(name) => Ok(reply(self.servers.send(Destination::Datacenter(&name.to_str_lossy()), &call).await?)),
+            }
+        }
+    }
+
+    /// Returns the datacenter that a call names, and the call as it is sent there.
+    fn for_datacenter(&self, call: Call<'_>) -> Result<(GoStr, ForwardedCall), Fault> {
         let Addressed { datacenter, token, .. } = Addressed::of(call);
         // The secret of a local token does not leave its datacenter.
         let is_local = !token.is_anonymous() && self.acl.as_ref().is_some_and(|acl| acl.is_local(&token));
-        let anonymous = match is_local.then(|| without_token(call.body)).transpose() {
-            Ok(anonymous) => anonymous,
-            Err(fault) => return HandlerFuture::ready(Err(fault)),
-        };
-        let call = Call { body: anonymous.as_deref().unwrap_or(call.body), ..call };
-        let (forwarder, call) = (Arc::clone(self), self.passed_on(call));
-        HandlerFuture::pending(async move {
-            // A name that is no text is the name of no datacenter.
-            let to = datacenter.to_str_lossy();
-            forwarder.servers.pass_on(Destination::Datacenter(&to), &call).await.map(reply)
-        })
+        let anonymous = is_local.then(|| without_token(call.body)).transpose()?;
+        Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call })))
     }
 
-    fn to_leader(self: &Arc<Self>, dispatch: Dispatch, call: Call<'_>) -> HandlerFuture {
-        let (forwarder, call) = (Arc::clone(self), self.passed_on(call));
-        HandlerFuture::pending(async move { forwarder.ask_leader(dispatch, call).await })
-    }
-
-    /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and answers then.
-    async fn ask_leader(&self, mut dispatch: Dispatch, call: PassedOn) -> Result<Answer, Fault> {
+    /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
+    async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
         let (mut retries, began) = (Retries::new(&self.options, 1), Instant::now());
         let datacenter = self.datacenter.to_str_lossy();
         loop {
             let leader = self.leader();
-            let answer = match &leader {
+            let (advice, failure) = match &leader {
                 _ if self.leadership.leads() => {
-                    let call = Call { info: call.info, body: &call.body };
-                    self.with_token(dispatch.call(call), &mut dispatch, call).await
+                    match methods.attempt(Call { info: call.info, body: &call.body }).outcome().await {
+                        Err(Failure::Forward(ForwardTarget::Leader)) => (Advice::TryLater, Failure::NOT_LEADER),
+                        handled => return handled,
+                    }
                 }
                 Ok(address) => {
                     let to = Destination::Server { datacenter: &datacenter, address: *address };
-                    self.servers.pass_on(to, &call).await.map(reply)
+                    match self.servers.send(to, call).await {
+                        Ok(body) => return Ok(reply(body)),
+                        Err(error) => (error.advice(call.is_read()), error.into()),
+                    }
                 }
-                Err(unknown) => Err(unknown.clone()),
+                Err(unknown) => (Advice::TryLater, unknown.clone()),
             };
-            let fault = match answer {
-                Ok(answer) => return Ok(answer),
-                Err(fault) => fault,
-            };
-            let advice = advice(&fault, call.is_read());
             let Next::Again { after, .. } = retries.failed(advice, began.elapsed(), (self.options.random)()) else {
-                return Err(fault);
+                return Err(failure);
             };
-            tracing::debug!(method = call.info.method.name, %fault, ?after, "a call waits for the leader");
+            tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
             let changed = async {
                 while self.leader() == leader {
                     sleep(LEADER_POLL).await;
@@ -146,42 +202,10 @@ impl Forwarder {
         }
     }
 
-    /// Waits for this server's answer, and asks the next leader if this one lost leadership before it did anything.
-    fn here_or_to_leader(
-        self: &Arc<Self>,
-        answer: HandlerFuture,
-        mut dispatch: Dispatch,
-        call: Call<'_>,
-    ) -> HandlerFuture {
-        let (forwarder, info, body) = (Arc::clone(self), call.info, call.body.to_vec());
-        HandlerFuture::pending(async move {
-            match forwarder.with_token(answer, &mut dispatch, Call { info, body: &body }).await {
-                Err(fault) if Elsewhere::of(&fault) == Some(Elsewhere::Leader) => {}
-                answered => return answered,
-            }
-            forwarder.to_leader(dispatch, Call { info, body: &body }).await
-        })
-    }
-
-    /// Waits for this server's answer. If that lacks the caller's token, fetches it and begins the call again.
-    async fn with_token(
-        &self,
-        answer: HandlerFuture,
-        dispatch: &mut Dispatch,
-        call: Call<'_>,
-    ) -> Result<Answer, Fault> {
-        let acl = match (answer.await, &self.acl) {
-            (Err(fault), Some(acl)) if is_unresolved(&fault) => acl,
-            (answered, _) => return answered,
-        };
-        acl.fetch(Some(&Addressed::of(call).token)).await?;
-        dispatch.call(call).await
-    }
-
-    fn leader(&self) -> Result<SocketAddr, Fault> {
+    fn leader(&self) -> Result<SocketAddr, Failure> {
         let leader = self.leadership.facts().leader;
         if leader.is_empty() {
-            return self.relay().ok_or_else(|| WireText::NO_LEADER.into());
+            return self.relay().ok_or(Failure::NOT_LEADER);
         }
         leader.to_str_lossy().parse().map_err(|_| WireText::LEADER_NOT_TRACKED.into())
     }
@@ -193,23 +217,18 @@ impl Forwarder {
         configuration.voters().last()?.address.parse().ok()
     }
 
-    fn passed_on(&self, Call { info, body }: Call<'_>) -> PassedOn {
+    fn forwarded(&self, call: Call<'_>) -> ForwardedCall {
+        let Call { info, body } = call;
         let left = info.deadline.map(|deadline| deadline.saturating_duration_since(std::time::Instant::now()));
         let own = lifetime(info.method, body, &self.options);
         let waits = waits_for_news(info.method, body);
-        PassedOn { info, waits, body: Bytes::copy_from_slice(body), timeout: left.into_iter().chain(own).min() }
+        ForwardedCall {
+            info,
+            waits,
+            body: Bytes::copy_from_slice(call.body),
+            timeout: left.into_iter().chain(own).min(),
+        }
     }
-}
-
-/// Advice after a call to the leader has failed. A write is made again only if it surely changed nothing.
-fn advice(fault: &Fault, is_read: bool) -> Advice {
-    let text = fault.text.to_string();
-    if text.starts_with(WireText::error_getting_client("").as_str())
-        || NOT_LEADING.iter().any(|end| text.ends_with(end))
-    {
-        return Advice::TryLater;
-    }
-    Cause::Answered(WireText::other(text)).advice(if is_read { Operation::Read } else { Operation::Write })
 }
 
 fn reply(body: Bytes) -> Answer {
@@ -217,18 +236,31 @@ fn reply(body: Bytes) -> Answer {
 }
 
 impl Forward {
-    pub(crate) fn new(dispatch: Dispatch, forwarder: Option<Arc<Forwarder>>) -> Self {
-        Self { dispatch, forwarder }
+    pub(crate) fn new(methods: Arc<Methods>, forwarder: Option<Arc<Forwarder>>) -> Self {
+        Self { methods, forwarder }
     }
 
-    pub(crate) fn registry(&self) -> Arc<Registry> {
-        self.dispatch.registry()
-    }
-
-    /// Way of the server's own calls into these handlers.
-    pub(crate) fn entrance(&self) -> Arc<Entrance> {
-        let methods = self.clone();
-        Arc::new(move |call| methods.clone().call(call))
+    /// Handles a call here, or forwards it.
+    fn here_or_elsewhere(&self, call: Call<'_>) -> HandlerFuture {
+        match (self.methods.attempt(call), &self.forwarder) {
+            (Attempt::Ready(Err(Failure::Forward(target))), Some(forwarder)) => {
+                HandlerFuture::pending(Arc::clone(forwarder).send(target, Arc::clone(&self.methods), call).err_into())
+            }
+            // This server may lose leadership before the request is applied, so the request is kept for the next leader.
+            (Attempt::Pending(attempt), Some(forwarder)) => {
+                let (forwarder, methods) = (Arc::clone(forwarder), Arc::clone(&self.methods));
+                let (info, body) = (call.info, Bytes::copy_from_slice(call.body));
+                HandlerFuture::pending(async move {
+                    Ok(match attempt.await {
+                        Err(Failure::Forward(target)) => {
+                            forwarder.forward(target, methods, Call { info, body: &body }).await?
+                        }
+                        handled => handled?,
+                    })
+                })
+            }
+            (attempt, _) => attempt.into(),
+        }
     }
 }
 
@@ -243,25 +275,5 @@ impl<'b> Service<Call<'b>> for Forward {
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         self.call_within_budget(call)
-    }
-}
-
-impl Forward {
-    /// Answers a call here, or forwards it.
-    fn here_or_elsewhere(&mut self, call: Call<'_>) -> HandlerFuture {
-        let answer = self.dispatch.call(call);
-        let (fault, forwarder) = match (&answer, &self.forwarder) {
-            (HandlerFuture::Ready(Some(Err(fault))), Some(forwarder)) => (fault, forwarder),
-            (HandlerFuture::Pending(_), Some(forwarder)) => {
-                return forwarder.here_or_to_leader(answer, self.dispatch.clone(), call);
-            }
-            _ => return answer,
-        };
-        match Elsewhere::of(fault) {
-            Some(Elsewhere::Datacenter) => forwarder.to_datacenter(call),
-            Some(Elsewhere::Leader) => forwarder.to_leader(self.dispatch.clone(), call),
-            None if is_unresolved(fault) => forwarder.here_or_to_leader(answer, self.dispatch.clone(), call),
-            None => answer,
-        }
     }
 }

@@ -8,7 +8,7 @@ mod agent_tokens; // the server's own ACL tokens, set while it runs
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod duties; // work that only the leader does
-mod forwarding; // calls that another server answers
+mod forwarding; // forwarding to the leader and to other datacenters
 mod founding; // first catalog entries of a new cluster
 mod gossip; // gossip pools and their configuration
 mod grpc_ports; // gRPC ports
@@ -41,7 +41,7 @@ pub use gossip::{
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
 pub use methods::Handlers;
 pub use proconsul_layers::{LimitMode, RequestRates};
-pub use proconsul_services::Features;
+pub use proconsul_services::{Features, ServerBackend};
 pub use server::{Server, StopReason};
 pub use setup::Setup;
 pub use snapshots::{

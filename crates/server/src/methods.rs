@@ -6,63 +6,64 @@ use proconsul_netrpc::{
     Registry,
     server::{Limits, Server},
 };
-use proconsul_services::{Consensus, Services, SoleServer, gossip::Gossip};
+use proconsul_services::{Consensus, Services, SoleServer, call::Methods, gossip::Gossip};
 use proconsul_structs::METHODS;
-use proconsul_types::Listener;
+use proconsul_types::{Listener, MethodRow};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::{CONSUL_VERSION, cluster::Cluster, forwarding::Forward};
+use crate::{
+    CONSUL_VERSION,
+    cluster::Cluster,
+    forwarding::{Forward, Forwarder},
+};
 
 /// Handlers of net/rpc behind every middleware layer.
 pub type Handlers = Stack<Forward>;
 
-/// Methods with their handlers, one registry for each kind of connection.
-pub(crate) struct Registries {
-    /// Methods of type bytes 0 and 4.
-    pub(crate) rpc: Registry,
-    /// Methods of type byte 7, for clients that have no certificate yet.
-    pub(crate) insecure: Registry,
-}
-
-impl Registries {
-    /// Registers the methods of the server with the node id `id`. `gossip`: for methods that reach other members.
-    pub(crate) fn new(
-        services: &Arc<Services>,
-        id: &str,
-        gossip: Option<&Arc<dyn Gossip>>,
-        cluster: Option<&Arc<Cluster>>,
-    ) -> Self {
-        let context = &services.context;
-        let mut rpc = Registry::new(&METHODS, Listener::Rpc);
-        match gossip {
-            Some(gossip) => proconsul_services::register_with_gossip(&mut rpc, context, gossip),
-            None => proconsul_services::register(&mut rpc, context),
+/// Returns the handlers of the server with the node id `id`. `gossip`: for methods that reach other members.
+pub(crate) fn table(
+    services: &Arc<Services>,
+    id: &str,
+    gossip: Option<&Arc<dyn Gossip>>,
+    cluster: Option<&Arc<Cluster>>,
+) -> Methods {
+    let mut methods = Methods::standard(services, gossip);
+    let consensus: Arc<dyn Consensus> = match cluster {
+        Some(cluster) => {
+            cluster.register_stats(&mut methods);
+            Arc::clone(&cluster.membership) as _
         }
-        let consensus: Arc<dyn Consensus> = match cluster {
-            Some(cluster) => {
-                cluster.register_stats(&mut rpc);
-                Arc::clone(&cluster.membership) as _
-            }
-            None => Arc::new(SoleServer::new(context, id, CONSUL_VERSION)),
-        };
-        proconsul_services::register_consensus(&mut rpc, context, &consensus);
-        let mut insecure = Registry::new(&METHODS, Listener::Insecure);
-        proconsul_services::register_insecure(&mut insecure, context);
-        services.register(&mut rpc, &mut insecure);
-        Self { rpc, insecure }
-    }
+        None => Arc::new(SoleServer::new(&services.context, id, CONSUL_VERSION)),
+    };
+    methods.add_consensus(&consensus);
+    methods
 }
 
-/// Builds a server of these methods behind every middleware layer. `slow` keeps the slowest calls, and calls count against `rates`.
+/// Returns the rows that have a handler: those of type bytes 0 and 4, then those of byte 7.
+pub(crate) fn served(methods: &Arc<Methods>) -> Vec<&'static MethodRow> {
+    let on = |listener| registry(methods, listener).served().filter(|row| row.listener == listener).collect::<Vec<_>>();
+    [on(Listener::Rpc), on(Listener::Insecure)].concat()
+}
+
+fn registry(methods: &Arc<Methods>, listener: Listener) -> Registry {
+    let mut registry = Registry::new(&METHODS, listener);
+    methods.install(&mut registry);
+    registry
+}
+
+/// Builds the net/rpc server of one listener behind every middleware layer. It finds only the names of that listener's methods. `slow`
+/// records the slowest calls, and calls count against `rates`.
 pub(crate) fn server(
-    methods: Forward,
+    listener: Listener,
+    methods: &Arc<Methods>,
+    forwarder: Option<Arc<Forwarder>>,
     limits: &Limits,
     slow: &Arc<SlowCalls>,
     rates: &Arc<RequestLimits>,
 ) -> Server<Handlers> {
-    let registry = methods.registry();
-    let handlers = stack(methods, METHODS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
-    Server::new(handlers, registry, limits.clone())
+    let innermost = Forward::new(Arc::clone(methods), forwarder);
+    let handlers = stack(innermost, METHODS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
+    Server::new(handlers, Arc::new(registry(methods, listener)), limits.clone())
 }
 
 /// Removes expired calls from the list of slow calls until the future is dropped, so that slower earlier calls do not hide recent ones.

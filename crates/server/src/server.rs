@@ -13,7 +13,7 @@ use proconsul_mux::{ROUTES, Row, Then, TlsPolicy, driver};
 use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
 use proconsul_services::{
-    Context, Entrance, Features, Services,
+    Context, Features, ServerBackend, Services,
     blocking::{Lot, QueryTimes},
     events::Feed,
 };
@@ -32,7 +32,7 @@ use crate::{
     agent_tokens::AgentTokens,
     cluster::Cluster,
     gossip::{GossipConfig, Pools},
-    methods::Registries,
+    methods,
     rpc_port::RpcPort,
     sole_log::SoleLog,
     supervisor::Supervisor,
@@ -61,8 +61,7 @@ pub struct Server {
     datacenter: String,
     services: Arc<Services>,
     agent_tokens: Arc<AgentTokens>,
-    /// Keeps the way of the server's own calls open.
-    _entrance: Arc<Entrance>,
+    backend: ServerBackend,
     lot: Arc<Lot>,
     feed: Arc<Feed>,
     store: Arc<Store>,
@@ -155,6 +154,11 @@ impl Server {
         &self.services
     }
 
+    /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
+    pub fn backend(&self) -> &ServerBackend {
+        &self.backend
+    }
+
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
@@ -162,7 +166,7 @@ impl Server {
         let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
         let context = Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log);
         let services = Services::new(context, Features::default());
-        let Registries { rpc, insecure } = Registries::new(&services, "", None, None);
+        let netrpc = methods::served(&Arc::new(methods::table(&services, "", None, None)));
         let grpc = Surfaces::new(&Deps {
             context: Arc::clone(&services.context),
             node_id: "".into(),
@@ -172,7 +176,7 @@ impl Server {
             limits: Arc::default(),
         });
         let grpc: Vec<_> = grpc.iter().flat_map(Surfaces::served).map(|row| &row.row).collect();
-        rpc.served().chain(insecure.served()).chain(grpc).collect()
+        netrpc.into_iter().chain(grpc).collect()
     }
 
     /// Routes of the server port that a server of this version serves. Type byte 3 is one of them: it is answered with a TLS handshake.

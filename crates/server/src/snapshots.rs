@@ -22,7 +22,7 @@ use proconsul_mux::{Reason, Route};
 use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
 use proconsul_router::{Destination, Router};
-use proconsul_services::{Context, LeadershipFacts};
+use proconsul_services::{Context, Failure, ForwardTarget, LeadershipFacts, call::Consistency};
 use proconsul_snapshot::{ArchiveError, Configuration, Meta, Server, read_archive, write_archive};
 use proconsul_state::{
     Snapshot,
@@ -32,7 +32,7 @@ use proconsul_structs::{
     query::QueryMeta,
     snapshot::{SnapshotRequest, SnapshotResponse},
 };
-use proconsul_types::WireText;
+use proconsul_types::AnsweredBy;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::{Semaphore, watch},
@@ -160,20 +160,21 @@ impl Snapshots {
             asked = request(&mut io) => asked?,
             () = self.stopped(|stop| stop != Stop::No) => return Err(End::Stopped),
         };
-        if let Some(router) = self.router.as_ref().filter(|_| answer::is_for_another(&request, &self.context)) {
-            let datacenter = request.datacenter.to_str_lossy();
-            return self.pass_on(router, Destination::Datacenter(&datacenter), &mut io, &request, &rest).await;
-        }
-        let leadership = &self.context.leadership;
-        if !(leadership.leads() || request.allow_stale && leadership.last_contact().is_some()) {
+        let Context { datacenter, leadership, .. } = &*self.context;
+        let consistency = Consistency::new(request.allow_stale, !request.allow_stale, 0);
+        if let Some(target) = self.context.forward_target(AnsweredBy::Leader, &request.datacenter, consistency) {
+            let (here, named) = (datacenter.to_str_lossy(), request.datacenter.to_str_lossy());
             let leader = leadership.facts().leader.to_str_lossy().parse().ok();
-            let Some((router, address)) = self.router.as_ref().zip(leader) else {
-                return self.refuse(&mut io, answer::text(WireText::NO_LEADER)).await;
+            let to = match target {
+                ForwardTarget::Leader => leader.map(|address| Destination::Server { datacenter: &here, address }),
+                _ => Some(Destination::Datacenter(&named)),
             };
-            let to = Destination::Server { datacenter: &self.context.datacenter.to_str_lossy(), address };
-            return self.pass_on(router, to, &mut io, &request, &rest).await;
+            return match self.router.as_ref().zip(to) {
+                Some((router, to)) => self.forward(router, to, &mut io, &request, &rest).await,
+                None => self.refuse(&mut io, Failure::Forward(target).to_string().into()).await,
+            };
         }
-        if let Some(confirmation) = leadership.confirm().filter(|_| !request.allow_stale)
+        if let Some(confirmation) = leadership.confirm().filter(|_| consistency == Consistency::Consistent)
             && let Err(fault) = confirmation.await
         {
             return self.refuse(&mut io, fault.text).await;
@@ -191,8 +192,8 @@ impl Snapshots {
         }
     }
 
-    /// Has the leader, or a server of another datacenter, answer.
-    async fn pass_on<IO: AsyncRead + AsyncWrite + Send + Unpin>(
+    /// Forwards the request to the leader or to another datacenter, and relays both directions.
+    async fn forward<IO: AsyncRead + AsyncWrite + Send + Unpin>(
         &self,
         router: &Router,
         to: Destination<'_>,

@@ -21,7 +21,7 @@ use proconsul_structs::txn::TxnOp;
 pub use self::in_flight::GuardedLog;
 pub(crate) use self::owners::config_entry_owner;
 use self::{in_flight::InFlight, owners::Authorization, writes::Write};
-use crate::{Appended, Caller};
+use crate::{Caller, Failure, call::Attempt};
 
 /// Refusal of one step of a transaction. Any other entry is a single step.
 pub(crate) struct Denial {
@@ -33,27 +33,30 @@ pub(crate) struct Denial {
 ///
 /// # Errors
 /// The first refusal of each refused step. Nothing is appended.
-pub(crate) fn try_append(Caller { context, rights }: Caller<'_>, entry: Entry) -> Result<Appended, Vec<Denial>> {
+pub(crate) fn try_append(
+    Caller { context, rights }: Caller<'_>,
+    entry: Entry,
+) -> Result<Attempt<Outcome>, Vec<Denial>> {
     let check = |writes: &[(usize, Write<'_>)], in_flight: &InFlight| {
         let denials = Authorization::new(rights, &context.store.snapshot(), in_flight).denials(writes);
         if denials.is_empty() { Ok(()) } else { Err(denials) }
     };
     match context.log.guarded() {
         Some(log) => log.append_if(entry, check),
-        None => check(&writes::of_entry(&entry), &InFlight::default()).map(|()| context.log.append(entry)),
+        None => check(&writes::of_entry(&entry), &InFlight::default()).map(|()| context.log.propose(entry)),
     }
 }
 
 /// Like [`try_append`], with a refusal as the outcome.
-pub(crate) fn append(caller: Caller<'_>, entry: Entry) -> Appended {
-    try_append(caller, entry).unwrap_or_else(|mut denials| Appended::Done(Err(denials.swap_remove(0).fault)))
+pub(crate) fn append(caller: Caller<'_>, entry: Entry) -> Attempt<Outcome> {
+    try_append(caller, entry).unwrap_or_else(|mut denials| Attempt::failed(denials.swap_remove(0).fault))
 }
 
 /// Like [`append`], and waits until the entry is applied.
 ///
 /// # Errors
 /// The caller lacks a permission, the log did not take the entry, or the state store refused it.
-pub(crate) async fn apply(caller: Caller<'_>, entry: Entry) -> Result<Outcome, Fault> {
+pub(crate) async fn apply(caller: Caller<'_>, entry: Entry) -> Result<Outcome, Failure> {
     match append(caller, entry).outcome().await? {
         Outcome::Error(text) => Err(text.into()),
         outcome => Ok(outcome),

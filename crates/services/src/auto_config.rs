@@ -6,18 +6,22 @@ use std::sync::Arc;
 
 use authorizer::Authorizer;
 pub use authorizer::{AutoConfigSettings, InvalidSettings};
-use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Registry, Reply, answering, decode, probe};
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::{Fault, Registry};
 use proconsul_proto::{pbautoconf, pbconfig};
 use proconsul_structs::{
-    Method,
+    Method, RpcInfo, Token,
     auto_config::{AutoConfigRequest, AutoConfigResponse},
     methods::auto_config::InitialConfiguration,
 };
-use proconsul_types::{CallInfo, GoQuoted, WireText};
+use proconsul_types::{GoQuoted, MethodRow, WireText};
 use prost::Message;
+use serde::{Deserialize, Serialize};
 
-use crate::{Context, Services};
+use crate::{
+    Context, Failure, Services,
+    call::{Methods, Route, future, immediate},
+};
 
 /// Current settings by which an agent reaches the servers.
 pub trait Network: Send + Sync + 'static {
@@ -36,61 +40,81 @@ pub trait Network: Send + Sync + 'static {
 /// # Errors
 /// As [`AutoConfigSettings::check`].
 pub fn serve(registry: &mut Registry, services: &Arc<Services>, network: impl Network) -> Result<(), InvalidSettings> {
-    let authorizer = Authorizer::new(&services.features.auto_config)?;
-    let service = AutoConfig { services: Arc::clone(services), authorizer, network: Box::new(network) };
-    registry.insert(InitialConfiguration::INDEX, AutoConfigHandler(Arc::new(service)));
+    let mut methods = Methods::new(services);
+    add(&mut methods, network)?;
+    Arc::new(methods).install(registry);
+    Ok(())
+}
+
+/// Like [`serve`], for a table of methods.
+///
+/// # Errors
+/// As [`AutoConfigSettings::check`].
+#[doc(hidden)]
+pub fn add(methods: &mut Methods, network: impl Network) -> Result<(), InvalidSettings> {
+    let authorizer = Authorizer::new(&methods.services().features.auto_config)?;
+    let service = Arc::new(AutoConfig { authorizer, network: Box::new(network) });
+    let handler = future(move |services, _, Request(request)| Arc::clone(&service).configure(services, request));
+    let route = |services: &Services, request: &mut Request| {
+        check_datacenter(&services.context, &request.0).map(|()| Route::AsSent)
+    };
+    methods.add::<Configure>(handler.without_token().routed(route));
     Ok(())
 }
 
 /// Registers the refusal of a server without `auto_config.authorization`.
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    let here = Arc::clone(context);
-    registry.insert(
-        InitialConfiguration::INDEX,
-        answering(move |_: &CallInfo, request: AutoConfigRequest, _: &[u8]| {
-            check_datacenter(&here, &request)?;
-            Err(WireText::AUTO_CONFIG_DISABLED.into())
-        }),
-    );
+pub(crate) fn register(methods: &mut Methods) {
+    let refusal = immediate(|caller, Request(request)| {
+        check_datacenter(caller.context, &request)?;
+        Err(WireText::AUTO_CONFIG_DISABLED.into())
+    });
+    methods.add::<Configure>(refusal.without_token().routed(|_, _| Ok(Route::Here)));
+}
+
+/// [`InitialConfiguration`], with a request that can be routed.
+enum Configure {}
+
+impl Method for Configure {
+    type Request = Request;
+    type Reply = AutoConfigResponse;
+    const INDEX: u16 = InitialConfiguration::INDEX;
+    const ROW: &'static MethodRow = InitialConfiguration::ROW;
+}
+
+/// A request that is never forwarded to another datacenter, and has a JWT in place of an ACL token.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct Request(AutoConfigRequest);
+
+impl RpcInfo for Request {
+    fn datacenter(&self) -> &GoStr {
+        static THIS_DATACENTER: GoStr = GoStr::EMPTY;
+        &THIS_DATACENTER
+    }
+
+    fn token(&self) -> Option<&Token> {
+        None
+    }
 }
 
 struct AutoConfig {
-    services: Arc<Services>,
-    /// `None`: disabled. As a follower the server still passes calls on.
+    /// `None`: disabled. As a follower the server still forwards calls.
     authorizer: Option<Authorizer>,
     network: Box<dyn Network>,
 }
 
 impl AutoConfig {
-    async fn answer(&self, request: AutoConfigRequest) -> Result<AutoConfigResponse, Fault> {
-        check_datacenter(&self.services.context, &request)?;
-        if !self.services.context.leadership.leads() {
-            return Err(WireText::NO_LEADER.into());
-        }
+    async fn configure(
+        self: Arc<Self>,
+        services: Arc<Services>,
+        request: AutoConfigRequest,
+    ) -> Result<AutoConfigResponse, Failure> {
         let authorizer = self.authorizer.as_ref().ok_or(WireText::AUTO_CONFIG_DISABLED)?;
         let request = pbautoconf::AutoConfigRequest::decode(request.message().clone())
             .map_err(|error| Fault::answer(error.to_string()))?;
         authorizer.authorize(&request).await?;
-        let reply = reply::make(&self.services, &*self.network, request).await?;
+        let reply = reply::make(&services, &*self.network, request).await?;
         Ok(AutoConfigResponse(reply.encode_to_vec().into()))
-    }
-}
-
-struct AutoConfigHandler(Arc<AutoConfig>);
-
-impl Handler for AutoConfigHandler {
-    fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let service = Arc::clone(&self.0);
-        match decode(call.body) {
-            Ok(request) => {
-                HandlerFuture::pending(async move { Ok(Answer::Now(Reply::value(service.answer(request).await?))) })
-            }
-            Err(fault) => HandlerFuture::ready(Err(fault)),
-        }
-    }
-
-    fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
-        probe::<AutoConfigRequest>(partial)
     }
 }
 

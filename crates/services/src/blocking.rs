@@ -12,7 +12,8 @@ mod times; // wait times
 pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};
 pub use lot::{Counts, Lot, PARKED_LARGE_BYTES_MAX, PARKED_MAX, WaitingElsewhere};
 pub(crate) use method::fingerprint_of;
-pub(crate) use method::query;
+#[doc(hidden)]
+pub use method::query;
 pub use method::{Found, Query};
 pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes};
 

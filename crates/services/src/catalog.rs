@@ -7,12 +7,11 @@ pub(crate) mod register; // adds or changes a node and its services and checks
 pub(crate) mod services; // lists services and their instances
 mod virtual_ip; // looks up a service's virtual address
 
-use std::{marker::PhantomData, sync::Arc};
-
-use proconsul_netrpc::{Answer, Fault, Registry, Reply, answering};
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
 use proconsul_state::Outcome;
 use proconsul_structs::{
-    List, Method,
+    List,
     catalog::DatacentersRequest,
     methods::catalog::{
         Deregister, GatewayServices, ListDatacenters, ListNodes, ListServices, NodeServiceList, NodeServices, Register,
@@ -22,64 +21,38 @@ use proconsul_structs::{
     query::{QueryMeta, QueryOptions},
     status::Empty,
 };
-use proconsul_types::{CallInfo, metric};
+use proconsul_types::metric;
 
 use crate::{
-    Context, arguments_first::arguments_first, blocking::query, filter::check_filter, timed::Timed, write::Write,
+    Caller,
+    blocking::query,
+    call::{Methods, immediate, write},
+    filter::check_filter,
 };
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(ListNodes::INDEX, arguments_first(check_filter::<Node, ListNodes>, query(context, nodes::Nodes)));
-    registry.insert(ListServices::INDEX, arguments_first(services::check_local, query(context, services::Names)));
-    registry.insert(
-        ServiceNodes::INDEX,
-        arguments_first(services::check_named, query(context, services::Instances::new())),
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<ListNodes>(query(context, nodes::Nodes).arguments_first(check_filter::<Node, ListNodes>));
+    methods.add::<ListServices>(query(context, services::Names).arguments_first(services::check_local));
+    methods.add::<ServiceNodes>(query(context, services::Instances::new()).arguments_first(services::check_named));
+    methods.add::<ServiceList>(query(context, services::AllNames));
+    methods.add::<NodeServices>(query(context, node::Services).arguments_first(node::parse));
+    methods.add::<NodeServiceList>(query(context, node::ServiceList).arguments_first(node::parse));
+    methods.add::<GatewayServices>(query(context, gateway::Services));
+    methods.add::<VirtualIPForService>(immediate(virtual_ip::of_service));
+    methods.add::<Register>(
+        write(register::prepare, finish).arguments_first(register::check_local).timed(&metric::CATALOG_REGISTER),
     );
-    registry.insert(ServiceList::INDEX, query(context, services::AllNames));
-    registry.insert(NodeServices::INDEX, arguments_first(node::parse, query(context, node::Services)));
-    registry.insert(NodeServiceList::INDEX, arguments_first(node::parse, query(context, node::ServiceList)));
-    registry.insert(GatewayServices::INDEX, query(context, gateway::Services));
-    registry.insert(VirtualIPForService::INDEX, virtual_ip::handler(context));
-    registry.insert(
-        Register::INDEX,
-        Timed::new(
-            &metric::CATALOG_REGISTER,
-            arguments_first(
-                register::check_local,
-                Write {
-                    context: Arc::clone(context),
-                    prepare: register::prepare,
-                    finish,
-                    method: PhantomData::<fn(Register)>,
-                },
-            ),
-        ),
+    methods.add::<Deregister>(
+        write(deregister::prepare, finish).arguments_first(deregister::check_named).timed(&metric::CATALOG_DEREGISTER),
     );
-    registry.insert(
-        Deregister::INDEX,
-        Timed::new(
-            &metric::CATALOG_DEREGISTER,
-            arguments_first(
-                deregister::check_named,
-                Write {
-                    context: Arc::clone(context),
-                    prepare: deregister::prepare,
-                    finish,
-                    method: PhantomData::<fn(Deregister)>,
-                },
-            ),
-        ),
-    );
-    // The request names no datacenter.
-    let here = Arc::clone(context);
-    registry.insert(
-        ListDatacenters::INDEX,
-        answering(move |_: &CallInfo, _: DatacentersRequest, _: &[u8]| {
-            let known = here.datacenters.as_ref().map(|known| known.by_distance()).unwrap_or_default();
-            // A server that is in no pool yet knows itself.
-            Ok(Answer::Now(Reply::value(if known.is_empty() { vec![here.datacenter.clone()] } else { known })))
-        }),
-    );
+    methods.add::<ListDatacenters>(immediate(datacenters).without_token());
+}
+
+fn datacenters(Caller { context, .. }: Caller<'_>, _: DatacentersRequest) -> Result<Vec<GoStr>, Fault> {
+    let known = context.datacenters.as_ref().map(|known| known.by_distance()).unwrap_or_default();
+    // A server that is in no pool yet knows itself.
+    Ok(if known.is_empty() { vec![context.datacenter.clone()] } else { known })
 }
 
 /// Replies to a write: nothing if it succeeded, else the store's own error text.

@@ -4,31 +4,28 @@ mod duties; // first entries, and copies in secondary datacenters
 mod read; // Get, List, ListAll, ResolveServiceConfig
 mod write; // Apply, Delete
 
-use std::sync::Arc;
-
 pub(crate) use access::may_read;
 pub(crate) use duties::{duty, log_entry};
-use proconsul_netrpc::Registry;
 use proconsul_structs::{
-    Method,
     config_entry::ConfigEntryKind,
     methods::config_entry::{Apply, Delete, Get, List, ListAll, ResolveServiceConfig},
     newer::is_newer_kind,
 };
 use proconsul_types::metric;
 
-use crate::{Services, awaiting::awaiting, blocking::query, gate::gated, timed::Timed};
+use crate::{
+    blocking::query,
+    call::{Methods, future},
+};
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    let apply = Timed::new(&metric::CONFIG_ENTRY_APPLY, awaiting::<Apply, _>(services, write::apply));
-    let delete = Timed::new(&metric::CONFIG_ENTRY_DELETE, awaiting::<Delete, _>(services, write::delete));
-    registry.insert(Apply::INDEX, gated::<Apply>(services, write::route_apply, apply).also_without_acls());
-    registry.insert(Delete::INDEX, gated::<Delete>(services, write::route, delete).also_without_acls());
-    let context = &services.context;
-    registry.insert(Get::INDEX, query(context, read::One));
-    registry.insert(List::INDEX, query(context, read::OfKind));
-    registry.insert(ListAll::INDEX, query(context, read::OfKinds));
-    registry.insert(ResolveServiceConfig::INDEX, query(context, read::Resolved));
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Apply>(future(write::apply).routed(write::route_apply).timed(&metric::CONFIG_ENTRY_APPLY));
+    methods.add::<Delete>(future(write::delete).routed(write::route).timed(&metric::CONFIG_ENTRY_DELETE));
+    methods.add::<Get>(query(context, read::One));
+    methods.add::<List>(query(context, read::OfKind));
+    methods.add::<ListAll>(query(context, read::OfKinds));
+    methods.add::<ResolveServiceConfig>(query(context, read::Resolved));
 }
 
 fn check_kind(kind: &ConfigEntryKind) -> Result<(), String> {

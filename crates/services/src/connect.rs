@@ -27,7 +27,10 @@ use arc_swap::ArcSwapOption;
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 
-pub(crate) use self::{duty::duties, methods::register};
+pub(crate) use self::{
+    duty::duties,
+    methods::{register, register_insecure},
+};
 pub use self::{
     duty::initialize,
     provider::is_supported,

@@ -3,40 +3,33 @@
 //! Source: `coordinate_endpoint.go`; golden group `coordinate`.
 mod updates; // buffers updates until they are written
 
-use std::sync::Arc;
-
-use proconsul_netrpc::{Answer, Fault, Registry, Reply, answering};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::{
-    List, Method,
+    List,
     catalog::NodeSpecificRequest,
     coordinate::{AreaId, Coordinate, CoordinateUpdateRequest, DIMENSIONS, DatacenterMap, IndexedCoordinates, Point},
     methods::coordinate::{ListDatacenters, ListNodes, Node, Update},
     query::{DcSpecificRequest, QueryMeta},
     status::Empty,
 };
-use proconsul_types::{CallInfo, WireText};
+use proconsul_types::WireText;
 
 use crate::{
     Access, Caller, Context, View,
-    arguments_first::arguments_first,
-    at_once::at_once,
     blocking::{Found, Query, query},
+    call::{Methods, immediate},
 };
 pub use updates::{
     COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates, PENDING_NAME_BYTES_MAX,
 };
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(Update::INDEX, arguments_first(point_of, at_once::<Update, _>(context, update)));
-    registry.insert(ListNodes::INDEX, query(context, EveryNode));
-    registry.insert(Node::INDEX, query(context, OneNode));
-    // The request names no datacenter, and needs no permission.
-    let here = Arc::clone(context);
-    registry.insert(
-        ListDatacenters::INDEX,
-        answering(move |_: &CallInfo, _: Empty, _: &[u8]| Ok(Answer::Now(Reply::value(datacenters(&here))))),
-    );
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Update>(immediate(update).arguments_first(point_of));
+    methods.add::<ListNodes>(query(context, EveryNode));
+    methods.add::<Node>(query(context, OneNode));
+    methods.add::<ListDatacenters>(immediate(|caller, _| Ok(datacenters(caller.context))).without_token());
 }
 
 /// Records a node's coordinate for the next write, which skips nodes that are not registered by then.

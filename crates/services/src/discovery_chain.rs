@@ -1,27 +1,26 @@
 //! DiscoveryChain: the routers, splitters and resolvers of a service, compiled. The compiler is `proconsul-state`'s.
 //!
 //! Source: `discovery_chain_endpoint.go`; golden group `chain`.
-use std::sync::Arc;
 
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::WatchSet;
 use proconsul_structs::{
-    Method,
     discovery_chain::{DiscoveryChainRequest, DiscoveryChainResponse},
     methods::discovery_chain::Get,
 };
 use proconsul_types::WireText;
 
 use crate::{
-    Access, Services, View,
+    Access, View,
     blocking::{Found, Query, fingerprint_of, query},
+    call::Methods,
     catalog::filtered,
-    gate::gated,
     intention::in_mesh,
 };
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    registry.insert(Get::INDEX, gated::<Get>(services, in_mesh, query(&services.context, Chain)).also_without_acls());
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Get>(query(context, Chain).routed(in_mesh));
 }
 
 struct Chain;

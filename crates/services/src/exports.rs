@@ -1,12 +1,11 @@
 //! `Internal.ExportedPeeredServices`, `Internal.ExportedServicesForPeer` and `Internal.PeeredUpstreams`: services that cross peerings.
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_proto::pbpeering::Peering;
 use proconsul_state::{Exports, Tables, WatchSet};
 use proconsul_structs::{
-    Method,
     catalog::{IndexedServiceList, ServiceName},
     exported::{IndexedExportedServiceList, IndexedPeeredServiceList},
     internal::{PartitionSpecificRequest, ServiceDumpRequest},
@@ -16,20 +15,19 @@ use proconsul_structs::{
 use proconsul_types::{GoQuoted, WireText};
 
 use crate::{
-    Access, Services, View,
+    Access, View,
     blocking::{Found, Query, query},
+    call::{Methods, faults::because},
     catalog::{filtered, list},
-    gate::{because, gated},
     intention::in_mesh,
     visible,
 };
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    let context = &services.context;
-    registry.insert(ExportedPeeredServices::INDEX, query(context, ToAllPeers));
-    registry.insert(ExportedServicesForPeer::INDEX, query(context, ToOnePeer));
-    let imported = gated::<PeeredUpstreams>(services, in_mesh, query(context, Imported));
-    registry.insert(PeeredUpstreams::INDEX, imported.also_without_acls());
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<ExportedPeeredServices>(query(context, ToAllPeers));
+    methods.add::<ExportedServicesForPeer>(query(context, ToOnePeer));
+    methods.add::<PeeredUpstreams>(query(context, Imported).routed(in_mesh));
 }
 
 /// Lists services and chains by peer, for mesh gateways.

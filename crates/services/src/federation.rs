@@ -8,43 +8,42 @@ use std::{sync::Arc, time::SystemTime};
 
 pub(crate) use duties::duties;
 use proconsul_msgpack::Time;
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{
-    Method,
     federation::{FederationStateOp, FederationStateRequest},
     methods::federation_state::{Apply, Get, List, ListMeshGateways},
 };
 use proconsul_types::metric;
 
 use crate::{
-    Access, Services,
-    awaiting::awaiting,
+    Access, Failure, Rights, Services,
     blocking::query,
-    gate::{gated, to_primary},
-    timed::Timed,
+    call::{Methods, Route, future, to_primary},
 };
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    let context = &services.context;
-    registry.insert(Get::INDEX, query(context, read::One));
-    registry.insert(List::INDEX, query(context, read::All));
-    registry.insert(ListMeshGateways::INDEX, query(context, read::Gateways));
-    let apply = Timed::new(&metric::FEDERATION_STATE_APPLY, awaiting::<Apply, _>(services, apply));
-    let apply = gated::<Apply>(services, |services, request| Ok(to_primary(services, &mut request.datacenter)), apply);
-    registry.insert(Apply::INDEX, apply.also_without_acls());
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Get>(query(context, read::One));
+    methods.add::<List>(query(context, read::All));
+    methods.add::<ListMeshGateways>(query(context, read::Gateways));
+    methods.add::<Apply>(future(apply).routed(route_apply).timed(&metric::FEDERATION_STATE_APPLY));
+}
+
+fn route_apply(services: &Services, request: &mut FederationStateRequest) -> Result<Route, Fault> {
+    Ok(to_primary(services, &mut request.datacenter))
 }
 
 /// Stores or deletes a state. As in Consul, a deletion answers with false.
-async fn apply(services: Arc<Services>, mut request: FederationStateRequest) -> Result<bool, Fault> {
-    services.context.rights(Some(&request.write_request.token)).await?.demand(Access::OperatorWrite)?;
+async fn apply(services: Arc<Services>, rights: Rights, mut request: FederationStateRequest) -> Result<bool, Failure> {
+    rights.demand(Access::OperatorWrite)?;
     let state = request.state.as_mut().filter(|state| !state.datacenter.is_empty());
     let state = state.ok_or_else(|| Fault::answer("invalid request: missing federation state datacenter"))?;
     if let FederationStateOp::Unknown(word) = &request.op {
-        return Err(Fault::answer(format!("Invalid federation state operation: {word}")));
+        return Err(Fault::answer(format!("Invalid federation state operation: {word}")).into());
     }
     if request.op == FederationStateOp::Upsert && state.updated_at.unix() == Time::ZERO.unix() {
         Arc::make_mut(&mut state.0).updated_at = SystemTime::now().into();
     }
-    Ok(services.apply(Entry::FederationState(Box::new(request))).await? == Outcome::Bool(true))
+    Ok(services.commit(Entry::FederationState(Box::new(request))).await? == Outcome::Bool(true))
 }

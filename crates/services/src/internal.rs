@@ -10,55 +10,31 @@ mod virtual_ips; // manually assigned virtual addresses
 
 pub use virtual_ips::MANUAL_VIRTUAL_IPS_MAX;
 
-use std::{marker::PhantomData, sync::Arc};
+use std::sync::Arc;
 
-use proconsul_netrpc::Registry;
-use proconsul_structs::{
-    Method,
-    methods::internal::{
-        AssignManualServiceVIPs, CatalogOverview, EventFire, GatewayServiceDump, KeyringOperation, NodeDump, NodeInfo,
-        ServiceDump, ServiceGateways,
-    },
+use proconsul_structs::methods::internal::{
+    AssignManualServiceVIPs, CatalogOverview, EventFire, GatewayServiceDump, KeyringOperation, NodeDump, NodeInfo,
+    ServiceDump, ServiceGateways,
 };
 
 use crate::{
-    Context,
-    arguments_first::arguments_first,
-    at_once::{at_once, in_any_datacenter},
     blocking::query,
+    call::{Methods, immediate, write},
     gossip::Gossip,
-    write::Write,
 };
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>, gossip: Option<&Arc<dyn Gossip>>) {
-    registry.insert(NodeInfo::INDEX, query(context, dump::OneNode));
-    registry.insert(NodeDump::INDEX, query(context, dump::EveryNode));
-    registry.insert(ServiceDump::INDEX, query(context, dump::Services));
-    registry.insert(
-        GatewayServiceDump::INDEX,
-        arguments_first(gateway::check_named, query(context, gateway::BehindGateway)),
-    );
-    registry.insert(
-        ServiceGateways::INDEX,
-        arguments_first(gateway::check_named, query(context, gateway::GatewaysOfService)),
-    );
-    registry.insert(
-        AssignManualServiceVIPs::INDEX,
-        Write {
-            context: Arc::clone(context),
-            prepare: virtual_ips::prepare,
-            finish: virtual_ips::finish,
-            method: PhantomData::<fn(AssignManualServiceVIPs)>,
-        },
-    );
-    registry.insert(
-        CatalogOverview::INDEX,
-        at_once::<CatalogOverview, _>(context, overview::Overviews::default().answer()),
-    );
-    registry.insert(EventFire::INDEX, at_once::<EventFire, _>(context, event::fire(gossip.cloned())));
-    match gossip {
-        Some(gossip) => registry.insert(KeyringOperation::INDEX, keyring::in_pools(context, Arc::clone(gossip))),
-        None => registry
-            .insert(KeyringOperation::INDEX, in_any_datacenter::<KeyringOperation, _>(context, keyring::operate)),
-    };
+pub(crate) fn register(methods: &mut Methods, gossip: Option<&Arc<dyn Gossip>>) {
+    let context = &methods.context();
+    methods.add::<NodeInfo>(query(context, dump::OneNode));
+    methods.add::<NodeDump>(query(context, dump::EveryNode));
+    methods.add::<ServiceDump>(query(context, dump::Services));
+    methods.add::<GatewayServiceDump>(query(context, gateway::BehindGateway).arguments_first(gateway::check_named));
+    methods.add::<ServiceGateways>(query(context, gateway::GatewaysOfService).arguments_first(gateway::check_named));
+    methods.add::<AssignManualServiceVIPs>(write(virtual_ips::prepare, virtual_ips::finish));
+    methods.add::<CatalogOverview>(immediate(overview::Overviews::default().answer()));
+    methods.add::<EventFire>(immediate(event::fire(gossip.cloned())));
+    methods.add::<KeyringOperation>(match gossip {
+        Some(gossip) => keyring::in_pools(Arc::clone(gossip)),
+        None => immediate(keyring::operate),
+    });
 }

@@ -1,11 +1,10 @@
 //! KVS: the key-value store.
-use std::{collections::HashSet, marker::PhantomData, sync::Arc};
+use std::{collections::HashSet, sync::Arc};
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, WatchSet};
 use proconsul_structs::{
-    Method,
     kvs::{DirEntry, IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KvOp, KvsRequest},
     methods::kvs::{Apply, Get, List, ListKeys},
     query::QueryMeta,
@@ -15,28 +14,16 @@ use proconsul_types::{WireText, metric};
 use crate::{
     Access, Caller, Context, Rights, View,
     blocking::{Found, Query, query},
-    echo::repeating,
+    call::{Methods, Refused, echo::repeating, write},
     go_list::nil_if_empty,
-    timed::Timed,
-    write::{Refused, Write},
 };
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(Get::INDEX, query(context, GetKey));
-    registry.insert(List::INDEX, query(context, ListEntries));
-    registry.insert(ListKeys::INDEX, query(context, ListNames));
-    registry.insert(
-        Apply::INDEX,
-        Timed::new(
-            &metric::KVS_APPLY,
-            Write {
-                context: Arc::clone(context),
-                prepare: prepare_apply,
-                finish: finish_apply,
-                method: PhantomData::<fn(Apply)>,
-            },
-        ),
-    );
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Get>(query(context, GetKey));
+    methods.add::<List>(query(context, ListEntries));
+    methods.add::<ListKeys>(query(context, ListNames));
+    methods.add::<Apply>(write(prepare_apply, finish_apply).timed(&metric::KVS_APPLY));
 }
 
 /// Makes the checks that come before the log. The log refuses the rest, with texts of its own.

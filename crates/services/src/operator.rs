@@ -9,89 +9,49 @@ use std::sync::Arc;
 
 pub use consensus::{Consensus, ConsensusFuture};
 use parking_lot::Mutex;
-use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Registry, Reply, probe};
-use proconsul_structs::{
-    Method, RpcInfo,
-    methods::operator::{
-        AutopilotGetConfiguration, AutopilotSetConfiguration, AutopilotState, RaftGetConfiguration,
-        RaftRemovePeerByAddress, RaftRemovePeerByID, ServerHealth,
-    },
-    query::DcSpecificRequest,
+use proconsul_netrpc::Fault;
+use proconsul_structs::methods::operator::{
+    AutopilotGetConfiguration, AutopilotSetConfiguration, AutopilotState, RaftGetConfiguration,
+    RaftRemovePeerByAddress, RaftRemovePeerByID, ServerHealth,
 };
-use serde::{Serialize, de::DeserializeOwned};
 pub use sole_server::SoleServer;
 pub(crate) use usage::register;
 
-use crate::{Access, Context, at_once::at_once, gate::decode_request_of};
+use crate::{
+    Access, Context,
+    call::{Handler, Methods, Servable, future, immediate},
+};
 
 /// Registers the methods of `Operator` about Raft and autopilot.
-pub fn register_consensus(registry: &mut Registry, context: &Arc<Context>, consensus: &Arc<dyn Consensus>) {
-    registry.insert(RaftGetConfiguration::INDEX, raft::configuration(context, Arc::clone(consensus)));
-    let mut methods = Methods { registry, context, consensus };
-    methods.write::<RaftRemovePeerByAddress>(raft::remove_by_address);
-    methods.write::<RaftRemovePeerByID>(raft::remove_by_id);
-    methods.read::<AutopilotGetConfiguration>(autopilot::configuration);
-    methods.write::<AutopilotSetConfiguration>(autopilot::set_configuration);
-    methods.read::<AutopilotState>(autopilot::state);
-    methods.read::<ServerHealth>(autopilot::health);
+pub(crate) fn register_consensus(methods: &mut Methods, consensus: &Arc<dyn Consensus>) {
+    methods.add::<RaftGetConfiguration>(read(consensus, raft::configuration).routed(raft::route_configuration));
+    methods.add::<RaftRemovePeerByAddress>(change(consensus, raft::remove_by_address));
+    methods.add::<RaftRemovePeerByID>(change(consensus, raft::remove_by_id));
+    methods.add::<AutopilotGetConfiguration>(read(consensus, autopilot::configuration));
+    methods.add::<AutopilotSetConfiguration>(change(consensus, autopilot::set_configuration));
+    methods.add::<AutopilotState>(read(consensus, autopilot::state));
+    methods.add::<ServerHealth>(read(consensus, autopilot::health));
 }
 
 type Read<R> = fn(&Context, &dyn Consensus) -> Result<R, Fault>;
 type Begin<Q, R> = fn(&Context, &dyn Consensus, Q) -> Result<ConsensusFuture<Result<R, Fault>>, Fault>;
 
-struct Methods<'a> {
-    registry: &'a mut Registry,
-    context: &'a Arc<Context>,
-    consensus: &'a Arc<dyn Consensus>,
+/// Handler of a method that needs `operator:read`.
+fn read<M: Servable>(consensus: &Arc<dyn Consensus>, read: Read<M::Reply>) -> Handler<M> {
+    let consensus = Arc::clone(consensus);
+    immediate(move |caller, _| {
+        caller.rights.demand(Access::OperatorRead)?;
+        read(caller.context, &*consensus)
+    })
 }
 
-impl Methods<'_> {
-    /// Registers a method that needs `operator:read`.
-    fn read<M>(&mut self, read: Read<M::Reply>)
-    where
-        M: Method<Request = DcSpecificRequest, Reply: Serialize + Send + 'static> + 'static,
-    {
-        let consensus = Arc::clone(self.consensus);
-        let handler = at_once::<M, _>(self.context, move |caller, _| {
-            caller.rights.demand(Access::OperatorRead)?;
-            read(caller.context, &*consensus)
-        });
-        self.registry.insert(M::INDEX, handler);
-    }
-
-    /// Registers a method that needs `operator:write`.
-    fn write<M>(&mut self, begin: Begin<M::Request, M::Reply>)
-    where
-        M: Method<Request: DeserializeOwned + RpcInfo + 'static, Reply: Serialize + Send + 'static>,
-    {
-        let (context, consensus) = (Arc::clone(self.context), Arc::clone(self.consensus));
-        self.registry.insert(M::INDEX, Change { context, consensus, begin: Mutex::new(begin) });
-    }
-}
-
-/// Handler of a method that changes the cluster.
-struct Change<Q, R> {
-    context: Arc<Context>,
-    consensus: Arc<dyn Consensus>,
-    /// Locked while it runs, so that no other call comes between its check and its append.
-    begin: Mutex<Begin<Q, R>>,
-}
-
-impl<Q: DeserializeOwned + RpcInfo, R: Serialize + Send + 'static> Handler for Change<Q, R> {
-    fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        let begun = decode_request_of::<Q>(call.info.method_index, call.body).and_then(|request| {
-            self.context.check_destination(&request)?;
-            self.context.authorizers.of(request.token())?.demand(Access::OperatorWrite)?;
-            (self.begin.lock())(&self.context, &*self.consensus, request)
-        });
-        match begun {
-            Ok(change) => HandlerFuture::pending(async { Ok(Answer::Now(Reply::value(change.await?))) }),
-            Err(fault) => HandlerFuture::ready(Err(fault)),
-        }
-    }
-
-    fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
-        probe::<Q>(partial)
-    }
+/// Handler of a method that needs `operator:write`.
+fn change<M: Servable>(consensus: &Arc<dyn Consensus>, begin: Begin<M::Request, M::Reply>) -> Handler<M> {
+    // Locked while it runs, so that no other call comes between its check and its append.
+    let (consensus, begin) = (Arc::clone(consensus), Mutex::new(begin));
+    future(move |services, rights, request| {
+        let allowed = rights.demand(Access::OperatorWrite);
+        let begun = allowed.and_then(|()| (begin.lock())(&services.context, &*consensus, request));
+        async move { begun?.await }
+    })
 }

@@ -9,15 +9,18 @@ mod select; // instances that a query asks for
 
 use std::sync::Arc;
 
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    Method,
     methods::prepared_query::{Apply, Execute, ExecuteRemote, Explain, Get, List},
     prepared_query::{PreparedQuery, PreparedQueryExecuteRequest, PreparedQueryExecuteResponse},
 };
 use proconsul_types::metric;
 
-use crate::{Context, Services, awaiting::awaiting, blocking::query, timed::Timed};
+use crate::{
+    Context, Services,
+    blocking::query,
+    call::{Methods, future},
+};
 
 /// Error for an unknown prepared query. Agents match on it.
 pub const QUERY_NOT_FOUND: &str = "Query not found";
@@ -25,18 +28,19 @@ pub const QUERY_NOT_FOUND: &str = "Query not found";
 /// Text in place of a captured token that the caller may not see.
 const REDACTED: &str = "<hidden>";
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    let context = &services.context;
-    registry.insert(Get::INDEX, query(context, read::One(Arc::clone(&context.store))));
-    registry.insert(List::INDEX, query(context, read::All));
-    let apply = awaiting::<Apply, _>(services, apply::apply);
-    registry.insert(Apply::INDEX, Timed::new(&metric::PREPARED_QUERY_APPLY, apply));
-    let explain = awaiting::<Explain, _>(services, read::explain);
-    registry.insert(Explain::INDEX, Timed::new(&metric::PREPARED_QUERY_EXPLAIN, explain));
-    let execute = awaiting::<Execute, _>(services, execute::stored);
-    registry.insert(Execute::INDEX, Timed::new(&metric::PREPARED_QUERY_EXECUTE, execute));
-    let remote = awaiting::<ExecuteRemote, _>(services, execute::sent);
-    registry.insert(ExecuteRemote::INDEX, Timed::new(&metric::PREPARED_QUERY_EXECUTE_REMOTE, remote));
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Get>(query(context, read::One(Arc::clone(&context.store))));
+    methods.add::<List>(query(context, read::All));
+    // These four resolve a token after they have checked the query. An execution uses the query's token, if it has one.
+    let apply = future(|services, _, request| apply::apply(services, request));
+    methods.add::<Apply>(apply.without_token().timed(&metric::PREPARED_QUERY_APPLY));
+    let explain = future(|services, _, request| read::explain(services, request));
+    methods.add::<Explain>(explain.without_token().timed(&metric::PREPARED_QUERY_EXPLAIN));
+    let execute = future(|services, _, request| execute::stored(services, request));
+    methods.add::<Execute>(execute.without_token().timed(&metric::PREPARED_QUERY_EXECUTE));
+    let remote = future(|services, _, request| execute::sent(services, request));
+    methods.add::<ExecuteRemote>(remote.without_token().timed(&metric::PREPARED_QUERY_EXECUTE_REMOTE));
 }
 
 /// Finds the query that a request names. A template is filled in.
@@ -50,13 +54,14 @@ impl Services {
     ///
     /// # Errors
     /// Those of the method.
+    #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
     pub async fn execute_query(
         self: &Arc<Self>,
         request: PreparedQueryExecuteRequest,
     ) -> Result<PreparedQueryExecuteResponse, Fault> {
         if request.query_options.require_consistent || self.context.check_destination(&request).is_err() {
-            return self.calls.call::<Execute>(&request).await;
+            return self.calls.send::<Execute>(&request).await;
         }
-        execute::stored(Arc::clone(self), request).await
+        Ok(execute::stored(Arc::clone(self), request).await?)
     }
 }

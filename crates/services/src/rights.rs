@@ -9,6 +9,9 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::Token;
+use proconsul_types::WireText;
+
+use crate::Failure;
 
 /// Access that a caller needs. Names are those of the resource, as stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -177,7 +180,25 @@ pub trait Authorizers: Send + Sync {
     /// There is no such token.
     fn of(&self, token: Option<&Token>) -> Result<Rights, Fault>;
 
-    /// Asks other servers for a token that [`of`](Self::of) refused with `WireText::ACL_UNRESOLVED`. Afterwards `of` has an answer.
+    /// Like [`of`](Self::of), with `None` for a token that only another server can know: [`fetch`](Self::fetch) resolves it. The default
+    /// takes `WireText::ACL_UNRESOLVED` from `of` for that.
+    ///
+    /// # Errors
+    /// There is no such token.
+    fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
+        match self.of(token) {
+            Err(fault) if fault.text == WireText::ACL_UNRESOLVED.as_str() => Ok(None),
+            resolved => resolved.map(Some),
+        }
+    }
+
+    /// Like [`fetch`](Self::fetch), with [`Failure::NOT_LEADER`] if the leader can resolve the token and this server cannot.
+    #[doc(hidden)]
+    fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
+        Box::pin(async move { self.fetch(token).await.map_err(Failure::from_text) })
+    }
+
+    /// Asks other servers for a token that [`resolve_locally`](Self::resolve_locally) could not resolve.
     ///
     /// # Errors
     /// There is no such token.
@@ -332,8 +353,9 @@ impl fmt::Debug for Rights {
 }
 
 /// True if a fault says that the token must be fetched first, see [`Authorizers::fetch`]. The call has changed nothing then.
+#[deprecated(note = "use `Authorizers::resolve_locally`")]
 pub fn is_unresolved(fault: &Fault) -> bool {
-    fault.text == proconsul_types::WireText::ACL_UNRESOLVED.as_str()
+    fault.text == WireText::ACL_UNRESOLVED.as_str()
 }
 
 /// Error for a missing access. `accessor`: `None` for the anonymous token.

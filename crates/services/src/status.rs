@@ -1,52 +1,42 @@
 //! Status: leader and peers.
-use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Answer, Fault, Handler, Registry, Reply, answering};
+use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    Method,
+    List, Method,
     methods::status::{Leader, Peers, Ping, RaftStats},
-    query::DcSpecificRequest,
     status::{Empty, EmptyReadRequest, RaftStats as Stats},
 };
-use proconsul_types::CallInfo;
+use proconsul_types::MethodRow;
 
-use crate::{Context, LeadershipFacts};
+use crate::{
+    Caller,
+    call::{Methods, immediate},
+    go_list::nil_if_empty,
+};
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
+pub(crate) fn register(methods: &mut Methods) {
     // Ping takes any argument and names no datacenter: it proves that the server is up.
-    registry.insert(
-        Ping::INDEX,
-        answering(|_: &CallInfo, _: EmptyReadRequest, _: &[u8]| Ok(Answer::Now(Reply::value(Empty {})))),
+    methods.add::<Ping>(immediate(|_, _| Ok(Empty {})).without_token());
+    methods.add::<Leader>(immediate(|caller, _| Ok(caller.context.leadership.facts().leader)).without_token());
+    methods.add::<PeersOrNil>(
+        immediate(|caller, _| Ok(nil_if_empty(caller.context.leadership.facts().peers))).without_token(),
     );
-    registry.insert(Leader::INDEX, of_datacenter(context, |facts| Reply::value(facts.leader)));
-    registry.insert(
-        Peers::INDEX,
-        of_datacenter(context, |facts| Reply::value(Some(facts.peers).filter(|peers| !peers.is_empty()))),
-    );
-    let here = Arc::clone(context);
-    registry.insert(
-        RaftStats::INDEX,
-        answering(move |_: &CallInfo, _: EmptyReadRequest, _: &[u8]| {
-            let facts = here.leadership.facts();
-            Ok(Answer::Now(Reply::value(Stats {
-                // A leader is always in contact with itself.
-                last_contact: GoStr::from("0"),
-                last_term: facts.last_term,
-                last_index: facts.last_index,
-            })))
-        }),
-    );
+    methods.add::<RaftStats>(immediate(stats).without_token());
 }
 
-/// Handler that answers with a leadership fact of one datacenter, as this server knows it: with or without a leader.
-fn of_datacenter<F>(context: &Arc<Context>, tell: F) -> impl Handler + use<F>
-where
-    F: Fn(LeadershipFacts) -> Reply + Send + Sync + 'static,
-{
-    let here = Arc::clone(context);
-    answering(move |_: &CallInfo, request: DcSpecificRequest, _: &[u8]| -> Result<Answer, Fault> {
-        here.check_datacenter(&request)?;
-        Ok(Answer::Now(tell(here.leadership.facts())))
-    })
+/// [`Peers`], with a reply that is nil while there are none, as Consul's is.
+enum PeersOrNil {}
+
+impl Method for PeersOrNil {
+    type Request = <Peers as Method>::Request;
+    type Reply = List<GoStr>;
+    const INDEX: u16 = Peers::INDEX;
+    const ROW: &'static MethodRow = Peers::ROW;
+}
+
+fn stats(caller: Caller<'_>, _: EmptyReadRequest) -> Result<Stats, Fault> {
+    let facts = caller.context.leadership.facts();
+    // A leader is always in contact with itself.
+    Ok(Stats { last_contact: GoStr::from("0"), last_term: facts.last_term, last_index: facts.last_index })
 }

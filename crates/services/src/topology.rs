@@ -8,7 +8,7 @@ mod subject; // the service or gateway whose topology is asked for
 use std::{marker::PhantomData, sync::Arc};
 
 use proconsul_entries::intentions::{self, Decisions, Target};
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, Tables, WatchSet};
 use proconsul_structs::{
     Method,
@@ -18,31 +18,28 @@ use proconsul_structs::{
 };
 
 use crate::{
-    Access, Services, View,
+    Access, Context, View,
     blocking::{Found, Query, fingerprint_of, query},
+    call::{Handler, Methods},
     catalog::filtered,
-    gate::{Router, gated},
     intention::in_mesh,
     visible,
 };
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    let default_allow = services.features.intentions_allow_by_default();
-    let topology = query(&services.context, Topology { default_allow });
-    registry.insert(ServiceTopology::INDEX, topology);
-    register_upstreams::<IntentionUpstreams>(registry, services, Target::Service);
-    register_upstreams::<IntentionUpstreamsDestination>(registry, services, Target::Destination);
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    let default_allow = methods.services().features.intentions_allow_by_default();
+    methods.add::<ServiceTopology>(query(context, Topology { default_allow }));
+    methods.add::<IntentionUpstreams>(upstreams_handler(context, Target::Service, default_allow));
+    methods.add::<IntentionUpstreamsDestination>(upstreams_handler(context, Target::Destination, default_allow));
 }
 
-fn register_upstreams<M>(registry: &mut Registry, services: &Arc<Services>, target: Target)
+fn upstreams_handler<M>(context: &Arc<Context>, target: Target, default_allow: bool) -> Handler<M>
 where
     M: Method<Request = ServiceSpecificRequest, Reply = IndexedServiceList> + 'static,
 {
-    let default_allow = services.features.intentions_allow_by_default();
-    let upstreams = query(&services.context, Upstreams::<M> { target, default_allow, method: PhantomData });
-    let checks: Router<M> =
-        |services, request| in_mesh(services, request).and_then(|route| check_named(request).map(|()| route));
-    registry.insert(M::INDEX, gated::<M>(services, checks, upstreams).also_without_acls());
+    query(context, Upstreams::<M> { target, default_allow, method: PhantomData })
+        .routed(|services, request| in_mesh(services, request).and_then(|route| check_named(request).map(|()| route)))
 }
 
 fn check_named(request: &ServiceSpecificRequest) -> Result<(), Fault> {

@@ -4,22 +4,25 @@
 mod apply; // transactions that may write
 mod vet; // checks all steps before the first is done
 
-use std::sync::Arc;
-
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    List, Method,
+    List,
     methods::txn::{Apply, Read},
     query::QueryMeta,
     txn::{TxnError, TxnReadRequest, TxnReadResponse, TxnResponse, TxnResult},
 };
 use proconsul_types::metric;
 
-use crate::{Access, Caller, Context, Rights, at_once::at_once, authorize, blocking::complete, timed::Timed, visible};
+use crate::{
+    Access, Caller, Rights, authorize,
+    blocking::complete,
+    call::{Methods, immediate, write_with},
+    visible,
+};
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(Apply::INDEX, Timed::new(&metric::TXN_APPLY, apply::ApplyHandler(Arc::clone(context))));
-    registry.insert(Read::INDEX, Timed::new(&metric::TXN_READ, at_once::<Read, _>(context, read)));
+pub(crate) fn register(methods: &mut Methods) {
+    methods.add::<Apply>(write_with(apply::apply).timed(&metric::TXN_APPLY));
+    methods.add::<Read>(immediate(read).timed(&metric::TXN_READ));
 }
 
 /// Reads without the log.

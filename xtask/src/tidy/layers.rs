@@ -30,6 +30,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-snapshot", Some(3)),
     ("proconsul-state", Some(3)),
     ("proconsul-methods", Some(3)),
+    ("proconsul-backend", Some(3)),
     ("proconsul-convert", Some(3)),
     ("proconsul-dns", Some(3)),
     ("proconsul-acl", Some(2)),

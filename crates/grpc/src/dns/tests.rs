@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::Registry;
+use proconsul_netrpc::{Fault, Registry};
 use proconsul_services::{
     Access, Appended, Authorizer, Authorizers, Entrance, Features, Leadership, LeadershipFacts, Log, Rights,
     blocking::{Lot, QueryTimes},

@@ -11,6 +11,40 @@ use crate::{
 const PASSED_ON: &str = "answered by the leader";
 const NO_LEADER: &str = "No cluster leader";
 
+/// Server that may handle a method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Needs {
+    Leader,
+    LeaderUnlessStale,
+    Data,
+}
+
+/// Expected routing of every method that does not route itself.
+const EXPECTED: &[(&str, Needs)] = &[
+    (".ConfigEntryService/GetResolvedExportedServices", Needs::LeaderUnlessStale),
+    (".ConnectCAService/Sign", Needs::Leader),
+    (".ConnectCAService/WatchRoots", Needs::Data),
+    (".DataplaneService/GetEnvoyBootstrapParams", Needs::Data),
+    (".DNSService/Query", Needs::Data),
+    (".OperatorService/TransferLeader", Needs::Leader),
+    (".PeeringService/Establish", Needs::Leader),
+    (".PeeringService/GenerateToken", Needs::Leader),
+    (".PeeringService/PeeringDelete", Needs::Leader),
+    (".PeeringService/PeeringList", Needs::LeaderUnlessStale),
+    (".PeeringService/PeeringRead", Needs::LeaderUnlessStale),
+    (".PeeringService/PeeringWrite", Needs::Leader),
+    (".PeeringService/TrustBundleListByService", Needs::LeaderUnlessStale),
+    (".PeeringService/TrustBundleRead", Needs::LeaderUnlessStale),
+    (".PeerStreamService/ExchangeSecret", Needs::Leader),
+    (".ResourceService/Delete", Needs::Data),
+    (".ResourceService/List", Needs::Data),
+    (".ResourceService/ListByOwner", Needs::Data),
+    (".ResourceService/Read", Needs::Data),
+    (".ResourceService/WatchList", Needs::Data),
+    (".ResourceService/Write", Needs::Data),
+    (".ResourceService/WriteStatus", Needs::Data),
+];
+
 #[derive(Clone)]
 struct Leader;
 
@@ -49,10 +83,17 @@ async fn refusal(surfaces: &Surfaces, method: &str, options: &[(&str, &str)]) ->
 
 #[test]
 fn every_row_names_one_method_and_the_leader_offers_those_that_are_passed_on() {
-    for (method, needs) in ROUTED {
+    for (method, needs) in EXPECTED {
         let rows: Vec<_> = proconsul_proto::methods::all().filter(|row| row.path.ends_with(method)).collect();
         assert_eq!(rows.len(), 1, "{method}");
         assert!(*needs == Needs::Data || rows[0].is_on(GrpcListener::Internal), "{method}");
+    }
+    // A method that is added to the table is routed by its row. It is listed here, so that the tests below call it.
+    for row in proconsul_proto::methods::all().filter(|row| is_routed(row)) {
+        assert!(EXPECTED.iter().any(|(method, _)| row.path.ends_with(method)), "{}", row.path);
+    }
+    for end in NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER) {
+        assert_eq!(proconsul_proto::methods::all().filter(|row| row.path.ends_with(end)).count(), 1, "{end}");
     }
 }
 
@@ -61,7 +102,7 @@ async fn a_follower_passes_on_the_calls_that_need_the_leader() {
     let follower = surfaces(test_server::following("leader"), Some(Leader));
     let leader = surfaces(test_server::context(), Some(Leader));
     let stale = ("allow-stale", "true");
-    for (method, needs) in ROUTED {
+    for (method, needs) in EXPECTED {
         for (server, options, is_passed_on) in [
             (&leader, &[][..], false),
             (&follower, &[], *needs != Needs::Data),
@@ -77,7 +118,7 @@ async fn a_follower_passes_on_the_calls_that_need_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_server_without_its_data_answers_nothing_from_its_store() {
     let server = surfaces(test_server::following(""), None);
-    for method in ROUTED.iter().map(|(method, _)| *method).chain(["/Subscribe"]) {
+    for method in EXPECTED.iter().map(|(method, _)| *method).chain(["/Subscribe"]) {
         assert_eq!(refusal(&server, method, &[("allow-stale", "true")]).await, NO_LEADER, "{method}");
     }
     assert_eq!(refusal(&server, "/GetSupportedDataplaneFeatures", &[]).await, "");

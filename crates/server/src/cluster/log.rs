@@ -7,7 +7,7 @@ use metrics::Histogram;
 use proconsul_netrpc::Fault;
 use proconsul_raft::{Error, Output, Raft};
 use proconsul_router::ErrorChain;
-use proconsul_services::{Appended, Confirmation, Leadership, LeadershipFacts, Log};
+use proconsul_services::{Appended, Confirmation, Failure, Leadership, LeadershipFacts, Log, call::Attempt};
 use proconsul_state::{Entry, Outcome, Snapshot, Store};
 use proconsul_types::{WireText, metric};
 use tokio::time::Instant;
@@ -36,23 +36,27 @@ impl RaftLog {
 
 impl Log for RaftLog {
     fn append(&self, entry: Entry) -> Appended {
+        self.propose(entry).into()
+    }
+
+    fn propose(&self, entry: Entry) -> Attempt<Outcome> {
         if entry.may_assign_virtual_ip() {
             // Consul's servers assign no virtual IP before these flags. Proposals keep their order, and dropping one does not
             // withdraw it.
-            self.store.snapshot().missing_virtual_ip_flags().into_iter().for_each(|flag| drop(self.append(flag)));
+            self.store.snapshot().missing_virtual_ip_flags().into_iter().for_each(|flag| drop(self.propose(flag)));
         }
         let command = match encode(&entry) {
             Ok(command) => command,
-            Err(fault) => return Appended::Done(Err(fault)),
+            Err(fault) => return Attempt::failed(fault),
         };
         if command.len() <= if matches!(entry, Entry::Kvs(_)) { CHUNK_BYTES } else { WHOLE_BYTES_MAX } {
             let proposed = self.raft.propose(command, Bytes::new());
-            return Appended::Pending(Box::pin(async move { outcome(Some(proposed.await.map_err(fault)?.1)) }));
+            return Attempt::pending(async move { outcome(Some(proposed.await.map_err(failure)?.1)) });
         }
         // A command of which one chunk is refused never takes effect.
         let chunks = split(&command, fastrand::u64(..)).map(|(data, extensions)| self.raft.propose(data, extensions));
         let proposed = try_join_all(chunks);
-        Appended::Pending(Box::pin(async move { outcome(proposed.await.map_err(fault)?.pop().map(|last| last.1)) }))
+        Attempt::pending(async move { outcome(proposed.await.map_err(failure)?.pop().map(|last| last.1)) })
     }
 }
 
@@ -65,14 +69,14 @@ fn encode(entry: &Entry) -> Result<Bytes, Fault> {
 }
 
 /// Outcome in the output of a command's last entry. Chunks of two terms have none.
-fn outcome(output: Option<Output>) -> Result<Outcome, Fault> {
+fn outcome(output: Option<Output>) -> Result<Outcome, Failure> {
     Ok(*output.and_then(|output| output.downcast().ok()).ok_or(WireText::PLEASE_RECHUNK)?)
 }
 
-/// Converts an error. A call that changed nothing because another server leads is passed on to that.
-fn fault(error: Error) -> Fault {
+/// Converts an error. A call that changed nothing because another server leads is forwarded to that server.
+fn failure(error: Error) -> Failure {
     match error {
-        Error::NotLeader | Error::Shutdown => WireText::NO_LEADER.into(),
+        Error::NotLeader | Error::Shutdown => Failure::NOT_LEADER,
         other => WireText::raft_apply_failed(&WireText::other(other.to_string())).into(),
     }
 }
@@ -80,7 +84,7 @@ fn fault(error: Error) -> Fault {
 impl Leadership for RaftLog {
     fn facts(&self) -> LeadershipFacts {
         let (view, last) = (self.raft.view(), self.raft.progress().last);
-        // A leader that cannot serve does not name itself, so that no call is passed on to it.
+        // A leader that cannot serve does not name itself, so that no call is forwarded to it.
         let leader = view.leader.filter(|leader| leader.id != self.raft.id() || self.leads());
         LeadershipFacts {
             leader: leader.map(|leader| leader.address.into()).unwrap_or_default(),
@@ -101,7 +105,7 @@ impl Leadership for RaftLog {
     fn confirm(&self) -> Option<Confirmation> {
         let (raft, time, began) = (self.raft.clone(), self.confirmation_time.clone(), Instant::now());
         Some(Box::pin(async move {
-            raft.confirm().await.map_err(fault)?;
+            raft.confirm().await.map_err(failure)?;
             time.record(began.elapsed().as_secs_f64() * 1000.0);
             Ok(())
         }))

@@ -1,9 +1,9 @@
 //! This server's node in the catalog. The leader registers what gossip tells; the rest is the server's own to report, as an agent's.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_gossip::Status;
-use proconsul_netrpc::Fault;
-use proconsul_services::Services;
+use proconsul_services::{ServerBackend, Services};
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::{
     catalog::RegisterRequest,
@@ -21,7 +21,8 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Keeps the node's metadata, tagged addresses and coordinate in the catalog, until the future is dropped.
-    pub(super) async fn keep_own_node(&self, own: &RegisterRequest, services: &Services) {
+    pub(super) async fn keep_own_node(&self, own: &RegisterRequest, services: &Arc<Services>) {
+        let backend = ServerBackend::of(services);
         let mut reported = Instant::now();
         loop {
             sleep(COMPARE_INTERVAL).await;
@@ -33,20 +34,20 @@ impl Cluster {
             let write_request = WriteRequest { token: token.unwrap_or_else(|| services.acl.server_token()) };
             if node.id == own.id && (&node.meta, &node.tagged_addresses) != (&own.node_meta, &own.tagged_addresses) {
                 let request = RegisterRequest { write_request: write_request.clone(), ..own.clone() };
-                note(services.calls.call::<Register>(&request).await.map(drop));
+                note(backend.call::<Register>(Origin::local(), request).await.map(drop));
             }
             if reported.elapsed() >= COORDINATE_INTERVAL {
                 reported = Instant::now();
                 let coord = self.pools.lan.coordinate(&self.here.node).map(point);
                 let (datacenter, node) = (own.datacenter.clone(), own.node.clone());
                 let request = CoordinateUpdateRequest { datacenter, node, coord, write_request, ..Default::default() };
-                note(services.calls.call::<Update>(&request).await.map(drop));
+                note(backend.call::<Update>(Origin::local(), request).await.map(drop));
             }
         }
     }
 }
 
-fn note(reported: Result<(), Fault>) {
+fn note(reported: Result<(), CallError>) {
     if let Err(fault) = reported {
         tracing::debug!(%fault, "the leader did not take this node's report; it is sent again");
     }

@@ -2,9 +2,9 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::{DecodeError, Wire, from_slice};
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Registry, Reply, decode, probe};
+use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, decode, probe};
 use proconsul_raft::Role;
-use proconsul_services::Leadership;
+use proconsul_services::{Leadership, call::Methods};
 use proconsul_structs::{
     GoDuration, Method, methods,
     status::{EmptyReadRequest, RaftStats},
@@ -23,8 +23,8 @@ struct StatsHandler(Arc<Cluster>);
 
 impl Cluster {
     /// Registers the handler in place of that of a server without peers.
-    pub(crate) fn register_stats(self: &Arc<Self>, registry: &mut Registry) {
-        registry.insert(methods::status::RaftStats::INDEX, StatsHandler(Arc::clone(self)));
+    pub(crate) fn register_stats(self: &Arc<Self>, handlers: &mut Methods) {
+        handlers.add_untyped(methods::status::RaftStats::INDEX, StatsHandler(Arc::clone(self)));
     }
 
     fn stats(&self) -> Result<RaftStats, Fault> {

@@ -13,7 +13,7 @@ use super::Forward;
 
 impl Forward {
     #[inline]
-    pub(super) fn call_within_budget(&mut self, call: Call<'_>) -> HandlerFuture {
+    pub(super) fn call_within_budget(&self, call: Call<'_>) -> HandlerFuture {
         let Call { info, body } = call;
         let is_read = changes_nothing(info.method);
         let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
@@ -43,7 +43,7 @@ impl Forward {
     }
 
     /// Answers a call, and encodes the reply while it has a thread of the pool.
-    async fn encoded_answer(mut self, info: CallInfo, body: Bytes) -> Result<Answer, Fault> {
+    async fn encoded_answer(self, info: CallInfo, body: Bytes) -> Result<Answer, Fault> {
         let answer = self.here_or_elsewhere(Call { info, body: &body });
         drop(body);
         match answer.await? {

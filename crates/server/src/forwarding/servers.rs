@@ -3,15 +3,14 @@ use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::Fault;
-use proconsul_router::{Call, Destination, Outgoing, Peer, Pool, RouteError, Router};
+use proconsul_router::{Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router};
 
-use super::{PassedOn, Servers};
+use super::{ForwardedCall, SendError, Servers};
 
 /// Ways to other servers.
 pub(crate) struct OtherServers {
     pub(crate) router: Router,
-    /// Sessions for writes to the leader. In the router's they would wait behind every read that is passed on.
+    /// Sessions for writes to the leader. In the router's sessions they would wait behind every forwarded read.
     pub(crate) writes: Pool,
 }
 
@@ -25,7 +24,7 @@ impl OtherServers {
 }
 
 impl Servers for OtherServers {
-    fn pass_on<'a>(&'a self, to: Destination<'a>, call: &'a PassedOn) -> BoxFuture<'a, Result<Bytes, Fault>> {
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>> {
         let outgoing = Outgoing {
             method: call.info.method.name,
             body: &call.body,
@@ -41,7 +40,13 @@ impl Servers for OtherServers {
                 }
                 _ => self.router.call(to, outgoing).await,
             };
-            answer.map_err(|error| error.wire_text().into())
+            answer.map_err(|error| match &error {
+                RouteError::NoRoute(NoRoute::NoPath) => SendError::UnknownDatacenter,
+                RouteError::Call { cause: Cause::Dial(_) | Cause::Open(_), .. } => {
+                    SendError::NotSent(error.wire_text().into())
+                }
+                _ => SendError::Failed(error.wire_text().into()),
+            })
         })
     }
 }

@@ -1,3 +1,6 @@
+mod backend; // the typed entry
+mod recipe; // a new method, added as the manual says
+
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
@@ -5,19 +8,17 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_msgpack::{Value, from_slice, to_vec};
-use proconsul_netrpc::Registry;
 use proconsul_services::{
-    LeadershipFacts,
+    Features, LeadershipFacts, ServerBackend, Services,
     blocking::{Lot, QueryTimes},
 };
 use proconsul_state::Store;
 use proconsul_structs::{
-    METHODS, Method,
+    Method,
     kvs::{DirEntry, KeyRequest, KvOp, KvsRequest},
     methods,
     query::QueryOptions,
 };
-use proconsul_types::Listener;
 
 use super::*;
 use crate::sole_log::SoleLog;
@@ -32,14 +33,14 @@ struct Script {
 }
 
 impl Servers for Script {
-    fn pass_on<'a>(&'a self, to: Destination<'a>, call: &'a PassedOn) -> BoxFuture<'a, Result<Bytes, Fault>> {
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>> {
         let to = match to {
             Destination::Datacenter(name) => name.to_owned(),
             Destination::Server { address, .. } => address.to_string(),
         };
         self.called.lock().push((to, call.info.method.name));
         let answer = self.answers.lock().pop_front().unwrap_or_else(|| Ok(call.body.clone()));
-        Box::pin(async move { answer })
+        Box::pin(async move { answer.map_err(SendError::Failed) })
     }
 }
 
@@ -64,16 +65,27 @@ struct Server {
     others: Arc<Script>,
     role: Arc<Role>,
     forward: Forward,
+    backend: ServerBackend,
 }
 
 fn server(leads: bool, leader: &'static str) -> Server {
+    server_with(leads, leader, |context| context, |_| {})
+}
+
+fn server_with(
+    leads: bool,
+    leader: &'static str,
+    adjust: impl FnOnce(proconsul_services::Context) -> proconsul_services::Context,
+    register: impl FnOnce(&mut Methods),
+) -> Server {
     let store = Arc::new(Store::new());
     let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::from(LEADER)));
     let role = Arc::new(Role { leads: AtomicBool::new(leads), leader: Mutex::new(leader.into()) });
     let context = proconsul_services::Context::new("dc1".into(), store, lot, log, Arc::clone(&role) as _);
-    let mut registry = Registry::new(&METHODS, Listener::Rpc);
-    proconsul_services::register(&mut registry, &Arc::new(context));
+    let mut methods = Methods::standard(&Services::new(adjust(context), Features::default()), None);
+    register(&mut methods);
+    let methods = Arc::new(methods);
     let others = Arc::new(Script::default());
     let forwarder = Forwarder {
         raft: None,
@@ -83,7 +95,9 @@ fn server(leads: bool, leader: &'static str) -> Server {
         datacenter: "dc1".into(),
         options: Options { random: || 0, ..Options::default() },
     };
-    Server { others, role, forward: Forward::new(registry.into_service(), Some(Arc::new(forwarder))) }
+    let forwarder = Arc::new(forwarder);
+    let backend = ServerBackend::connect(&methods, Some(&(Arc::clone(&forwarder) as _)));
+    Server { others, role, backend, forward: Forward::new(methods, Some(forwarder)) }
 }
 
 impl Server {

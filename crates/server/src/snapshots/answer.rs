@@ -13,11 +13,6 @@ pub(super) enum Operation {
     Restore,
 }
 
-/// Returns true if the request names another datacenter.
-pub(super) fn is_for_another(request: &SnapshotRequest, context: &Context) -> bool {
-    !request.datacenter.is_empty() && request.datacenter != context.datacenter
-}
-
 /// Checks the datacenter and the token's rights, and returns the operation, or the error text for the client. An empty datacenter
 /// is an error.
 pub(super) async fn check(request: &SnapshotRequest, context: &Context) -> Result<Operation, GoStr> {

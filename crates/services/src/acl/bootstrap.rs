@@ -18,12 +18,12 @@ use proconsul_structs::{
 use proconsul_types::WireText;
 
 use super::{
-    gate::{now, require},
+    gate::now,
     initialization::initialize,
     names::{RESERVED_PREFIX, new_id},
     token_writer::{is_in_use, read_back},
 };
-use crate::{Services, catalog::register::check_uuid};
+use crate::{Failure, Rights, Services, call::faults::require, catalog::register::check_uuid};
 
 /// File in the data directory that allows one more bootstrap. It holds the index of the last one.
 const RESET_FILE: &str = "acl-bootstrap-reset";
@@ -32,13 +32,12 @@ const RESET_BYTES_MAX: u64 = 256;
 
 pub(super) async fn bootstrap(
     services: Arc<Services>,
+    _: Rights,
     request: AclInitialTokenBootstrapRequest,
-) -> Result<AclToken, Fault> {
-    // The request has the options of a read, and may allow a follower.
-    require!(services.context.leadership.leads(), "{}", WireText::NO_LEADER);
+) -> Result<AclToken, Failure> {
     require!(services.is_primary(), "{}", WireText::ACL_DISABLED);
     // No caller may get ahead of the initial management token of a new cluster.
-    initialize(&services).await?;
+    initialize(&services).await.map_err(|fault| services.context.forward_if_deposed(fault))?;
     let reset_index = services.context.store.snapshot().acl_bootstrap_index();
     let file = services.features.acl.data_dir.as_ref().map(|directory| directory.join(RESET_FILE));
     let allowed = tokio::task::spawn_blocking(move || take_permit(file.as_deref(), reset_index));
@@ -46,9 +45,9 @@ pub(super) async fn bootstrap(
     let secret = free_secret(&services.context.store.snapshot(), request.bootstrap_secret)?;
     let token = management_token("Bootstrap Token (Global Management)", secret);
     let accessor = token.accessor_id.clone();
-    services.apply(Entry::AclBootstrap(Box::new(AclTokenBootstrapRequest { token, reset_index }))).await?;
+    services.commit(Entry::AclBootstrap(Box::new(AclTokenBootstrapRequest { token, reset_index }))).await?;
     tracing::info!(%accessor, "ACLs are bootstrapped");
-    read_back(&services, &accessor)
+    Ok(read_back(&services, &accessor)?)
 }
 
 /// New global token with all rights.

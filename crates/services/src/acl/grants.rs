@@ -20,11 +20,13 @@ use proconsul_structs::{
 };
 
 use super::{
-    gate::{because, require},
     names::{is_identity_name, quoted},
     stored::Named,
 };
-use crate::go_list::nil_if_empty;
+use crate::{
+    call::faults::{because, require},
+    go_list::nil_if_empty,
+};
 
 const INVALID_NAME: &str = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
 

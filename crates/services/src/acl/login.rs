@@ -7,38 +7,36 @@ mod binding_rules; // ACL.BindingRule*
 mod tokens; // ACL.Login and ACL.Logout
 mod validators; // cache of validators
 
-use std::sync::Arc;
-
-use proconsul_netrpc::{Fault, Registry};
-use proconsul_structs::{Method, methods::acl as methods};
+use proconsul_netrpc::Fault;
+use proconsul_structs::methods::acl;
 use proconsul_types::metric;
 pub use tokens::{LoginError, LogoutError, log_in, log_out};
 pub(crate) use validators::Validators;
 
-use super::gate::{self, Route, gated};
-use crate::{Services, awaiting::awaiting, blocking::query, timed::Timed};
+use super::gate;
+use crate::{
+    Services,
+    blocking::query,
+    call::{Methods, Route, future},
+};
 
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    macro_rules! serve {
-        ($method:ident, $query:expr) => {
-            let handler = query(&services.context, $query);
-            registry.insert(methods::$method::INDEX, gated::<methods::$method>(services, admit, handler));
-        };
-        ($method:ident, $admit:expr, $answer:expr, $metric:ident) => {
-            let handler = Timed::new(&metric::$metric, awaiting::<methods::$method, _>(services, $answer));
-            registry.insert(methods::$method::INDEX, gated::<methods::$method>(services, $admit, handler));
-        };
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    macro_rules! only_with_acls {
+        ($($method:ident => $handler:expr;)*) => {$(methods.add::<acl::$method>($handler.only_with_acls());)*};
     }
-    serve!(AuthMethodRead, auth_methods::Read);
-    serve!(AuthMethodList, auth_methods::List);
-    serve!(AuthMethodSet, admit, auth_methods::set, ACL_AUTHMETHOD_UPSERT);
-    serve!(AuthMethodDelete, admit, auth_methods::delete, ACL_AUTHMETHOD_DELETE);
-    serve!(BindingRuleRead, binding_rules::Read);
-    serve!(BindingRuleList, binding_rules::List);
-    serve!(BindingRuleSet, admit, binding_rules::set, ACL_BINDINGRULE_UPSERT);
-    serve!(BindingRuleDelete, admit, binding_rules::delete, ACL_BINDINGRULE_DELETE);
-    serve!(Login, tokens::admit_login, tokens::answer_login, ACL_LOGIN);
-    serve!(Logout, tokens::admit_logout, tokens::answer_logout, ACL_LOGOUT);
+    only_with_acls! {
+        AuthMethodRead => query(context, auth_methods::Read).routed(admit);
+        AuthMethodList => query(context, auth_methods::List).routed(admit);
+        AuthMethodSet => future(auth_methods::set).routed(admit).timed(&metric::ACL_AUTHMETHOD_UPSERT);
+        AuthMethodDelete => future(auth_methods::delete).routed(admit).timed(&metric::ACL_AUTHMETHOD_DELETE);
+        BindingRuleRead => query(context, binding_rules::Read).routed(admit);
+        BindingRuleList => query(context, binding_rules::List).routed(admit);
+        BindingRuleSet => future(binding_rules::set).routed(admit).timed(&metric::ACL_BINDINGRULE_UPSERT);
+        BindingRuleDelete => future(binding_rules::delete).routed(admit).timed(&metric::ACL_BINDINGRULE_DELETE);
+        Login => future(tokens::answer_login).without_token().routed(tokens::admit_login).timed(&metric::ACL_LOGIN);
+        Logout => future(tokens::answer_logout).without_token().routed(tokens::admit_logout).timed(&metric::ACL_LOGOUT);
+    }
 }
 
 /// True if this datacenter keeps tokens of its own, without which it has no auth methods.

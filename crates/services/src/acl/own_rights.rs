@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    List, RpcInfo, Shared, Token,
+    List, Shared, Token,
     acl::{
         AclAuthorizationRequest, AclAuthorizationResponse, AclLink, AclPolicyBatchGetRequest, AclPolicyBatchResponse,
         AclResource, AclRole, AclRoleBatchGetRequest, AclRoleBatchResponse, RemoteAclAuthorizationRequest,
@@ -19,12 +19,13 @@ use super::{
     stored::{Stored, has_secret},
     token_writer::is_root_name,
 };
-use crate::{Access, Services, blocking::complete, go_list::nil_if_empty};
+use crate::{Access, Failure, Rights, Services, blocking::complete, go_list::nil_if_empty};
 
 pub(super) async fn policies(
     services: Arc<Services>,
+    _: Rights,
     request: AclPolicyBatchGetRequest,
-) -> Result<AclPolicyBatchResponse, Fault> {
+) -> Result<AclPolicyBatchResponse, Failure> {
     let identity = identity(&services, &request.query_options.token).await?;
     let policies = pick(&request.policy_ids, &identity.token.policies, &identity.policies)?;
     Ok(AclPolicyBatchResponse { policies, query_meta: meta(&services) })
@@ -32,28 +33,29 @@ pub(super) async fn policies(
 
 pub(super) async fn roles(
     services: Arc<Services>,
+    _: Rights,
     request: AclRoleBatchGetRequest,
-) -> Result<AclRoleBatchResponse, Fault> {
+) -> Result<AclRoleBatchResponse, Failure> {
     let identity = identity(&services, &request.query_options.token).await?;
     let roles = pick(&request.role_ids, &identity.token.roles, &identity.roles)?;
     Ok(AclRoleBatchResponse { roles, query_meta: meta(&services) })
 }
 
 pub(super) async fn authorize(
-    services: Arc<Services>,
+    _: Arc<Services>,
+    rights: Rights,
     request: RemoteAclAuthorizationRequest,
 ) -> Result<Vec<AclAuthorizationResponse>, Fault> {
-    let rights = services.context.rights(request.token()).await?;
     let decide = |request| Ok(AclAuthorizationResponse { allow: rights.allows(access(&request)?), request });
     request.requests.into_iter().flatten().map(decide).collect()
 }
 
 /// Resolves a secret, with links as reads show them. Agents name the anonymous token by its secret here: an empty one is unknown.
-async fn identity(services: &Services, secret: &Token) -> Result<Identity, Fault> {
+async fn identity(services: &Services, secret: &Token) -> Result<Identity, Failure> {
     if secret.reveal().is_empty() || is_root_name(secret) {
         return Err(WireText::ACL_NOT_FOUND.into());
     }
-    let mut identity = services.acl.identity(Some(secret)).await?;
+    let mut identity = services.acl.identity_or_forward(Some(secret)).await?;
     let at = services.context.store.snapshot();
     // Records that came from another server have current links already.
     if has_secret(&at, secret.reveal()) {

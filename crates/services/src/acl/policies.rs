@@ -19,19 +19,24 @@ use proconsul_structs::{
 };
 
 use super::{
-    gate::{apply, demand_write, not_found, require},
+    gate::{apply, not_found},
     grants::size,
     names::{check_policy_name, is_uuid, new_id, quoted},
     stored::{Named, Stored, found},
 };
 use crate::{
-    Access, Services, View,
+    Access, Failure, Rights, Services, View,
     blocking::{Found, Query},
+    call::faults::require,
     go_list::nil_if_empty,
 };
 
-pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -> Result<AclPolicy, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn set(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclPolicySetRequest,
+) -> Result<AclPolicy, Failure> {
+    rights.demand(Access::AclWrite)?;
     let mut policy = request.policy;
     identify(&services.context.store.snapshot(), &mut policy)?;
     let at = services.context.store.snapshot();
@@ -42,12 +47,16 @@ pub(super) async fn set(services: Arc<Services>, request: AclPolicySetRequest) -
     Ok(AclPolicy::by_id(&services.context.store.snapshot(), &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())
 }
 
-pub(super) async fn delete(services: Arc<Services>, request: AclPolicyDeleteRequest) -> Result<GoStr, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn delete(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclPolicyDeleteRequest,
+) -> Result<GoStr, Failure> {
+    rights.demand(Access::AclWrite)?;
     let policy = AclPolicy::by_id(&services.context.store.snapshot(), &request.policy_id)?;
     let policy = policy.ok_or_else(|| not_found("policy does not exist"))?;
     if let Some(BuiltinPolicy { name, .. }) = BuiltinPolicy::with_id(&policy.id) {
-        return Err(Fault::answer(format!("Delete operation not permitted on the builtin {name} policy")));
+        return Err(Fault::answer(format!("Delete operation not permitted on the builtin {name} policy")).into());
     }
     apply(&services, deletion(vec![request.policy_id]), "Failed to apply policy delete request").await?;
     Ok(policy.name.clone())

@@ -5,16 +5,24 @@ use std::{collections::HashSet, sync::Arc};
 
 use futures_util::FutureExt;
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Registry};
-use proconsul_structs::{List, Method, methods::acl};
+use proconsul_netrpc::Fault;
+use proconsul_structs::{
+    List,
+    acl::{AclPolicyBatchGetRequest, AclRoleBatchGetRequest, AclTokenBatchGetRequest},
+    methods::acl,
+};
 use proconsul_types::metric;
 
 use super::{
     bootstrap,
-    gate::{Route, as_sent, from_secondary, gated, require, to_tokens},
+    gate::{from_secondary, to_tokens},
     initialization, own_rights, policies, reaper, replica, roles, token_changes, token_reads,
 };
-use crate::{Services, Task, awaiting::awaiting, blocking::query, timed::Timed};
+use crate::{
+    Services, Task,
+    blocking::query,
+    call::{Methods, Route, faults::require, future},
+};
 
 /// Repetitions of IDs in one batch read, at most. The reply has a whole record for each.
 const REPEATED_IDS_MAX: usize = 16;
@@ -31,55 +39,57 @@ fn check_repeats(ids: &List<GoStr>) -> Result<Route, Fault> {
     Ok(Route::AsSent)
 }
 
-/// Registers the methods. A row has the method, its router and its handler.
-pub(crate) fn register(registry: &mut Registry, services: &Arc<Services>) {
-    macro_rules! handler {
-        ($method:ty, query($query:expr)) => {
-            query(&services.context, $query)
-        };
-        ($method:ty, future($answer:expr)) => {
-            awaiting::<$method, _>(services, $answer)
-        };
-        ($method:ty, timed($metric:ident, $answer:expr)) => {
-            Timed::new(&metric::$metric, handler!($method, future($answer)))
-        };
-    }
-    macro_rules! serve {
-        ($($method:ident: $router:expr => $form:ident $arguments:tt;)*) => {$(
-            let handler = handler!(acl::$method, $form $arguments);
-            registry.insert(acl::$method::INDEX, gated::<acl::$method>(services, $router, handler));
-        )*};
-    }
+fn check_policy_ids(_: &Services, request: &mut AclPolicyBatchGetRequest) -> Result<Route, Fault> {
+    check_repeats(&request.policy_ids)
+}
+
+fn check_role_ids(_: &Services, request: &mut AclRoleBatchGetRequest) -> Result<Route, Fault> {
+    check_repeats(&request.role_ids)
+}
+
+fn route_batch(services: &Services, request: &mut AclTokenBatchGetRequest) -> Result<Route, Fault> {
+    check_repeats(&request.accessor_ids).map(|_| to_tokens(services, &mut request.datacenter))
+}
+
+/// The request of a bootstrap has the options of a read, and may allow a follower.
+fn on_leader<Request>(_: &Services, _: &mut Request) -> Result<Route, Fault> {
+    Ok(Route::Leader)
+}
+
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    let settings = methods.services().features.acl.clone();
     macro_rules! by {
         ($address:ident) => {
             |services, request| Ok($address(services, &mut request.datacenter))
         };
     }
-    serve! {
-        Authorize: as_sent => future(own_rights::authorize);
-        BootstrapTokens: as_sent => future(bootstrap::bootstrap);
-        PolicyBatchRead: |_, request| check_repeats(&request.policy_ids) => query(policies::BatchRead);
-        PolicyDelete: by!(from_secondary) => timed(ACL_POLICY_DELETE, policies::delete);
-        PolicyList: as_sent => query(policies::List);
-        PolicyRead: as_sent => query(policies::Read);
-        PolicyResolve: |_, request| check_repeats(&request.policy_ids) => future(own_rights::policies);
-        PolicySet: by!(from_secondary) => timed(ACL_POLICY_UPSERT, policies::set);
-        RoleBatchRead: |_, request| check_repeats(&request.role_ids) => query(roles::BatchRead);
-        RoleDelete: by!(from_secondary) => timed(ACL_ROLE_DELETE, roles::delete);
-        RoleList: as_sent => query(roles::List);
-        RoleRead: as_sent => query(roles::Read);
-        RoleResolve: |_, request| check_repeats(&request.role_ids) => future(own_rights::roles);
-        RoleSet: by!(from_secondary) => timed(ACL_ROLE_UPSERT, roles::set);
-        TokenBatchRead: |services, request| check_repeats(&request.accessor_ids).map(|_| to_tokens(services, &mut request.datacenter)) => query(token_reads::BatchRead);
-        TokenClone: by!(to_tokens) => timed(ACL_TOKEN_CLONE, token_changes::clone);
-        TokenDelete: by!(to_tokens) => timed(ACL_TOKEN_DELETE, token_changes::delete);
-        TokenList: token_reads::route_list => query(token_reads::List);
-        TokenRead: token_reads::route_read => query(token_reads::Read(services.features.acl.clone()));
-        TokenSet: token_changes::route_set => timed(ACL_TOKEN_UPSERT, token_changes::set);
+    macro_rules! only_with_acls {
+        ($($method:ident => $handler:expr;)*) => {$(methods.add::<acl::$method>($handler.only_with_acls());)*};
     }
-    let status = handler!(acl::ReplicationStatus, future(replica::status));
-    let status = gated::<acl::ReplicationStatus>(services, replica::route_status, status);
-    registry.insert(acl::ReplicationStatus::INDEX, status.also_without_acls());
+    only_with_acls! {
+        Authorize => future(own_rights::authorize);
+        BootstrapTokens => future(bootstrap::bootstrap).without_token().routed(on_leader);
+        PolicyBatchRead => query(context, policies::BatchRead).routed(check_policy_ids);
+        PolicyDelete => future::<acl::PolicyDelete, _, _>(policies::delete).routed(by!(from_secondary)).timed(&metric::ACL_POLICY_DELETE);
+        PolicyList => query(context, policies::List);
+        PolicyRead => query(context, policies::Read);
+        PolicyResolve => future(own_rights::policies).without_token().routed(check_policy_ids);
+        PolicySet => future::<acl::PolicySet, _, _>(policies::set).routed(by!(from_secondary)).timed(&metric::ACL_POLICY_UPSERT);
+        RoleBatchRead => query(context, roles::BatchRead).routed(check_role_ids);
+        RoleDelete => future::<acl::RoleDelete, _, _>(roles::delete).routed(by!(from_secondary)).timed(&metric::ACL_ROLE_DELETE);
+        RoleList => query(context, roles::List);
+        RoleRead => query(context, roles::Read);
+        RoleResolve => future(own_rights::roles).without_token().routed(check_role_ids);
+        RoleSet => future::<acl::RoleSet, _, _>(roles::set).routed(by!(from_secondary)).timed(&metric::ACL_ROLE_UPSERT);
+        TokenBatchRead => query(context, token_reads::BatchRead).routed(route_batch);
+        TokenClone => future::<acl::TokenClone, _, _>(token_changes::clone).routed(by!(to_tokens)).timed(&metric::ACL_TOKEN_CLONE);
+        TokenDelete => future::<acl::TokenDelete, _, _>(token_changes::delete).routed(by!(to_tokens)).timed(&metric::ACL_TOKEN_DELETE);
+        TokenList => query(context, token_reads::List).routed(token_reads::route_list);
+        TokenRead => query(context, token_reads::Read(settings)).routed(token_reads::route_read);
+        TokenSet => future(token_changes::set).routed(token_changes::route_set).timed(&metric::ACL_TOKEN_UPSERT);
+    }
+    methods.add::<acl::ReplicationStatus>(future(replica::status).without_token().routed(replica::route_status));
 }
 
 /// Work of the leader; none while ACLs are off.

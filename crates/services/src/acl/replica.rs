@@ -19,11 +19,12 @@ use proconsul_types::WireText;
 use tokio::time::{Instant, timeout_at};
 
 use self::{kinds::Replicated, plan::Plan};
-use super::{
-    gate::{Route, because, now},
-    reaper::DELETIONS_MAX,
+use super::{gate::now, reaper::DELETIONS_MAX};
+use crate::{
+    Rights, Services,
+    call::{Route, faults::because},
+    replication::Pace,
 };
-use crate::{Services, replication::Pace};
 
 /// Most records that one call fetches.
 const FETCHED_MAX: usize = 1024;
@@ -39,12 +40,18 @@ pub(crate) struct ReplicaStatus(Mutex<AclReplicationStatus>);
 
 /// Makes the request a consistent read, as only the leader replicates.
 pub(super) fn route_status(services: &Services, request: &mut DcSpecificRequest) -> Result<Route, Fault> {
-    services.context.check_datacenter(request)?;
+    if !services.context.is_own_datacenter(&request.datacenter) {
+        return Ok(Route::AsSent);
+    }
     (request.query_options.allow_stale, request.query_options.require_consistent) = (false, true);
     Ok(Route::Rewritten)
 }
 
-pub(super) async fn status(services: Arc<Services>, _: DcSpecificRequest) -> Result<AclReplicationStatus, Fault> {
+pub(super) async fn status(
+    services: Arc<Services>,
+    _: Rights,
+    _: DcSpecificRequest,
+) -> Result<AclReplicationStatus, Fault> {
     let (settings, progress) = (&services.features.acl, services.acl_replica.0.lock().clone());
     if !settings.enabled || services.is_primary() {
         return Ok(AclReplicationStatus::default());

@@ -48,7 +48,7 @@ use self::{
     token_rights::{Fallback, TokenRights},
 };
 use super::{AclSettings, AclTokens, DownPolicy, Identity, Source};
-use crate::{Authorizers, Context, Leadership, OwnCalls, Rights, is_unresolved};
+use crate::{Authorizers, Context, Failure, Leadership, OwnCalls, Rights};
 
 /// Key of the servers' own token in the system metadata, and its accessor id.
 pub(super) const SERVER_TOKEN: &str = "server-management-token";
@@ -95,6 +95,28 @@ enum Moment {
     Asked,
     /// The call waits for changes.
     Waiting,
+}
+
+/// Reason why a token is not resolved from this server's data.
+enum Unresolved {
+    /// Only the leader or the primary datacenter can know the token.
+    NeedsFetch,
+    Refused(Fault),
+}
+
+impl From<Fault> for Unresolved {
+    fn from(fault: Fault) -> Self {
+        Self::Refused(fault)
+    }
+}
+
+impl From<Unresolved> for Fault {
+    fn from(unresolved: Unresolved) -> Self {
+        match unresolved {
+            Unresolved::NeedsFetch => WireText::ACL_UNRESOLVED.into(),
+            Unresolved::Refused(fault) => fault,
+        }
+    }
 }
 
 /// Holder of a secret.
@@ -174,18 +196,27 @@ impl Resolver {
     /// # Errors
     /// There is no such token, or the primary datacenter does not answer.
     pub async fn identity(&self, token: Option<&Token>) -> Result<Identity, Fault> {
+        Ok(self.identity_or_forward(token).await?)
+    }
+
+    /// Like [`identity`](Self::identity), for a handler: the leader gets the call if this follower is too far behind to have the token.
+    pub(crate) async fn identity_or_forward(&self, token: Option<&Token>) -> Result<Identity, Failure> {
         let secret = secret_of(token);
         let find = |moment| self.holder(secret, &self.store.snapshot(), &mut WatchSet::off(), moment);
         let holder = match find(Moment::Begin) {
-            Err(fault) if is_unresolved(&fault) => Box::pin(self.ask(secret)).await.and_then(|()| find(Moment::Asked)),
+            Err(Unresolved::NeedsFetch) => {
+                Box::pin(self.ask(secret)).await?;
+                find(Moment::Asked)
+            }
             found => found,
         };
-        match holder? {
+        match holder.map_err(Fault::from)? {
             Holder::Stored(identity) | Holder::Cached(identity) => Ok(identity),
             Holder::Unknown => Err(Fault::answer(format!(
                 "Error communicating with the ACL Datacenter: {}",
                 WireText::DATACENTER_NOT_AVAILABLE
-            ))),
+            ))
+            .into()),
         }
     }
 
@@ -194,7 +225,7 @@ impl Resolver {
     }
 
     /// Resolves a token in the current store, and keeps its rights.
-    fn resolve_and_keep(&self, secret: Guess<'_>, moment: Moment) -> Result<Rights, Fault> {
+    fn resolve_and_keep(&self, secret: Guess<'_>, moment: Moment) -> Result<Rights, Unresolved> {
         let (epoch, began) = (self.kept.epoch(), Instant::now());
         let (rights, holder) = self.resolve(secret, &self.store.snapshot(), &mut WatchSet::off(), moment)?;
         if let Holder::Stored(identity) | Holder::Cached(identity) = &holder {
@@ -211,10 +242,10 @@ impl Resolver {
         at: &Tables,
         watches: &mut WatchSet,
         moment: Moment,
-    ) -> Result<(Rights, Holder), Fault> {
+    ) -> Result<(Rights, Holder), Unresolved> {
         let rights = |accessor, rules, fallback| Rights::new(Arc::new(TokenRights { accessor, rules, fallback }));
         if matches!(secret.0, b"allow" | b"deny" | b"manage") {
-            return Err(Fault::answer("Cannot resolve root ACL"));
+            return Err(Fault::answer("Cannot resolve root ACL").into());
         }
         if secret.is(self.tokens.load().agent_recovery.reveal()) {
             let rules = self.compiler.rules(vec![recovery_policy(&self.node)])?;
@@ -247,16 +278,22 @@ impl Resolver {
         Ok((rights, holder))
     }
 
-    fn holder(&self, secret: Guess<'_>, at: &Tables, watches: &mut WatchSet, moment: Moment) -> Result<Holder, Fault> {
+    fn holder(
+        &self,
+        secret: Guess<'_>,
+        at: &Tables,
+        watches: &mut WatchSet,
+        moment: Moment,
+    ) -> Result<Holder, Unresolved> {
         if let Some(token) = self.stored(secret, at) {
             return self.stored_holder(token, at, watches, moment);
         }
         let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leadership.leads());
         match (self.cached(secret, moment), moment) {
-            (Some(Told::Token(fetched)), _) => self.gather(&fetched, at, watches).map(Holder::Cached),
+            (Some(Told::Token(fetched)), _) => Ok(Holder::Cached(self.gather(&fetched, at, watches)?)),
             (Some(Told::Down), _) => Ok(Holder::Unknown),
-            (_, Moment::Begin) if may_ask => Err(WireText::ACL_UNRESOLVED.into()),
-            (None, Moment::Waiting) if !self.has_tokens => Err(WireText::ACL_UNRESOLVED.into()),
+            (_, Moment::Begin) if may_ask => Err(Unresolved::NeedsFetch),
+            (None, Moment::Waiting) if !self.has_tokens => Err(Unresolved::NeedsFetch),
             _ => {
                 // Replication may have moved the token from the cache into the store since `at` was taken.
                 let now = self.store.snapshot();
@@ -272,13 +309,14 @@ impl Resolver {
         at: &Tables,
         watches: &mut WatchSet,
         moment: Moment,
-    ) -> Result<Holder, Fault> {
+    ) -> Result<Holder, Unresolved> {
         let (fetched, due) = self.with_links(token, at);
         if moment == Moment::Begin && !due.is_empty() {
-            return Err(WireText::ACL_UNRESOLVED.into());
+            return Err(Unresolved::NeedsFetch);
         }
         let is_settled = due.is_empty() && fetched.roles.is_empty() && fetched.policies.is_empty();
-        self.gather(&fetched, at, watches).map(if is_settled { Holder::Stored } else { Holder::Cached })
+        let identity = self.gather(&fetched, at, watches)?;
+        Ok(if is_settled { Holder::Stored(identity) } else { Holder::Cached(identity) })
     }
 
     /// Returns a stored token with the records that it is ahead of, and the ids that the primary datacenter must be asked for.
@@ -342,13 +380,28 @@ impl Resolver {
 
 impl Authorizers for Resolver {
     fn of(&self, token: Option<&Token>) -> Result<Rights, Fault> {
+        self.resolve_locally(token)?.ok_or_else(|| Unresolved::NeedsFetch.into())
+    }
+
+    fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         let secret = secret_of(token);
-        self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok)
+        match self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
+            Ok(rights) => Ok(Some(rights)),
+            Err(Unresolved::NeedsFetch) => Ok(None),
+            Err(Unresolved::Refused(fault)) => Err(fault),
+        }
     }
 
     fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
+        Box::pin(async move { Ok(self.fetch_or_forward(token).await?) })
+    }
+
+    fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
         let secret = secret_of(token);
-        Box::pin(async move { self.ask(secret).await.and_then(|()| self.resolve_and_keep(secret, Moment::Asked)) })
+        Box::pin(async move {
+            self.ask(secret).await?;
+            Ok(self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?)
+        })
     }
 
     fn watching(&self, token: Option<&Token>, at: &Tables, watches: &mut WatchSet) -> Result<Rights, Fault> {

@@ -15,18 +15,23 @@ use proconsul_structs::{
 };
 
 use super::{
-    gate::{apply, demand_write, not_found, require},
+    gate::{apply, not_found},
     grants,
     names::{is_role_name, is_uuid, new_id, quoted},
     stored::{Named, Stored, found},
 };
 use crate::{
-    Access, Services, View,
+    Access, Failure, Rights, Services, View,
     blocking::{Found, Query},
+    call::faults::require,
 };
 
-pub(super) async fn set(services: Arc<Services>, request: AclRoleSetRequest) -> Result<AclRole, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn set(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclRoleSetRequest,
+) -> Result<AclRole, Failure> {
+    rights.demand(Access::AclWrite)?;
     let (store, mut role) = (&services.context.store, request.role);
     identify(&store.snapshot(), &mut role)?;
     grants::complete_role(&store.snapshot(), &mut role)?;
@@ -36,8 +41,12 @@ pub(super) async fn set(services: Arc<Services>, request: AclRoleSetRequest) -> 
     Ok(AclRole::by_id(&store.snapshot(), &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())
 }
 
-pub(super) async fn delete(services: Arc<Services>, request: AclRoleDeleteRequest) -> Result<GoStr, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn delete(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclRoleDeleteRequest,
+) -> Result<GoStr, Failure> {
+    rights.demand(Access::AclWrite)?;
     let role = AclRole::by_id(&services.context.store.snapshot(), &request.role_id)?;
     let role = role.ok_or_else(|| not_found("role does not exist"))?;
     apply(&services, deletion(vec![request.role_id]), "Failed to apply role delete request").await?;

@@ -14,8 +14,7 @@ use proconsul_structs::{
 };
 use proconsul_types::WireText;
 
-use super::gate::because;
-use crate::blocking::Found;
+use crate::{blocking::Found, call::faults::because};
 
 /// Most records that a batch read watches one by one. A larger batch watches the table.
 const BATCH_WATCHES_MAX: usize = 64;

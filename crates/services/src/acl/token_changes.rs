@@ -12,12 +12,16 @@ use proconsul_structs::{
 };
 
 use super::{
-    gate::{Route, demand_write, local_tokens_enabled, not_found, now, require, to_primary},
+    gate::{local_tokens_enabled, not_found, now},
     names::is_uuid,
     stored::Stored,
-    token_writer::{self, Origin, same_secret},
+    token_writer,
+    token_writer::{Origin, same_secret},
 };
-use crate::Services;
+use crate::{
+    Access, Failure, Rights, Services,
+    call::{Route, faults::require, to_primary},
+};
 
 /// Sends a global token to the primary datacenter.
 pub(super) fn route_set(services: &Services, request: &mut AclTokenSetRequest) -> Result<Route, Fault> {
@@ -28,8 +32,12 @@ pub(super) fn route_set(services: &Services, request: &mut AclTokenSetRequest) -
     Ok(Route::AsSent)
 }
 
-pub(super) async fn set(services: Arc<Services>, request: AclTokenSetRequest) -> Result<AclToken, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn set(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclTokenSetRequest,
+) -> Result<AclToken, Failure> {
+    rights.demand(Access::AclWrite)?;
     if request.create || request.acl_token.accessor_id.is_empty() {
         token_writer::create(&services, request.acl_token, Origin::Request).await
     } else {
@@ -37,16 +45,20 @@ pub(super) async fn set(services: Arc<Services>, request: AclTokenSetRequest) ->
     }
 }
 
-pub(super) async fn clone(services: Arc<Services>, mut request: AclTokenSetRequest) -> Result<AclToken, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn clone(
+    services: Arc<Services>,
+    rights: Rights,
+    mut request: AclTokenSetRequest,
+) -> Result<AclToken, Failure> {
+    rights.demand(Access::AclWrite)?;
     let original = AclToken::by_id(&services.context.store.snapshot(), &request.acl_token.accessor_id)?;
     let original = original.ok_or_else(|| not_found("token does not exist"))?;
     if is_expired(&original, now()) {
-        return Err(not_found("token is expired"));
+        return Err(not_found("token is expired").into());
     }
     if !services.is_primary() && !original.local {
         request.datacenter = services.primary.clone();
-        return services.calls.call::<TokenClone>(&request).await;
+        return Ok(services.calls.send::<TokenClone>(&request).await?);
     }
     require!(original.auth_method.is_empty(), "Cannot clone a token created from an auth method");
     let asked = request.acl_token;
@@ -65,8 +77,12 @@ pub(super) async fn clone(services: Arc<Services>, mut request: AclTokenSetReque
     token_writer::create(&services, copy, Origin::Request).await
 }
 
-pub(super) async fn delete(services: Arc<Services>, mut request: AclTokenDeleteRequest) -> Result<GoStr, Fault> {
-    demand_write(&services, &request).await?;
+pub(super) async fn delete(
+    services: Arc<Services>,
+    rights: Rights,
+    mut request: AclTokenDeleteRequest,
+) -> Result<GoStr, Failure> {
+    rights.demand(Access::AclWrite)?;
     require!(is_uuid(&request.token_id), "Accessor ID is missing or an invalid UUID");
     require!(request.token_id != ANONYMOUS_ACCESSOR, "Delete operation not permitted on the anonymous token");
     let token = AclToken::by_id(&services.context.store.snapshot(), &request.token_id)?;
@@ -76,10 +92,10 @@ pub(super) async fn delete(services: Arc<Services>, mut request: AclTokenDeleteR
         Some(token) if token.local || services.is_primary() => {
             token_writer::delete(&services, &token).await.map(|()| token.accessor_id.clone())
         }
-        None if services.is_primary() => Err(not_found("token does not exist")),
+        None if services.is_primary() => Err(not_found("token does not exist").into()),
         _ => {
             request.datacenter = services.primary.clone();
-            services.calls.call::<TokenDelete>(&request).await
+            Ok(services.calls.send::<TokenDelete>(&request).await?)
         }
     }
 }

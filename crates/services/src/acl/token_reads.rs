@@ -14,17 +14,17 @@ use proconsul_structs::{
     },
     methods::acl::{TokenBatchRead, TokenList, TokenRead},
 };
-use proconsul_types::WireText;
 
 use super::{
     AclSettings,
     expanded::expand,
-    gate::{Route, local_tokens_enabled, not_found, now, require, to_primary, to_tokens},
+    gate::{local_tokens_enabled, not_found, now, to_tokens},
     stored::{Stored, found, has_secret},
 };
 use crate::{
     Access, Services, View,
     blocking::{Found, Query},
+    call::{Route, faults::require, to_primary},
 };
 
 /// Secret of a token in an answer to a caller without `acl = "write"`.
@@ -36,12 +36,12 @@ pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) 
         return Ok(to_primary(services, &mut request.datacenter));
     }
     let context = &services.context;
-    context.check_datacenter(request)?;
     let may_lag = request.token_id_type != AclTokenIdType::Accessor && !context.leadership.leads();
-    if may_lag && !has_secret(&context.store.snapshot(), request.token_id.reveal()) {
-        return Err(WireText::NO_LEADER.into());
-    }
-    Ok(Route::AsSent)
+    Ok(if may_lag && !has_secret(&context.store.snapshot(), request.token_id.reveal()) {
+        Route::Leader
+    } else {
+        Route::AsSent
+    })
 }
 
 /// Asks the primary datacenter for its global tokens if this one stores none.

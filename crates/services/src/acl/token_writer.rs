@@ -14,12 +14,12 @@ use proconsul_structs::{
 use subtle::ConstantTimeEq;
 
 use super::{
-    gate::{apply, local_tokens_enabled, now, require},
+    gate::{apply, local_tokens_enabled, now},
     grants,
     names::{RESERVED_PREFIX, is_uuid, new_id, quoted},
     stored::{Stored, has_secret},
 };
-use crate::Services;
+use crate::{Failure, Services, call::faults::require};
 
 const SECOND_NANOS: i64 = 1_000_000_000;
 /// Shortest life of a token that expires.
@@ -44,7 +44,7 @@ pub(crate) fn check_writable(services: &Services, token: &AclToken) -> Result<()
 }
 
 /// Stores a new token, and returns it as stored. Missing ids are drawn.
-pub(crate) async fn create(services: &Services, mut token: AclToken, origin: Origin) -> Result<AclToken, Fault> {
+pub(crate) async fn create(services: &Services, mut token: AclToken, origin: Origin) -> Result<AclToken, Failure> {
     check_writable(services, &token)?;
     complete_new(&services.context.store.snapshot(), &mut token, now())?;
     let has_method = !token.auth_method.is_empty();
@@ -54,7 +54,7 @@ pub(crate) async fn create(services: &Services, mut token: AclToken, origin: Ori
 }
 
 /// Replaces the description and the grants of a token, and returns it as stored.
-pub(super) async fn update(services: &Services, mut token: AclToken) -> Result<AclToken, Fault> {
+pub(super) async fn update(services: &Services, mut token: AclToken) -> Result<AclToken, Failure> {
     check_writable(services, &token)?;
     require!(is_uuid(&token.accessor_id), "AccessorID is not a valid UUID");
     require!(!is_root_name(&token.secret_id), "Permission denied: Cannot modify root ACL");
@@ -66,7 +66,7 @@ pub(super) async fn update(services: &Services, mut token: AclToken) -> Result<A
 }
 
 /// Deletes a stored token.
-pub(crate) async fn delete(services: &Services, token: &AclToken) -> Result<(), Fault> {
+pub(crate) async fn delete(services: &Services, token: &AclToken) -> Result<(), Failure> {
     apply(services, deletion(vec![token.accessor_id.clone()]), "Failed to apply token delete request").await
 }
 
@@ -106,11 +106,11 @@ pub(super) fn same_secret(one: &Token, other: &Token) -> bool {
     one.reveal().as_bytes().ct_eq(other.reveal()).into()
 }
 
-async fn store(services: &Services, mut token: AclToken, origin: Origin) -> Result<AclToken, Fault> {
+async fn store(services: &Services, mut token: AclToken, origin: Origin) -> Result<AclToken, Failure> {
     grants::complete_token(&services.context.store.snapshot(), &mut token)?;
     let accessor = token.accessor_id.clone();
     apply(services, upsert(token, origin), "Failed to apply token write request").await?;
-    read_back(services, &accessor)
+    Ok(read_back(services, &accessor)?)
 }
 
 /// Sets the ids and the times of a new token.

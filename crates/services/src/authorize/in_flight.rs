@@ -7,11 +7,11 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_budget::{TURN, give_up_turn, repeatable};
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Entry, Peer, Store, Tables, WatchSet, query_name};
+use proconsul_state::{Entry, Outcome, Peer, Store, Tables, WatchSet, query_name};
 use proconsul_types::{WireText, fold};
 
 use super::writes::{self, NodeWrite, Write};
-use crate::{Appended, Log};
+use crate::{Appended, Log, call::Attempt};
 
 /// Table of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -174,16 +174,16 @@ impl GuardedLog {
         &self,
         entry: Entry,
         check: impl FnOnce(&[(usize, Write<'_>)], &InFlight) -> Result<(), Refusal>,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Attempt<Outcome>, Refusal> {
         let writes = writes::of_entry(&entry);
         if writes.is_empty() {
-            return Ok(self.inner.append(entry));
+            return Ok(self.inner.propose(entry));
         }
         let mut in_flight = self.in_flight.lock();
         check(&writes, &in_flight)?;
         let added = in_flight.add(&self.store.snapshot(), &writes);
-        let outcome = match self.inner.append(entry) {
-            Appended::Pending(outcome) if !added.is_empty() => outcome,
+        let outcome = match self.inner.propose(entry) {
+            Attempt::Pending(outcome) if !added.is_empty() => outcome,
             appended => {
                 in_flight.remove(added);
                 return Ok(appended);
@@ -197,12 +197,16 @@ impl GuardedLog {
             in_flight.lock().remove(added);
             outcome
         });
-        Ok(Appended::Pending(Box::pin(async { applied.await.map_err(|_| WireText::SHUTTING_DOWN)? })))
+        Ok(Attempt::pending(async { applied.await.map_err(|_| WireText::SHUTTING_DOWN)? }))
     }
 }
 
 impl Log for GuardedLog {
     fn append(&self, entry: Entry) -> Appended {
+        self.propose(entry).into()
+    }
+
+    fn propose(&self, entry: Entry) -> Attempt<Outcome> {
         let Ok(appended) = self.append_if(entry, |_, _| Ok::<_, std::convert::Infallible>(()));
         appended
     }

@@ -20,7 +20,7 @@ use super::{
     in_flight::{InFlight, Key, Table},
     writes::{NodeWrite, Removal, Write},
 };
-use crate::{Access, Rights, echo::repeating};
+use crate::{Access, Rights, call::echo::repeating};
 
 const IMPORTED: &str = "cannot change a record with a PeerName: only its peering writes it";
 

@@ -7,7 +7,7 @@ use proconsul_netrpc::Fault;
 use proconsul_proto::pbautoconf::AutoConfigRequest;
 use proconsul_types::{GoQuoted, fold::fold};
 
-use crate::gate::{because, require};
+use crate::call::faults::{because, require};
 
 /// Longest label of a DNS name.
 const LABEL_BYTES_MAX: usize = 63;

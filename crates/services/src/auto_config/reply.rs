@@ -15,17 +15,17 @@ use proconsul_types::GoQuoted;
 
 use super::Network;
 use crate::{
-    Services,
-    acl::{AclSettings, DownPolicy, names::new_id},
+    Failure, Services,
+    acl::{AclSettings, DownPolicy, gate, names::new_id},
+    call::faults::{because, require},
     connect,
-    gate::{self, because, require},
 };
 
 pub(super) async fn make(
     services: &Services,
     network: &dyn Network,
     request: AutoConfigRequest,
-) -> Result<AutoConfigResponse, Fault> {
+) -> Result<AutoConfigResponse, Failure> {
     let AutoConfigRequest { node, segment, partition, csr, .. } = request;
     let csr = (!csr.is_empty()).then(|| agent_csr(&csr, &node)).transpose()?;
     require!(!node.is_empty(), "Cannot generate auto config response without a node name");
@@ -90,7 +90,7 @@ async fn certificates(
 }
 
 /// Stores the agent's token. It bypasses the token writer: a node's name may have dots and capitals, which that refuses.
-async fn tokens(services: &Services, node: &str) -> Result<Option<pbconfig::AclTokens>, Fault> {
+async fn tokens(services: &Services, node: &str) -> Result<Option<pbconfig::AclTokens>, Failure> {
     if !services.features.acl.enabled {
         return Ok(None);
     }

@@ -6,16 +6,17 @@ use std::{
     time::Duration,
 };
 
-use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Encode, Fault, Handler, HandlerFuture, Reply, decode, encoded, probe};
+use proconsul_netrpc::{Answer, Encode, Fault, Reply, decode, encoded};
 use proconsul_state::{Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
 use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
-use proconsul_types::CallInfo;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::lot::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking};
-use crate::{Context, Leadership, Rights, View};
+use crate::{
+    Context, Leadership, Rights, View,
+    call::{Admitted, Attempt, Form, Handler, Response, Servable},
+};
 
 /// Result of a query on one snapshot.
 pub struct Found<Reply> {
@@ -89,109 +90,89 @@ pub(crate) fn fingerprint_of(part: &impl Serialize) -> Option<u64> {
 }
 
 /// Creates the handler of a query.
-pub(crate) fn query<Q: Query>(context: &Arc<Context>, query: Q) -> impl Handler + use<Q> {
-    QueryHandler(Arc::new(BoundQuery { context: Arc::clone(context), query }))
+pub fn query<Q: Query<Method: Servable>>(context: &Arc<Context>, query: Q) -> Handler<Q::Method> {
+    Handler::new(Arc::new(BoundQuery { context: Arc::clone(context), query }))
 }
-
-struct QueryHandler<Q>(Arc<BoundQuery<Q>>);
 
 struct BoundQuery<Q> {
     context: Arc<Context>,
     query: Q,
 }
 
-impl<Q: Query> Handler for QueryHandler<Q> {
-    fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        self.begin(call).unwrap_or_else(|fault| HandlerFuture::ready(Err(fault)))
+type RequestOf<Q> = <<Q as Query>::Method as Method>::Request;
+type ReplyOf<Q> = <<Q as Query>::Method as Method>::Reply;
+
+impl<Q: Query> Form<Q::Method> for Arc<BoundQuery<Q>> {
+    fn arrive(&self, context: &Context) {
+        context.lot.count_query();
     }
 
-    fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
-        probe::<<Q::Method as Method>::Request>(partial)
+    fn needs_token(&self, request: &RequestOf<Q>) -> bool {
+        self.query.needs_rights(request)
+    }
+
+    fn run(&self, call: Admitted<'_>, request: RequestOf<Q>) -> Attempt<Response<ReplyOf<Q>>> {
+        let response = self.respond(&call, &request).inspect(|_| self.query.count(&request));
+        Attempt::Ready(response.map_err(Into::into))
     }
 }
 
-impl<Q: Query> QueryHandler<Q> {
-    fn begin(&self, Call { info, body }: Call<'_>) -> Result<HandlerFuture, Fault> {
-        let context = &self.0.context;
-        context.lot.count_query();
-        let request: <Q::Method as Method>::Request = decode(body)?;
-        context.check_destination(&request)?;
-        let Some(confirmation) = context.confirmation(&request) else {
-            return Ok(HandlerFuture::ready(self.answer(&request, &info, body)));
+impl<Q: Query> BoundQuery<Q> {
+    fn respond(self: &Arc<Self>, call: &Admitted<'_>, request: &RequestOf<Q>) -> Result<Response<ReplyOf<Q>>, Fault> {
+        if let Some(reply) = self.query.instead(&call.rights, request) {
+            return Ok(Response::Typed(reply));
+        }
+        let Some(body) = call.body else {
+            let found = self.look(request, &call.rights, &self.context.store.snapshot(), &mut WatchSet::off())?;
+            return Ok(Response::Typed(found.reply));
         };
-        let (handler, body) = (Self(Arc::clone(&self.0)), body.to_vec());
-        Ok(HandlerFuture::pending(async move {
-            confirmation.await?;
-            handler.answer(&decode(&body)?, &info, &body)
-        }))
+        let key = (Q::Method::INDEX, body);
+        let answer = match request.query_options().filter(|options| options.min_query_index > 0) {
+            None => Answer::Now(self.answer_now(request, &call.rights, key)?),
+            Some(options) => {
+                let until = wait_until(call.deadline, self.context.lot.times().wait_for(options.max_query_time));
+                self.answer_or_park(request, key, options.min_query_index, until)?
+            }
+        };
+        Ok(Response::Wire(answer))
     }
 
-    fn answer(&self, request: &<Q::Method as Method>::Request, info: &CallInfo, body: &[u8]) -> Result<Answer, Fault> {
-        let answer = self.answer_to(request, info, body)?;
-        self.0.query.count(request);
-        Ok(answer)
-    }
-
-    fn answer_to(
-        &self,
-        request: &<Q::Method as Method>::Request,
-        info: &CallInfo,
-        body: &[u8],
+    /// Replies if the query's index is above `past`, the client's `MinQueryIndex`. Otherwise parks the query until then.
+    fn answer_or_park(
+        self: &Arc<Self>,
+        request: &RequestOf<Q>,
+        (method, body): (u16, &[u8]),
+        past: u64,
+        until: Instant,
     ) -> Result<Answer, Fault> {
-        let bound = &*self.0;
-        let lot = &bound.context.lot;
-        let rights = if bound.query.needs_rights(request) {
-            bound.context.authorizers.of(request.token())?
-        } else {
-            Rights::none()
-        };
-        if let Some(reply) = bound.query.instead(&rights, request) {
-            return Ok(Answer::Now(Reply::value(reply)));
-        }
-        let options = request.query_options();
-        let past = options.map_or(0, |options| options.min_query_index);
-        if past == 0 {
-            return bound.answer_now(request, &rights, (info.method_index, body)).map(Answer::Now);
-        }
-        let until = deadline(info, lot.times().wait_for(options.map(|o| o.max_query_time).unwrap_or_default()));
-        let erased = || -> Arc<dyn ErasedQuery> { Arc::clone(&self.0) as _ };
-        if let Some(parking) = lot.join(info.method_index, body, until) {
+        let lot = &self.context.lot;
+        if let Some(parking) = lot.join(method, body, until) {
             return Ok(Answer::Later(Box::new(parking)));
         }
         let mut watches = WatchSet::new();
-        let snapshot = bound.context.store.snapshot();
-        let rights = bound.watch_rights(request, &snapshot, &mut watches)?;
-        let (cost, found) = Cost::of(|| bound.look(request, &rights, &snapshot, &mut watches));
+        let snapshot = self.context.store.snapshot();
+        let rights = self.watch_rights(request, &snapshot, &mut watches)?;
+        let (cost, found) = Cost::of(|| self.look(request, &rights, &snapshot, &mut watches));
         let found = found?;
         if found.reply.meta().index > past {
-            return Ok(Answer::Now(Reply::Value(bound.query.encodable(request, found.reply))));
+            return Ok(Answer::Now(Reply::Value(self.query.encodable(request, found.reply))));
         }
-        Ok(Answer::Later(Box::new(Parking::new(
-            Arc::clone(lot),
-            erased(),
-            (info.method_index, body),
-            past,
-            until,
-            FirstEvaluation {
-                at: snapshot.index,
-                content: bound.content(&found),
-                also: found.also.unwrap_or(0),
-                watches,
-                cost,
-            },
-        ))))
+        let (content, also) = (self.content(&found), found.also.unwrap_or(0));
+        let first = FirstEvaluation { at: snapshot.index, content, also, watches, cost };
+        let erased: Arc<dyn ErasedQuery> = Arc::clone(self) as _;
+        Ok(Answer::Later(Box::new(Parking::new(Arc::clone(lot), erased, (method, body), past, until, first))))
     }
 }
 
 /// End of the wait. The caller's own deadline may come first.
-fn deadline(info: &CallInfo, wait: Duration) -> Instant {
+fn wait_until(deadline: Option<std::time::Instant>, wait: Duration) -> Instant {
     let until = Instant::now() + wait;
-    info.deadline.map_or(until, |deadline| until.min(deadline.into()))
+    deadline.map_or(until, |deadline| until.min(deadline.into()))
 }
 
 impl<Q: Query> BoundQuery<Q> {
     /// Fingerprint of a result. All missing resources have the same one.
-    fn content(&self, found: &Found<<Q::Method as Method>::Reply>) -> Option<NonZeroU64> {
+    fn content(&self, found: &Found<ReplyOf<Q>>) -> Option<NonZeroU64> {
         if found.something {
             self.query.fingerprint(&found.reply).and_then(NonZeroU64::new)
         } else {
@@ -202,7 +183,7 @@ impl<Q: Query> BoundQuery<Q> {
     /// Answers at once, from the cache if possible.
     fn answer_now(
         &self,
-        request: &<Q::Method as Method>::Request,
+        request: &RequestOf<Q>,
         rights: &Rights,
         (method, body): (u16, &[u8]),
     ) -> Result<Reply, Fault> {
@@ -228,12 +209,7 @@ impl<Q: Query> BoundQuery<Q> {
     }
 
     /// Rights of a query that may wait. A change of them has it evaluated again.
-    fn watch_rights(
-        &self,
-        request: &<Q::Method as Method>::Request,
-        at: &Snapshot,
-        watches: &mut WatchSet,
-    ) -> Result<Rights, Fault> {
+    fn watch_rights(&self, request: &RequestOf<Q>, at: &Snapshot, watches: &mut WatchSet) -> Result<Rights, Fault> {
         if self.query.needs_rights(request) {
             self.context.authorizers.watching(request.token(), at, watches)
         } else {
@@ -243,11 +219,11 @@ impl<Q: Query> BoundQuery<Q> {
 
     fn look(
         &self,
-        request: &<Q::Method as Method>::Request,
+        request: &RequestOf<Q>,
         rights: &Rights,
         at: &Snapshot,
         watches: &mut WatchSet,
-    ) -> Result<Found<<Q::Method as Method>::Reply>, Fault> {
+    ) -> Result<Found<ReplyOf<Q>>, Fault> {
         let view = View { context: &self.context, at, rights };
         let mut found = self.query.evaluate(view, request, watches)?;
         complete(found.reply.meta_mut(), &*self.context.leadership, request.token());
@@ -272,7 +248,7 @@ pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, token:
 
 impl<Q: Query> ErasedQuery for BoundQuery<Q> {
     fn evaluate(&self, body: &[u8], at: &Snapshot, watches: &mut WatchSet) -> Result<Evaluated, Fault> {
-        let request: <Q::Method as Method>::Request = decode(body)?;
+        let request: RequestOf<Q> = decode(body)?;
         let rights = self.watch_rights(&request, at, watches)?;
         if let Some(reply) = self.query.instead(&rights, &request) {
             // The caller has lost its access, which ends the wait.

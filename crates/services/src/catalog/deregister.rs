@@ -4,7 +4,7 @@ use proconsul_state::Entry;
 use proconsul_structs::{catalog::DeregisterRequest, status::Empty};
 use proconsul_types::WireText;
 
-use crate::{Caller, write::Refused};
+use crate::{Caller, call::Refused};
 
 /// Checks a deregistration, which must name a node. With write access to the node, nothing that it names has to exist: the log
 /// entry then changes nothing.

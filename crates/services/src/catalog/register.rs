@@ -9,7 +9,10 @@ use proconsul_state::{Entry, Peer, Tables, WatchSet, ids::go_character};
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, service::NodeService, status::Empty};
 use proconsul_types::WireText;
 
-use crate::{Access, Caller, Rights, echo::repeating, write::Refused};
+use crate::{
+    Access, Caller, Rights,
+    call::{Refused, echo::repeating},
+};
 
 /// Length of a node id in bytes, hyphens included.
 const UUID_BYTES: usize = 36;

@@ -18,7 +18,7 @@ use proconsul_types::metric;
 use super::write::stored;
 use crate::{
     Services, Task,
-    gate::{because, require},
+    call::faults::{because, require},
     intention::migration,
     replication::{Pace, Replication, query_options},
 };
@@ -84,7 +84,7 @@ async fn round(services: &Services, reached: u64) -> Result<u64, Fault> {
         query_options: query_options(services, reached),
     };
     let remote =
-        services.calls.call::<ListAll>(&request).await.map_err(because("failed to retrieve remote config entries"))?;
+        services.calls.send::<ListAll>(&request).await.map_err(because("failed to retrieve remote config entries"))?;
     let index = remote.query_meta.index;
     let (_, local) = services.context.store.snapshot().records(&mut WatchSet::off());
     // An index that went back is that of a rebuilt datacenter.

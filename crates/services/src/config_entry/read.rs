@@ -22,10 +22,10 @@ use super::{access, check_kind};
 use crate::{
     Access, Rights, View,
     blocking::{Found, Query, fingerprint_of},
+    call::faults::{because, require},
     catalog::filtered,
     central,
     filter::mesh::matching,
-    gate::{because, require},
 };
 
 /// Kinds of Consul 1.8, whose servers name none when they replicate.

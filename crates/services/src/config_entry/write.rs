@@ -7,16 +7,15 @@ use proconsul_entries::{normalize, same_content, validate};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, WatchSet};
-use proconsul_structs::{
-    RpcInfo,
-    config_entry::{ConfigEntry, ConfigEntryDeleteResponse, ConfigEntryKind, ConfigEntryOp, ConfigEntryRequest},
+use proconsul_structs::config_entry::{
+    ConfigEntry, ConfigEntryDeleteResponse, ConfigEntryKind, ConfigEntryOp, ConfigEntryRequest,
 };
 use proconsul_types::WireText;
 
 use super::{access, check_kind};
 use crate::{
-    Access, Caller, Rights, Services, authorize,
-    gate::{Route, require, to_primary},
+    Access, Caller, Failure, Rights, Services, authorize,
+    call::{Route, faults::require, to_primary},
     intention,
 };
 
@@ -38,8 +37,12 @@ pub(super) fn route_apply(services: &Services, request: &mut ConfigEntryRequest)
     route(services, request)
 }
 
-pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryRequest) -> Result<bool, Fault> {
-    let rights = admit(&services, &mut request, validate).await?;
+pub(super) async fn apply(
+    services: Arc<Services>,
+    rights: Rights,
+    mut request: ConfigEntryRequest,
+) -> Result<bool, Failure> {
+    admit(&services, &rights, &mut request, validate).await?;
     if authorize::envoy::has_code(&request.entry) {
         rights.demand(Access::MeshWrite)?;
     }
@@ -58,9 +61,10 @@ pub(super) async fn apply(services: Arc<Services>, mut request: ConfigEntryReque
 
 pub(super) async fn delete(
     services: Arc<Services>,
+    rights: Rights,
     mut request: ConfigEntryRequest,
-) -> Result<ConfigEntryDeleteResponse, Fault> {
-    let rights = admit(&services, &mut request, |_| Ok(())).await?;
+) -> Result<ConfigEntryDeleteResponse, Failure> {
+    admit(&services, &rights, &mut request, |_| Ok(())).await?;
     if request.op != ConfigEntryOp::DeleteCas {
         request.op = ConfigEntryOp::Delete;
     }
@@ -68,19 +72,19 @@ pub(super) async fn delete(
     Ok(ConfigEntryDeleteResponse { deleted })
 }
 
-/// Normalizes the request's entry, checks it, and requires the rights for it. Returns the caller's rights.
+/// Normalizes the request's entry, checks it, and requires the permissions for it.
 async fn admit(
     services: &Services,
+    rights: &Rights,
     request: &mut ConfigEntryRequest,
     check: fn(&ConfigEntry) -> Result<(), WireText>,
-) -> Result<Rights, Fault> {
-    let rights = services.context.rights(request.token()).await?;
+) -> Result<(), Failure> {
     if request.entry.kind() == ConfigEntryKind::ServiceIntentions {
         intention::demand_writable(services).await?;
     }
     let mut entry = std::mem::take(&mut request.entry);
     request.entry = run_on_pool(move || normalize(&mut entry).and_then(|()| check(&entry)).map(|()| entry)).await?;
-    access::demand_write(&rights, &request.entry).map(|()| rights)
+    Ok(access::demand_write(rights, &request.entry)?)
 }
 
 /// Stored entry of the same kind and name.
@@ -89,7 +93,7 @@ pub(super) fn stored(services: &Services, like: &ConfigEntry) -> Option<Arc<Conf
 }
 
 /// Appends the change. False if check-and-set has failed.
-async fn commit(services: &Services, rights: &Rights, request: ConfigEntryRequest) -> Result<bool, Fault> {
+async fn commit(services: &Services, rights: &Rights, request: ConfigEntryRequest) -> Result<bool, Failure> {
     let (at, entry) = (services.context.store.snapshot(), request.entry.clone());
     let is_removal = matches!(request.op, ConfigEntryOp::Delete | ConfigEntryOp::DeleteCas);
     run_on_pool(move || at.check_chain_limits(&entry, is_removal)).await?;

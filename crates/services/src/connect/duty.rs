@@ -14,7 +14,7 @@ use super::{
     provider::{Provider, SECOND},
     secondary, writes,
 };
-use crate::{Services, Task, replication::Pace};
+use crate::{Failure, Services, Task, replication::Pace};
 
 /// Time between two looks for roots to remove.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -52,11 +52,11 @@ pub async fn initialize(services: &Services) -> Result<(), Fault> {
     }
     let config = stored.config()?;
     let provider = Provider::usable(config)?;
-    Box::pin(primary::adopt(services, &stored, &provider, config.clone())).await
+    Ok(Box::pin(primary::adopt(services, &stored, &provider, config.clone())).await?)
 }
 
 /// Returns the authority's records, after it has stored a first configuration if there was none.
-pub(super) async fn configured(services: &Services) -> Result<StoredCa, Fault> {
+pub(super) async fn configured(services: &Services) -> Result<StoredCa, Failure> {
     let stored = StoredCa::current(services);
     let lacks_id = services.is_primary() && stored.trust_domain().is_err();
     let mut config = match stored.config() {
@@ -95,7 +95,7 @@ async fn maintain(services: Arc<Services>) {
 }
 
 /// Brings the authority up to date. A secondary datacenter returns the index of the primary's roots.
-async fn round(services: &Services) -> Result<Option<u64>, Fault> {
+async fn round(services: &Services) -> Result<Option<u64>, Failure> {
     initialize(services).await?;
     if services.is_primary() {
         return Ok(None);
@@ -122,7 +122,7 @@ async fn prune_at_intervals(services: Arc<Services>) {
     }
 }
 
-async fn prune(services: &Services) -> Result<(), Fault> {
+async fn prune(services: &Services) -> Result<(), Failure> {
     let _changing = services.connect.changing.lock().await;
     let stored = StoredCa::current(services);
     let leaf_ttl = Provider::of(stored.config()?)?.leaf_ttl;

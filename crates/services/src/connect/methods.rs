@@ -1,10 +1,10 @@
 //! Handlers of `ConnectCA`'s methods.
 use std::sync::Arc;
 
-use proconsul_netrpc::{Fault, Registry, answering};
+use proconsul_netrpc::Fault;
 use proconsul_state::WatchSet;
 use proconsul_structs::{
-    Method, RpcInfo,
+    RpcInfo,
     connect_ca::{CaConfiguration, CaSignRequest, IndexedCaRoots, IssuedCert},
     methods::{
         auto_encrypt,
@@ -12,40 +12,47 @@ use proconsul_structs::{
     },
     query::DcSpecificRequest,
 };
-use proconsul_types::CallInfo;
-use serde::de::DeserializeOwned;
+use serde::Serialize;
 
-use super::{NOT_ENABLED, StoredCa, fault, reconfigure, roots, sign};
+use super::{NOT_ENABLED, SignError, StoredCa, fault, reconfigure, roots, sign};
 use crate::{
-    Access, Services, View,
-    auto_encrypt::AutoEncrypt,
-    awaiting::awaiting,
+    Access, Failure, Rights, Services, View,
     blocking::{Found, Query, query},
+    call::{Handler, Methods, Route, Servable, future, immediate},
 };
 
-pub(crate) fn register(rpc: &mut Registry, insecure: &mut Registry, services: &Arc<Services>) {
-    let is_enabled = !services.features.connect_disabled;
-    rpc.insert(Roots::INDEX, query(&services.context, ListRoots { is_enabled }));
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    let is_enabled = !methods.services().features.connect_disabled;
+    methods.add::<Roots>(query(context, ListRoots { is_enabled }));
     if !is_enabled {
-        refuse::<ConfigurationGet>(rpc);
-        refuse::<ConfigurationSet>(rpc);
-        refuse::<Sign>(rpc);
-        refuse::<SignIntermediate>(rpc);
-        refuse::<auto_encrypt::Sign>(insecure);
+        methods.add::<ConfigurationGet>(disabled());
+        methods.add::<ConfigurationSet>(disabled());
+        methods.add::<Sign>(disabled());
+        methods.add::<SignIntermediate>(disabled());
         return;
     }
-    rpc.insert(ConfigurationGet::INDEX, awaiting::<ConfigurationGet, _>(services, configuration));
-    rpc.insert(ConfigurationSet::INDEX, awaiting::<ConfigurationSet, _>(services, reconfigure::set));
-    rpc.insert(Sign::INDEX, awaiting::<Sign, _>(services, leaf));
-    rpc.insert(SignIntermediate::INDEX, awaiting::<SignIntermediate, _>(services, sign::intermediate));
-    if services.features.connect.auto_encrypt {
-        insecure.insert(auto_encrypt::Sign::INDEX, AutoEncrypt(Arc::clone(services)));
+    methods.add::<ConfigurationGet>(future(configuration));
+    methods.add::<ConfigurationSet>(future(reconfigure::set));
+    // These two check the request before its token.
+    methods.add::<Sign>(future(|services, _, request| leaf(services, request)).without_token());
+    methods
+        .add::<SignIntermediate>(future(|services, _, request| sign::intermediate(services, request)).without_token());
+}
+
+/// Replaces the refusal of `AutoEncrypt.Sign` as the settings of the mesh say.
+pub(crate) fn register_insecure(methods: &mut Methods) {
+    let features = &methods.services().features;
+    if features.connect_disabled {
+        methods.add::<auto_encrypt::Sign>(disabled());
+    } else if features.connect.auto_encrypt {
+        methods.add::<auto_encrypt::Sign>(crate::auto_encrypt::handler());
     }
 }
 
-/// Refuses a method, whichever server the request is for.
-fn refuse<M: Method<Request: DeserializeOwned + 'static> + 'static>(registry: &mut Registry) {
-    registry.insert(M::INDEX, answering(|_: &CallInfo, _: M::Request, _: &[u8]| Err(fault(NOT_ENABLED))));
+/// Rejects a method, whichever server the request is for.
+fn disabled<M: Servable<Request: Serialize>>() -> Handler<M> {
+    immediate(|_, _| Err(fault(NOT_ENABLED))).without_token().routed(|_, _| Ok(Route::Here))
 }
 
 struct ListRoots {
@@ -72,12 +79,20 @@ impl Query for ListRoots {
     }
 }
 
-async fn configuration(services: Arc<Services>, request: DcSpecificRequest) -> Result<CaConfiguration, Fault> {
-    // Reading takes the right to write, as the configuration may hold the root's key.
-    services.context.rights(request.token()).await?.demand(Access::OperatorWrite)?;
+async fn configuration(
+    services: Arc<Services>,
+    rights: Rights,
+    _: DcSpecificRequest,
+) -> Result<CaConfiguration, Fault> {
+    // Reading takes write permission, as the configuration may hold the root's key.
+    rights.demand(Access::OperatorWrite)?;
     StoredCa::current(&services).config().cloned()
 }
 
-async fn leaf(services: Arc<Services>, request: CaSignRequest) -> Result<IssuedCert, Fault> {
-    Ok(sign(&services, &request.csr, request.token()).await?)
+async fn leaf(services: Arc<Services>, request: CaSignRequest) -> Result<IssuedCert, Failure> {
+    sign(&services, &request.csr, request.token()).await.map_err(|error| match error {
+        // A signature that failed has at most used up a serial number.
+        SignError::Failed(fault) => services.context.forward_if_deposed(fault),
+        refusal => Fault::from(refusal).into(),
+    })
 }

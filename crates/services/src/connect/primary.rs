@@ -20,7 +20,7 @@ use super::{
     stored::with_line_end,
     writes,
 };
-use crate::Services;
+use crate::{Failure, Services};
 
 /// Time in which peers that know only the old root accept leaves of the new one.
 const CROSS_SIGNED_TTL: GoDuration = GoDuration(7 * 24 * HOUR);
@@ -31,7 +31,7 @@ pub(super) async fn adopt(
     stored: &StoredCa,
     provider: &Provider,
     config: CaConfiguration,
-) -> Result<(), Fault> {
+) -> Result<(), Failure> {
     let kept = kept_root(stored, provider);
     let known = Certificate::parse(kept.unwrap_or(&provider.root_cert)).ok();
     let is_active = known.zip(stored.active()).is_some_and(|(known, active)| active.id == *known.fingerprint());
@@ -83,7 +83,7 @@ fn cross_signer(services: &Services, stored: &StoredCa) -> Result<Arc<Authority>
 }
 
 /// Stores the provider's key and root, and generates those that the operator did not give. Returns the root.
-async fn store_root(services: &Services, provider: &Provider, trust_domain: String) -> Result<GoStr, Fault> {
+async fn store_root(services: &Services, provider: &Provider, trust_domain: String) -> Result<GoStr, Failure> {
     let (given, kind) = (provider.given_key()?, provider.key_kind()?);
     let key = off_runtime(move || given.map_or_else(|| PrivateKey::generate(kind), Ok)).await?;
     let private_key = Secret::new(key.reveal_pem().map_err(fault)?);

@@ -2,9 +2,8 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::Value;
-use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    RpcInfo, Secret,
+    Secret,
     connect_ca::{CaConfiguration, CaRequest},
 };
 
@@ -15,12 +14,12 @@ use super::{
     provider::{INTERMEDIATE_TTL_DEFAULT, Provider},
     secondary, writes,
 };
-use crate::{Access, Elsewhere, Services};
+use crate::{Access, Failure, Rights, Services};
 
 const INTERMEDIATE_TTL_KEY: &str = "IntermediateCertTTL";
 
-pub(super) async fn set(services: Arc<Services>, request: CaRequest) -> Result<Value, Fault> {
-    services.context.rights(request.token()).await?.demand(Access::OperatorWrite)?;
+pub(super) async fn set(services: Arc<Services>, rights: Rights, request: CaRequest) -> Result<Value, Failure> {
+    rights.demand(Access::OperatorWrite)?;
     let config = request.config.ok_or_else(|| fault("missing CA configuration"))?;
     let changing = Arc::clone(&services.connect.changing).lock_owned().await;
     // A task finishes the rotation even if the client goes.
@@ -31,11 +30,11 @@ pub(super) async fn set(services: Arc<Services>, request: CaRequest) -> Result<V
     change.await.map_err(fault)?.map(|()| Value::Nil)
 }
 
-async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), Fault> {
+async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), Failure> {
     let stored = with_intermediate_ttl(services, configured(services).await?).await?;
     let old = stored.config()?;
     if config.state.reveal().as_ref().is_some_and(|state| !state.is_empty()) && config.state != old.state {
-        return Err(fault("CA Provider State is read-only"));
+        return Err(fault("CA Provider State is read-only").into());
     }
     if (&config.provider, &config.config) == (&old.provider, &old.config)
         && proconsul_msgpack::same_unknown_fields(&config, old)
@@ -48,16 +47,12 @@ async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), 
     if services.is_primary() {
         return Box::pin(primary::adopt(services, &stored, &provider, config)).await;
     }
-    match Box::pin(secondary::adopt(services, &stored, &provider, config)).await {
-        Err(cause) if Elsewhere::of(&cause).is_none() => {
-            Err(during("Error updating secondary datacenter CA config")(cause))
-        }
-        done_or_deposed => done_or_deposed,
-    }
+    let adopted = Box::pin(secondary::adopt(services, &stored, &provider, config)).await;
+    adopted.map_err(|failure| failure.map_refusal(during("Error updating secondary datacenter CA config")))
 }
 
 /// Spells out the lifetime of intermediates in the stored configuration, as Consul does before it compares or refuses a new one.
-async fn with_intermediate_ttl(services: &Services, stored: StoredCa) -> Result<StoredCa, Fault> {
+async fn with_intermediate_ttl(services: &Services, stored: StoredCa) -> Result<StoredCa, Failure> {
     let mut config = stored.config()?.clone();
     let values = config.config.reveal_mut().get_or_insert_default();
     if values.contains_key(INTERMEDIATE_TTL_KEY.as_bytes()) {

@@ -15,14 +15,14 @@ use super::{
     StoredCa, authority::Authority, during, fault, now, off_runtime, provider::Provider, stored::domain_of_cluster,
     writes,
 };
-use crate::Services;
+use crate::{Failure, Services};
 
 /// Reads the primary datacenter's active root and its index. Waits for an index above `seen`, if that is not 0.
 pub(super) async fn primary_root(services: &Services, seen: u64) -> Result<(CaRoot, u64), Fault> {
     let query_options = QueryOptions { min_query_index: seen, ..QueryOptions::default() };
     let request = DcSpecificRequest { datacenter: services.primary.clone(), query_options, ..Default::default() };
     let reply =
-        services.calls.call::<Roots>(&request).await.map_err(during("failed to get CA roots from primary DC"))?;
+        services.calls.send::<Roots>(&request).await.map_err(during("failed to get CA roots from primary DC"))?;
     let active = reply.roots.iter().flatten().find(|root| root.active && root.id == reply.active_root_id);
     let active = active.ok_or_else(|| fault("primary datacenter does not have an active root CA for Connect"))?;
     let external_trust_domain = reply.trust_domain.split(|byte| *byte == b'.').next().unwrap_or_default().into();
@@ -30,7 +30,7 @@ pub(super) async fn primary_root(services: &Services, seen: u64) -> Result<(CaRo
 }
 
 /// Gets a new intermediate unless the present one is of the primary datacenter's root, and in the first half of its life.
-pub(super) async fn follow(services: &Services, stored: &StoredCa, primary: CaRoot) -> Result<(), Fault> {
+pub(super) async fn follow(services: &Services, stored: &StoredCa, primary: CaRoot) -> Result<(), Failure> {
     let is_same_root = stored.active().is_some_and(|own| own.id == primary.id);
     if is_same_root && Authority::of(services, stored).is_ok_and(|it| is_young(it.signer.certificate().terms, now())) {
         return Ok(());
@@ -45,7 +45,7 @@ pub(super) async fn adopt(
     stored: &StoredCa,
     provider: &Provider,
     config: CaConfiguration,
-) -> Result<(), Fault> {
+) -> Result<(), Failure> {
     match stored.active().filter(|_| Authority::parse(stored, provider.clone(), false).is_ok()) {
         Some(root) => writes::activate(services, stored, root.clone(), config).await,
         None => renew(services, stored, provider, config, primary_root(services, 0).await?.0).await,
@@ -62,7 +62,7 @@ async fn renew(
     provider: &Provider,
     config: CaConfiguration,
     primary: CaRoot,
-) -> Result<(), Fault> {
+) -> Result<(), Failure> {
     let signer = request_intermediate(services, provider, &primary).await?;
     let (pem, key_id) = (GoStr::from(signer.certificate().to_pem()), signer.certificate().key_id());
     let state = CaConsulProviderState {
@@ -91,7 +91,7 @@ async fn request_intermediate(services: &Services, provider: &Provider, root: &C
     let (csr, key) = off_runtime(make).await?;
     let write_request = WriteRequest { token: services.acl.tokens().replication.clone() };
     let request = CaSignRequest { datacenter: services.primary.clone(), csr: csr.into(), write_request };
-    let answer = services.calls.call::<SignIntermediate>(&request).await;
+    let answer = services.calls.send::<SignIntermediate>(&request).await;
     let pem = answer.map_err(during("the primary datacenter has not signed an intermediate certificate"))?;
     accept(&pem, key, &uri, root).map_err(during("the primary datacenter's intermediate certificate is refused"))
 }

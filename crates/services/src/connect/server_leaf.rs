@@ -63,7 +63,7 @@ impl ServerLeaf {
             Serial::Logged => {
                 let write_request = WriteRequest { token: services.acl.server_token() };
                 let request = CaSignRequest { datacenter: datacenter.clone(), csr: csr.into(), write_request };
-                services.calls.call::<Sign>(&request).await?.cert_pem.to_string()
+                services.calls.send::<Sign>(&request).await?.cert_pem.to_string()
             }
             Serial::Random => {
                 let csr = Csr::parse(csr.as_bytes()).and_then(Csr::verify).map_err(fault)?;

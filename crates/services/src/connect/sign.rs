@@ -14,7 +14,7 @@ use proconsul_structs::{
 use proconsul_types::GoQuoted;
 
 use super::{authority::Authority, fault, now, off_runtime, provider::terms, writes};
-use crate::{Access, Rights, Services};
+use crate::{Access, Failure, Rights, Services};
 
 const NO_LEAF_ID: &str = "SPIFFE ID in CSR must be a service, mesh-gateway, or agent ID";
 
@@ -72,7 +72,8 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let _turn = services.connect.limiter.admit(authority.provider.limit).await?;
     let csr = csr.verify().map_err(invalid)?;
     // Both entries travel in one round of replication.
-    let (serial, index) = try_join(writes::next_serial(services), writes::next_leaf_index(services)).await?;
+    let (serial, index) =
+        try_join(writes::next_serial(services), writes::next_leaf_index(services)).await.map_err(Fault::from)?;
     // The root may have been rotated during these waits.
     let authority = Authority::ready(services).await?;
     authority.check_unexpired(now())?;
@@ -147,9 +148,9 @@ fn naming(id: SpiffeId) -> Result<IssuedCert, SignError> {
 }
 
 /// `ConnectCA.SignIntermediate`.
-pub(super) async fn intermediate(services: Arc<Services>, request: CaSignRequest) -> Result<GoStr, Fault> {
+pub(super) async fn intermediate(services: Arc<Services>, request: CaSignRequest) -> Result<GoStr, Failure> {
     if !services.is_primary() {
-        return Err(fault("not the primary datacenter"));
+        return Err(fault("not the primary datacenter").into());
     }
     services.context.rights(request.token()).await?.demand(Access::OperatorWrite)?;
     let csr = Csr::parse(&request.csr).map_err(fault)?;
@@ -158,7 +159,7 @@ pub(super) async fn intermediate(services: Arc<Services>, request: CaSignRequest
     let csr = csr.verify().map_err(fault)?;
     authority.check_unexpired(now())?;
     let terms = terms(writes::next_serial(&services).await?, authority.provider.intermediate_ttl);
-    off_runtime(move || authority.signer.intermediate(&csr, terms)).await.map(GoStr::from)
+    Ok(off_runtime(move || authority.signer.intermediate(&csr, terms)).await?.into())
 }
 
 /// Allows one URI of the trust domain, or none: a secondary datacenter with AWS's provider cannot ask for one.

@@ -25,7 +25,7 @@ pub use subscription::{Ended, Subscription, TOGETHER_BYTES_MAX};
 use tokens::Tokens;
 
 use super::{EventBatch, Refused, Subject, diff, read, watches};
-use crate::Authorizers;
+use crate::{Authorizers, Rights};
 
 /// Default limit of subscriptions to a feed. A further one is refused.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
@@ -99,10 +99,25 @@ impl Feed {
     /// The token is unknown, the request has no subject that exists, or there are too many subscriptions.
     pub fn serve(&self, request: &SubscribeRequest, authorizers: &dyn Authorizers) -> Result<Subscription, Refused> {
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
-        let version = authorizers.of(token.as_ref()).map_err(Refused::Token)?.version();
+        let rights = authorizers.of(token.as_ref()).map_err(Refused::Token)?;
+        self.serve_resolved(request, token, &rights, authorizers)
+    }
+
+    /// Like [`serve`](Self::serve), for a caller that has resolved the request's `token` to `rights`.
+    ///
+    /// # Errors
+    /// As [`serve`](Self::serve).
+    #[doc(hidden)]
+    pub fn serve_resolved(
+        &self,
+        request: &SubscribeRequest,
+        token: Option<Token>,
+        rights: &Rights,
+        authorizers: &dyn Authorizers,
+    ) -> Result<Subscription, Refused> {
         let subject = Subject::of(request)?;
         let mut subscription = self.subscribe(&subject, request.index)?;
-        self.state.lock().tokens.add(token.as_ref(), version, subscription.ender());
+        self.state.lock().tokens.add(token.as_ref(), rights.version(), subscription.ender());
         // Looked up again: a change since the first time ended nothing, as the subscription was not there yet.
         let rights = authorizers.watching(token.as_ref(), &self.store.snapshot(), &mut WatchSet::off());
         subscription.rights = rights.map_err(Refused::Token)?;

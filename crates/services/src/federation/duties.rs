@@ -75,7 +75,7 @@ async fn report(services: &Services, state: FederationState) -> Result<(), Fault
     }
     request.datacenter = services.primary.clone();
     request.write_request.token = services.acl.tokens().replication.clone();
-    services.calls.call::<Apply>(&request).await.map(drop)
+    services.calls.send::<Apply>(&request).await.map(drop)
 }
 
 /// Deletes the states of datacenters of which no server is known.
@@ -106,7 +106,7 @@ async fn replicate(services: Arc<Services>) {
 async fn copy_round(services: &Services, reached: u64) -> Result<u64, Fault> {
     let query_options = replication::query_options(services, reached);
     let request = DcSpecificRequest { datacenter: services.primary.clone(), query_options, ..Default::default() };
-    let remote = services.calls.call::<List>(&request).await?;
+    let remote = services.calls.send::<List>(&request).await?;
     let mut pace = Pace::of_writes();
     for request in differences(&stored(services), &remote.states.unwrap_or_default()) {
         pace.wait().await;

@@ -19,10 +19,14 @@ use proconsul_types::WireText;
 
 use super::{check_id, check_namespace, demand_mesh, demand_writable, read::check_names};
 use crate::{
-    Access, Caller, Services, View,
+    Access, Caller, Failure, Services, View,
     acl::names::new_id,
     authorize,
-    gate::{Route, because, require, to_primary},
+    call::{
+        Route,
+        faults::{because, require},
+        to_primary,
+    },
 };
 
 const LOOKUP_FAILED: &str = "Intention lookup failed";
@@ -37,7 +41,7 @@ pub(super) fn route(services: &Services, request: &mut IntentionRequest) -> Resu
 }
 
 /// Answers with the intention's id, which is empty for a change by names.
-pub(super) async fn apply(services: Arc<Services>, mut request: IntentionRequest) -> Result<GoStr, Fault> {
+pub(super) async fn apply(services: Arc<Services>, mut request: IntentionRequest) -> Result<GoStr, Failure> {
     demand_writable(&services).await?;
     require!(request.mutation.is_none(), "Mutation field is internal only and must not be set via RPC");
     let context = &*services.context;

@@ -43,7 +43,7 @@ pub(crate) async fn follow_primary(services: &Services, copied: u64) -> Result<(
         legacy: true,
         query_options: query_options(services, 0),
     };
-    let old = services.calls.call::<List>(&request).await?;
+    let old = services.calls.send::<List>(&request).await?;
     if old.intentions.is_none_or(|left| left.is_empty()) && old.query_meta.index <= copied {
         finish(services).await?;
     }

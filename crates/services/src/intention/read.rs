@@ -26,9 +26,9 @@ use super::{check_id, check_namespace};
 use crate::{
     Access, Caller, Rights, View,
     blocking::{Found, Query, fingerprint_of},
+    call::faults::require,
     catalog::{filtered, list},
     filter::mesh::matching,
-    gate::require,
 };
 
 /// Names in one `Intention.Match`. Agents send one.

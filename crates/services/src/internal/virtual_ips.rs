@@ -11,7 +11,7 @@ use proconsul_structs::{
 };
 use proconsul_types::{GoQuoted, WireText};
 
-use crate::{Access, Caller, write::Refused};
+use crate::{Access, Caller, call::Refused};
 
 /// Number of manual virtual addresses of a service, at most.
 pub const MANUAL_VIRTUAL_IPS_MAX: usize = 8;

@@ -1,33 +1,28 @@
 //! Operator: Raft's configuration.
 //!
 //! Source: `operator_raft_endpoint.go`; golden group `operator`.
-use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Handler};
+use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    methods::operator::RaftGetConfiguration,
     operator::{RaftConfigurationResponse, RaftRemovePeerRequest, RaftServer},
+    query::DcSpecificRequest,
     status::Empty,
 };
 use proconsul_types::GoQuoted;
 
-use crate::{Access, Caller, Consensus, ConsensusFuture, Context, at_once::in_any_datacenter};
+use crate::{Consensus, ConsensusFuture, Context, Services, call::Route};
 
 type Removing = Result<ConsensusFuture<Result<Empty, Fault>>, Fault>;
 
-/// Handler that lists the servers. The index is zero, as Consul's always is.
-pub(super) fn configuration(context: &Arc<Context>, consensus: Arc<dyn Consensus>) -> impl Handler + use<> {
-    in_any_datacenter::<RaftGetConfiguration, _>(context, move |Caller { context, rights }, request| {
-        // A stale answer needs no contact with a leader: the recovery from a lost quorum takes its ids from here.
-        if request.query_options.allow_stale {
-            context.check_datacenter(&request)?;
-        } else {
-            context.check_destination(&request)?;
-        }
-        rights.demand(Access::OperatorRead)?;
-        Ok(RaftConfigurationResponse { servers: Some(consensus.servers()), index: 0 })
-    })
+/// A stale read needs no contact with a leader: the recovery from a lost quorum takes its server ids from here.
+pub(super) fn route_configuration(_: &Services, request: &mut DcSpecificRequest) -> Result<Route, Fault> {
+    Ok(if request.query_options.allow_stale { Route::Datacenter } else { Route::AsSent })
+}
+
+/// Lists the servers. The index is zero, as Consul's always is.
+pub(super) fn configuration(_: &Context, consensus: &dyn Consensus) -> Result<RaftConfigurationResponse, Fault> {
+    Ok(RaftConfigurationResponse { servers: Some(consensus.servers()), index: 0 })
 }
 
 pub(super) fn remove_by_address(_: &Context, consensus: &dyn Consensus, request: RaftRemovePeerRequest) -> Removing {

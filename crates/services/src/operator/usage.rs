@@ -1,24 +1,25 @@
 //! Operator: usage counts.
 //!
 //! Source: `operator_usage_endpoint.go`; golden group `operator`.
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::WatchSet;
 use proconsul_structs::{
-    Method,
     methods::operator::Usage as UsageMethod,
     operator::{OperatorUsageRequest, Usage},
     query::QueryMeta,
 };
 
 use crate::{
-    Access, Context, View,
+    Access, View,
     blocking::{Found, Query, query},
+    call::Methods,
 };
 
-pub(crate) fn register(registry: &mut Registry, context: &Arc<Context>) {
-    registry.insert(UsageMethod::INDEX, query(context, UsageCounts));
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<UsageMethod>(query(context, UsageCounts));
 }
 
 /// Counts nodes, services and instances of this datacenter. `Global` adds none: the server knows no other datacenter.

@@ -12,16 +12,16 @@ use proconsul_types::WireText;
 use uuid::Uuid;
 
 use super::REDACTED;
-use crate::{Access, Caller, Context, Rights, Services, authorize};
+use crate::{Access, Caller, Context, Failure, Rights, Services, authorize};
 
 /// Checks a change in Consul's order, appends it, and answers with the query's id.
-pub(super) async fn apply(services: Arc<Services>, mut request: PreparedQueryRequest) -> Result<GoStr, Fault> {
+pub(super) async fn apply(services: Arc<Services>, mut request: PreparedQueryRequest) -> Result<GoStr, Failure> {
     let context = &services.context;
-    let Some(Shared(query)) = &mut request.query else { return Err(Fault::answer("Must provide a Query")) };
+    let Some(Shared(query)) = &mut request.query else { return Err(Fault::answer("Must provide a Query").into()) };
     let is_new = request.op == PreparedQueryOp::Create;
     if is_new {
         if !query.id.is_empty() {
-            return Err(Fault::answer("ID must be empty when creating a new prepared query"));
+            return Err(Fault::answer("ID must be empty when creating a new prepared query").into());
         }
         Arc::make_mut(query).id = Uuid::new_v4().to_string().into();
     }
@@ -33,7 +33,7 @@ pub(super) async fn apply(services: Arc<Services>, mut request: PreparedQueryReq
     match &request.op {
         PreparedQueryOp::Create | PreparedQueryOp::Update => check_aside(Arc::clone(query)).await?,
         PreparedQueryOp::Delete => {}
-        unknown => return Err(Fault::answer(format!("Unknown prepared query operation: {unknown}"))),
+        unknown => return Err(Fault::answer(format!("Unknown prepared query operation: {unknown}")).into()),
     }
     let id = query.id.clone();
     match authorize::append(Caller { context, rights: &rights }, Entry::PreparedQuery(Box::new(request)))

@@ -2,7 +2,6 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::Fault;
 use proconsul_state::Tables;
 use proconsul_structs::{
     Token,
@@ -17,7 +16,7 @@ use proconsul_types::fold;
 
 use super::{failover, resolve, select};
 use crate::{
-    Context, Rights, Services, View, blocking::complete, catalog::filtered, health::services::node_and_peer,
+    Context, Failure, Rights, Services, View, blocking::complete, catalog::filtered, health::services::node_and_peer,
     near::sort_near, visible,
 };
 
@@ -25,7 +24,7 @@ use crate::{
 const FRONT: usize = 10;
 
 /// Runs a stored query here and, without a result, at its failover targets.
-pub(super) async fn stored(services: Arc<Services>, request: PreparedQueryExecuteRequest) -> Result<Response, Fault> {
+pub(super) async fn stored(services: Arc<Services>, request: PreparedQueryExecuteRequest) -> Result<Response, Failure> {
     let context = &services.context;
     let query = resolve(context, &request)?;
     if !query.service.sameness_group.is_empty() {
@@ -49,15 +48,15 @@ pub(super) async fn stored(services: Arc<Services>, request: PreparedQueryExecut
 pub(super) async fn sent(
     services: Arc<Services>,
     request: PreparedQueryExecuteRemoteRequest,
-) -> Result<Response, Fault> {
+) -> Result<Response, Failure> {
     let reply = search(&services.context, &request.query, request.connect, &request.query_options.token).await?;
     Ok(limited(reply, request.limit))
 }
 
 /// Finds the instances that the query's token may see, or without one the caller's. Their order is random.
-async fn search(context: &Context, query: &PreparedQuery, connect: bool, caller: &Token) -> Result<Response, Fault> {
+async fn search(context: &Context, query: &PreparedQuery, connect: bool, caller: &Token) -> Result<Response, Failure> {
     let token = if query.token.is_anonymous() { caller } else { &query.token };
-    let rights = context.rights(Some(token)).await?;
+    let rights = context.rights_or_forward(Some(token)).await?;
     let mut nodes = select::instances(&context.store.snapshot(), &query.service, connect);
     let mut query_meta = filtered(0, visible::check_service_nodes(&rights, &mut nodes));
     complete(&mut query_meta, &*context.leadership, Some(token));

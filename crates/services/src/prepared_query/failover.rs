@@ -34,7 +34,7 @@ pub(super) async fn run(
     let mut others = services.context.datacenters.as_ref().map(|all| all.by_distance()).unwrap_or_default();
     others.retain(|name| name != here);
     for (failovers, target) in (1..).zip(targets(&query.service.failover, &others)) {
-        reply = match services.calls.call::<ExecuteRemote>(&remote_request(query, request, target, here)).await {
+        reply = match services.calls.send::<ExecuteRemote>(&remote_request(query, request, target, here)).await {
             Ok(answer) => Response { failovers, ..answer },
             Err(fault) => {
                 tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");

@@ -16,7 +16,7 @@ use proconsul_types::WireText;
 
 use super::{QUERY_NOT_FOUND, REDACTED, resolve};
 use crate::{
-    Access, Rights, Services, View,
+    Access, Failure, Rights, Services, View,
     blocking::{Found, Query, complete},
     catalog::filtered,
 };
@@ -74,10 +74,10 @@ impl Query for All {
 pub(super) async fn explain(
     services: Arc<Services>,
     request: PreparedQueryExecuteRequest,
-) -> Result<PreparedQueryExplainResponse, Fault> {
+) -> Result<PreparedQueryExplainResponse, Failure> {
     let (context, token) = (&services.context, &request.query_options.token);
     let query = resolve(context, &request)?;
-    let rights = context.rights(Some(token)).await?;
+    let rights = context.rights_or_forward(Some(token)).await?;
     if !is_listed(&rights, &query) {
         return Err(WireText::PERMISSION_DENIED.into());
     }

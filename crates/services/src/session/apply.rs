@@ -11,7 +11,10 @@ use proconsul_structs::{
 use proconsul_types::{GoQuoted, WireText};
 use uuid::Uuid;
 
-use crate::{Access, Caller, Context, SESSION_TTL_MAX, echo::repeating, write::Refused};
+use crate::{
+    Access, Caller, Context, SESSION_TTL_MAX,
+    call::{Refused, echo::repeating},
+};
 
 /// Checks a request in Consul's order, and gives a new session its id. The log cannot choose an id, since every server must apply
 /// the same one. Destroying a missing session succeeds.

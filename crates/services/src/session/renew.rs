@@ -8,7 +8,7 @@ use proconsul_structs::{
 use proconsul_types::WireText;
 
 use super::read::id_of;
-use crate::{Access, Caller, echo::repeating};
+use crate::{Access, Caller, call::echo::repeating};
 
 /// Restarts a session's TTL and answers with the session, or with none if it is missing. Nothing is written, so the reply has no
 /// metadata about the leader or about staleness.

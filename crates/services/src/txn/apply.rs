@@ -1,13 +1,9 @@
 //! `Txn.Apply`: transactions that may write. Every refusal of this server comes before the log.
-use std::sync::Arc;
 
 use proconsul_budget::{move_to_pool, repeatable};
-use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, HandlerFuture, Reply, probe};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, WatchSet};
 use proconsul_structs::{
-    RpcInfo,
-    methods::txn::Apply,
     session::{SessionOp, SessionRequest},
     txn::{TxnError, TxnOp, TxnRequest, TxnResponse},
 };
@@ -17,7 +13,10 @@ use super::{
     filter, refused,
     vet::{errors, vet},
 };
-use crate::{Appended, Caller, Context, Rights, authorize, gate::decode_request};
+use crate::{
+    Caller, Failure, Rights, authorize,
+    call::{Attempt, Response},
+};
 
 /// Error of a transaction whose results outgrew their limit between the check and the apply.
 const RESULTS_DROPPED: &str =
@@ -27,42 +26,26 @@ const RESULTS_DROPPED: &str =
 const RESULTS_IN_TURN_MAX: usize = 1024;
 
 /// Checks every step, appends them as one log entry, and filters the results by the caller's rights.
-pub(super) struct ApplyHandler(pub(super) Arc<Context>);
-
-impl Handler for ApplyHandler {
-    fn handle(&self, call: Call<'_>) -> HandlerFuture {
-        self.begin(&call).unwrap_or_else(|fault| HandlerFuture::ready(Err(fault)))
-    }
-
-    fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {
-        probe::<TxnRequest>(partial)
-    }
-}
-
-impl ApplyHandler {
-    fn begin(&self, call: &Call<'_>) -> Result<HandlerFuture, Fault> {
-        let context = &self.0;
-        context.log.guarded().inspect(|log| log.wait_for_turn());
-        let request = decode_request::<Apply>(call.body)?;
-        context.check_destination(&request)?;
-        let rights = context.authorizers.of(request.token())?;
-        Ok(match append(Caller { context, rights: &rights }, request) {
-            Err(errors) => HandlerFuture::ready(Ok(answer(refused(errors)))),
-            Ok(Appended::Done(outcome)) => HandlerFuture::ready(finish(&rights, outcome?)),
-            Ok(Appended::Pending(outcome)) => HandlerFuture::pending(async move {
+pub(super) fn apply(caller: Caller<'_>, request: TxnRequest) -> Attempt<Response<TxnResponse>> {
+    match append(caller, request) {
+        Err(errors) => Attempt::Ready(Ok(Response::Typed(refused(errors)))),
+        Ok(Attempt::Ready(outcome)) => Attempt::Ready(outcome.and_then(|outcome| finish(caller.rights, outcome))),
+        Ok(Attempt::Pending(outcome)) => {
+            let rights = caller.rights.clone();
+            Attempt::pending(async move {
                 let outcome = outcome.await?;
                 if matches!(&outcome, Outcome::Txn(response) if response.results.as_ref().map_or(0, Vec::len) > RESULTS_IN_TURN_MAX)
                 {
                     move_to_pool().await;
                 }
                 finish(&rights, outcome)
-            }),
-        })
+            })
+        }
     }
 }
 
 /// Appends a transaction, or returns the errors of its steps.
-fn append(caller: Caller<'_>, mut request: TxnRequest) -> Result<Appended, Vec<TxnError>> {
+fn append(caller: Caller<'_>, mut request: TxnRequest) -> Result<Attempt<Outcome>, Vec<TxnError>> {
     let ops = request.ops.as_deref_mut().unwrap_or_default();
     if let Some(errors) = repeatable(|| vet(caller, ops)) {
         return Err(errors);
@@ -90,23 +73,19 @@ fn as_session_destroy(caller: Caller<'_>, request: &TxnRequest) -> Option<Sessio
     Some(SessionRequest { datacenter, op: SessionOp::Destroy, session, ..SessionRequest::default() })
 }
 
-fn finish(rights: &Rights, outcome: Outcome) -> Result<Answer, Fault> {
+fn finish(rights: &Rights, outcome: Outcome) -> Result<Response<TxnResponse>, Failure> {
     match outcome {
         Outcome::Txn(response) if response.results.is_none() && response.errors.is_none() => {
             tracing::warn!("{RESULTS_DROPPED}");
-            Err(Fault::answer(RESULTS_DROPPED))
+            Err(Fault::answer(RESULTS_DROPPED).into())
         }
         Outcome::Txn(mut response) => {
             filter(rights, &mut response.results);
-            Ok(answer(*response))
+            Ok(Response::Typed(*response))
         }
         // See `as_session_destroy`.
-        Outcome::Nothing => Ok(answer(TxnResponse { results: Some(Vec::new()), errors: None })),
+        Outcome::Nothing => Ok(Response::Typed(TxnResponse { results: Some(Vec::new()), errors: None })),
         Outcome::Error(cause) => Err(WireText::raft_apply_failed(&cause).into()),
-        other => Err(Fault::answer(format!("unexpected outcome of a transaction: {other:?}"))),
+        other => Err(Fault::answer(format!("unexpected outcome of a transaction: {other:?}")).into()),
     }
-}
-
-fn answer(response: TxnResponse) -> Answer {
-    Answer::Now(Reply::value(response))
 }

@@ -9,13 +9,7 @@ use proconsul_structs::{
 };
 use proconsul_types::{GoQuoted, WireText};
 
-use crate::{
-    Caller,
-    authorize::{self, Denial},
-    catalog::register,
-    echo::repeating,
-    kvs,
-};
+use crate::{Caller, authorize, authorize::Denial, call::echo::repeating, catalog::register, kvs};
 
 /// Returns the errors of all steps, those of [`authorize`] included; `None` if no step has an error of this module. Fills in the
 /// fields that the server completes.

@@ -12,7 +12,10 @@ use proconsul_structs::{
     acl::{AclLink, AclPolicy, AclRole, AclToken},
 };
 
-use crate::acl::{gate::require, identity::ids, names::quoted};
+use crate::{
+    acl::{identity::ids, names::quoted},
+    call::faults::require,
+};
 
 /// Size of the rules of one token or role in bytes, at most. A policy counts once for each link to it.
 const TOKEN_RULES_BYTES_MAX: usize = 16 << 20;

@@ -21,9 +21,10 @@ use proconsul_structs::{
 
 use super::validators;
 use crate::{
-    Access, Services, View,
+    Access, Failure, Rights, Services, View,
     acl::{gate, names, token_writer::TTL_MIN},
     blocking::{Found, Query},
+    call::faults,
 };
 
 pub(super) struct Read;
@@ -65,8 +66,12 @@ impl Query for List {
     }
 }
 
-pub(super) async fn set(services: Arc<Services>, request: AclAuthMethodSetRequest) -> Result<AclAuthMethod, Fault> {
-    gate::demand_write(&services, &request).await?;
+pub(super) async fn set(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclAuthMethodSetRequest,
+) -> Result<AclAuthMethod, Failure> {
+    rights.demand(Access::AclWrite)?;
     let mut method = request.auth_method;
     let name = method.name.clone();
     check_name(&name)?;
@@ -81,10 +86,14 @@ pub(super) async fn set(services: Arc<Services>, request: AclAuthMethodSetReques
 }
 
 /// Deletes an auth method. The store deletes its rules and tokens with it.
-pub(super) async fn delete(services: Arc<Services>, request: AclAuthMethodDeleteRequest) -> Result<bool, Fault> {
-    gate::demand_write(&services, &request).await?;
+pub(super) async fn delete(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclAuthMethodDeleteRequest,
+) -> Result<bool, Failure> {
+    rights.demand(Access::AclWrite)?;
     if stored(&services, &request.auth_method_name).is_none() {
-        return Err(gate::not_found("auth method does not exist"));
+        return Err(gate::not_found("auth method does not exist").into());
     }
     let batch = AclAuthMethodBatchDeleteRequest { auth_method_names: Some(vec![request.auth_method_name]) };
     gate::apply(&services, Entry::AclAuthMethodDelete(batch.into()), "Failed to apply auth method delete request")
@@ -103,7 +112,7 @@ pub(super) fn token_name(method: &AclAuthMethod, identity: &Identity) -> Result<
         return Ok(None);
     }
     let name = interpolate(&format.to_str_lossy(), &NameVariables { method, identity });
-    let name = name.map_err(gate::because("failed to generate ACL token name"))?;
+    let name = name.map_err(faults::because("failed to generate ACL token name"))?;
     Ok(Some(format!("{name}-{}", fastrand::u64(..))))
 }
 

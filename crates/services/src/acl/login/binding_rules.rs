@@ -16,7 +16,7 @@ use proconsul_structs::{
 
 use super::{auth_methods, binder};
 use crate::{
-    Access, Services, View,
+    Access, Failure, Rights, Services, View,
     acl::{gate, names},
     blocking::{Found, Query},
 };
@@ -60,11 +60,15 @@ impl Query for List {
     }
 }
 
-pub(super) async fn set(services: Arc<Services>, request: AclBindingRuleSetRequest) -> Result<AclBindingRule, Fault> {
-    gate::demand_write(&services, &request).await?;
+pub(super) async fn set(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclBindingRuleSetRequest,
+) -> Result<AclBindingRule, Failure> {
+    rights.demand(Access::AclWrite)?;
     let rule = completed(&services, request.binding_rule)?;
     let Some(method) = auth_methods::stored(&services, &rule.auth_method) else {
-        return Err(Fault::answer(format!("cannot find auth method with name {}", quoted(&rule.auth_method))));
+        return Err(Fault::answer(format!("cannot find auth method with name {}", quoted(&rule.auth_method))).into());
     };
     binder::check_size(&services.context.store.snapshot(), &rule).map_err(Fault::answer)?;
     binder::check(&rule, &services.validators.of(&method)?.placeholder()).map_err(Fault::answer)?;
@@ -75,10 +79,14 @@ pub(super) async fn set(services: Arc<Services>, request: AclBindingRuleSetReque
     Ok(stored(&services, &id)?.map(Arc::unwrap_or_clone).unwrap_or_default())
 }
 
-pub(super) async fn delete(services: Arc<Services>, request: AclBindingRuleDeleteRequest) -> Result<bool, Fault> {
-    gate::demand_write(&services, &request).await?;
+pub(super) async fn delete(
+    services: Arc<Services>,
+    rights: Rights,
+    request: AclBindingRuleDeleteRequest,
+) -> Result<bool, Failure> {
+    rights.demand(Access::AclWrite)?;
     if stored(&services, &request.binding_rule_id)?.is_none() {
-        return Err(gate::not_found("binding rule does not exist"));
+        return Err(gate::not_found("binding rule does not exist").into());
     }
     let batch = AclBindingRuleBatchDeleteRequest { binding_rule_ids: Some(vec![request.binding_rule_id]) };
     gate::apply(&services, Entry::AclBindingRuleDelete(batch.into()), "Failed to apply binding rule delete request")

@@ -14,11 +14,9 @@ use proconsul_types::WireText;
 
 use super::{admit, auth_methods, binder};
 use crate::{
-    Services,
-    acl::{
-        gate::{self, Route},
-        token_writer::{self, Origin},
-    },
+    Failure, Rights, Services,
+    acl::{gate, token_writer, token_writer::Origin},
+    call::Route,
 };
 
 /// End of the store's refusal of a token whose roles and policies were all deleted during the login.
@@ -43,6 +41,9 @@ pub enum LoginError {
     /// A bind name is invalid, or the log did not take the token.
     #[error("{0}")]
     NotCreated(Fault),
+    /// This server has lost leadership, and has changed nothing.
+    #[error("{}", WireText::NO_LEADER)]
+    NotLeader,
 }
 
 /// Reason why a logout deleted nothing.
@@ -61,6 +62,9 @@ pub enum LogoutError {
     /// The log did not take the deletion.
     #[error("{0}")]
     NotDeleted(Fault),
+    /// This server has lost leadership, and has changed nothing.
+    #[error("{}", WireText::NO_LEADER)]
+    NotLeader,
 }
 
 /// Exchanges a bearer token for an ACL token.
@@ -88,8 +92,10 @@ pub async fn log_in(services: &Services, login: &AclLoginParams) -> Result<AclTo
     if let Some(name) = name {
         token.set_name(&name).map_err(|error| LoginError::NotCreated(Fault::unencodable(&error)))?;
     }
-    token_writer::create(services, token, Origin::Login).await.map_err(|fault| {
-        if fault.to_string().ends_with(UNPRIVILEGED) { LoginError::Unbound } else { LoginError::NotCreated(fault) }
+    token_writer::create(services, token, Origin::Login).await.map_err(|failure| match failure {
+        Failure::Forward(_) => LoginError::NotLeader,
+        Failure::Refused(fault) if fault.text.ends_with(UNPRIVILEGED.as_bytes()) => LoginError::Unbound,
+        Failure::Refused(fault) => LoginError::NotCreated(fault),
     })
 }
 
@@ -103,7 +109,10 @@ pub async fn log_out(services: &Services, secret: &Token) -> Result<(), LogoutEr
         None => Err(LogoutError::UnknownToken),
         Some(token) if token.auth_method.is_empty() => Err(LogoutError::NotFromLogin),
         Some(token) if !token.local && !services.is_primary() => Err(LogoutError::Global),
-        Some(token) => token_writer::delete(services, &token).await.map_err(LogoutError::NotDeleted),
+        Some(token) => token_writer::delete(services, &token).await.map_err(|failure| match failure {
+            Failure::Forward(_) => LogoutError::NotLeader,
+            Failure::Refused(fault) => LogoutError::NotDeleted(fault),
+        }),
     }
 }
 
@@ -116,11 +125,16 @@ pub(super) fn admit_login(services: &Services, request: &mut AclLoginRequest) ->
     }
 }
 
-pub(super) async fn answer_login(services: Arc<Services>, request: AclLoginRequest) -> Result<AclToken, Fault> {
+pub(super) async fn answer_login(
+    services: Arc<Services>,
+    _: Rights,
+    request: AclLoginRequest,
+) -> Result<AclToken, Failure> {
     log_in(&services, &request.auth.unwrap_or_default()).await.map_err(|error| match error {
-        LoginError::UnknownMethod(_) => Fault::answer(format!("{}: {error}", WireText::ACL_NOT_FOUND)),
-        LoginError::UnusableMethod(fault) | LoginError::NotCreated(fault) => fault,
-        LoginError::Unverified(_) | LoginError::Unbound => Fault::answer(error.to_string()),
+        LoginError::UnknownMethod(_) => Fault::answer(format!("{}: {error}", WireText::ACL_NOT_FOUND)).into(),
+        LoginError::NotLeader => Failure::NOT_LEADER,
+        LoginError::UnusableMethod(fault) | LoginError::NotCreated(fault) => fault.into(),
+        LoginError::Unverified(_) | LoginError::Unbound => Fault::answer(error.to_string()).into(),
     })
 }
 
@@ -132,14 +146,20 @@ pub(super) fn admit_logout(services: &Services, request: &mut AclLogoutRequest) 
     Ok(route)
 }
 
-pub(super) async fn answer_logout(services: Arc<Services>, request: AclLogoutRequest) -> Result<bool, Fault> {
+pub(super) async fn answer_logout(
+    services: Arc<Services>,
+    _: Rights,
+    request: AclLogoutRequest,
+) -> Result<bool, Failure> {
     match log_out(&services, &request.write_request.token).await {
         Ok(()) => Ok(true),
-        Err(LogoutError::Global) => {
-            services.calls.call::<Logout>(&AclLogoutRequest { datacenter: services.primary.clone(), ..request }).await
-        }
-        Err(LogoutError::NotDeleted(fault)) => Err(fault),
-        Err(refusal) => Err(Fault::answer(refusal.to_string())),
+        Err(LogoutError::Global) => Ok(services
+            .calls
+            .send::<Logout>(&AclLogoutRequest { datacenter: services.primary.clone(), ..request })
+            .await?),
+        Err(LogoutError::NotDeleted(fault)) => Err(fault.into()),
+        Err(LogoutError::NotLeader) => Err(Failure::NOT_LEADER),
+        Err(refusal) => Err(Fault::answer(refusal.to_string()).into()),
     }
 }
 

@@ -20,13 +20,9 @@ use serde::Serialize;
 use crate::{
     Services,
     acl::{
-        gate::{because, require},
-        identity::ids,
-        policies, roles,
-        stored::Stored,
-        token_reads::REDACTED,
-        token_writer::{self, same_secret},
+        identity::ids, policies, roles, stored::Stored, token_reads::REDACTED, token_writer, token_writer::same_secret,
     },
+    call::faults::{because, require},
     replication::{Replication, query_options},
 };
 
@@ -92,14 +88,14 @@ impl Replicated for AclPolicy {
 
     async fn list(services: &Services, reached: u64) -> Answered<Self::Listed> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, reached));
-        let reply = services.calls.call::<PolicyList>(&AclPolicyListRequest { datacenter, query_options }).await?;
+        let reply = services.calls.send::<PolicyList>(&AclPolicyListRequest { datacenter, query_options }).await?;
         Ok((reply.query_meta.index, reply.policies.unwrap_or_default()))
     }
 
     async fn fetch(services: &Services, ids: Vec<GoStr>) -> Answered<Self> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, 0));
         let request = AclPolicyBatchGetRequest { policy_ids: Some(ids), datacenter, query_options };
-        let reply = services.calls.call::<PolicyBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
+        let reply = services.calls.send::<PolicyBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
         Ok((reply.query_meta.index, reply.policies.unwrap_or_default()))
     }
 
@@ -140,14 +136,14 @@ impl Replicated for AclRole {
     async fn list(services: &Services, reached: u64) -> Answered<Self> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, reached));
         let request = AclRoleListRequest { datacenter, query_options, ..Default::default() };
-        let reply = services.calls.call::<RoleList>(&request).await?;
+        let reply = services.calls.send::<RoleList>(&request).await?;
         Ok((reply.query_meta.index, reply.roles.unwrap_or_default()))
     }
 
     async fn fetch(services: &Services, ids: Vec<GoStr>) -> Answered<Self> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, 0));
         let request = AclRoleBatchGetRequest { role_ids: Some(ids), datacenter, query_options };
-        let reply = services.calls.call::<RoleBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
+        let reply = services.calls.send::<RoleBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
         Ok((reply.query_meta.index, reply.roles.unwrap_or_default()))
     }
 
@@ -192,14 +188,14 @@ impl Replicated for AclToken {
     async fn list(services: &Services, reached: u64) -> Answered<Self::Listed> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, reached));
         let request = AclTokenListRequest { include_global: true, datacenter, query_options, ..Default::default() };
-        let reply = services.calls.call::<TokenList>(&request).await?;
+        let reply = services.calls.send::<TokenList>(&request).await?;
         Ok((reply.query_meta.index, reply.tokens.unwrap_or_default()))
     }
 
     async fn fetch(services: &Services, ids: Vec<GoStr>) -> Answered<Self> {
         let (datacenter, query_options) = (services.primary.clone(), query_options(services, 0));
         let request = AclTokenBatchGetRequest { accessor_ids: Some(ids), datacenter, query_options };
-        let reply = services.calls.call::<TokenBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
+        let reply = services.calls.send::<TokenBatchRead>(&request).await.map_err(not_fetched::<Self>)?;
         let tokens = reply.tokens.unwrap_or_default();
         require!(
             !reply.removed && tokens.iter().all(|token| *token.secret_id.reveal() != REDACTED),

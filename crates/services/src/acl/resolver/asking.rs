@@ -27,7 +27,10 @@ use super::{
     cache::{Fetched, Told},
     secrets::Guess,
 };
-use crate::acl::{DownPolicy, Identity, identity::ids};
+use crate::{
+    Failure,
+    acl::{DownPolicy, Identity, identity::ids},
+};
 
 /// Time that a follower waits for a token that its leader has. Then the leader answers the call.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,12 +49,12 @@ pub(super) const PASSING_TTL: Duration = Duration::from_secs(1);
 
 impl Resolver {
     /// Asks for a token, so that the store or the caches have it afterwards if it exists, with its roles and policies.
-    pub(super) async fn ask(&self, secret: Guess<'_>) -> Result<(), Fault> {
+    pub(super) async fn ask(&self, secret: Guess<'_>) -> Result<(), Failure> {
         self.misses.increment(1);
         if self.stored(secret, &self.store.snapshot()).is_none() {
             self.ask_for_token(secret).await?;
         }
-        self.ask_for_links(secret).await
+        Ok(self.ask_for_links(secret).await?)
     }
 
     /// Asks the primary datacenter for the roles and policies that a stored token lacks. Concurrent calls wait for one response.
@@ -75,11 +78,11 @@ impl Resolver {
         Ok(())
     }
 
-    async fn ask_for_token(&self, secret: Guess<'_>) -> Result<(), Fault> {
+    async fn ask_for_token(&self, secret: Guess<'_>) -> Result<(), Failure> {
         if self.has_tokens && !self.leadership.leads() {
             match self.read(secret, &self.datacenter).await {
                 Ok(token) => return self.catch_up(token.raft_index.create_index).await,
-                Err(fault) if !says(&fault, &WireText::ACL_NOT_FOUND) => return Err(fault),
+                Err(fault) if !says(&fault, &WireText::ACL_NOT_FOUND) => return Err(fault.into()),
                 Err(_) => {}
             }
         }
@@ -161,13 +164,13 @@ impl Resolver {
             let request = AclRoleBatchGetRequest { role_ids: Some(role_ids), datacenter, query_options };
             fetched
                 .roles
-                .extend(self.calls.call::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
+                .extend(self.calls.send::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
         }
         let policy_ids = missing_policies(&at, &fetched.token, &fetched.roles);
         fetched.roles.retain(|role| find::<AclRole>(&at, &role.id).is_none());
         if !policy_ids.is_empty() {
             let request = AclPolicyBatchGetRequest { policy_ids: Some(policy_ids), datacenter, query_options };
-            let answer = self.calls.call::<PolicyResolve>(&request).await?;
+            let answer = self.calls.send::<PolicyResolve>(&request).await?;
             fetched.policies.extend(answer.policies.into_iter().flatten().map(|policy| policy.0));
         }
         if self.has_tokens {
@@ -186,19 +189,19 @@ impl Resolver {
             datacenter: datacenter.clone(),
             query_options: QueryOptions { token, allow_stale, ..QueryOptions::default() },
         };
-        let answer = self.calls.call::<TokenRead>(&request).await?;
+        let answer = self.calls.send::<TokenRead>(&request).await?;
         // A leader without a replication token passes the call on, and the index is then another datacenter's.
         let is_from_there = answer.source_datacenter == *datacenter;
         Ok(answer.token.filter(|_| is_from_there).ok_or(WireText::ACL_NOT_FOUND)?.0)
     }
 
-    async fn catch_up(&self, index: u64) -> Result<(), Fault> {
+    async fn catch_up(&self, index: u64) -> Result<(), Failure> {
         let reached = async {
             while self.store.snapshot().index < index {
                 sleep(CATCH_UP_POLL).await;
             }
         };
-        timeout(CATCH_UP_TIMEOUT, reached).await.map_err(|_| WireText::NO_LEADER.into())
+        timeout(CATCH_UP_TIMEOUT, reached).await.map_err(|_| Failure::NOT_LEADER)
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_netrpc::{Answer, Call, Fault, Handler, Park, Parked, Reply, ReplyTo, SendAnswer};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer};
 use proconsul_state::{Entry, Snapshot, Store, WatchSet};
 use proconsul_structs::{
     GoDuration, Method,
@@ -23,8 +23,9 @@ use proconsul_types::CallInfo;
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
-    Context, View,
+    Context, Services, View,
     blocking::{Counts, Found, Lot, PARKED_MAX, Query, QueryTimes, query},
+    call::Methods,
     stub,
 };
 
@@ -119,7 +120,7 @@ pub(super) struct Server {
     pub(super) context: Arc<Context>,
     pub(super) writer: Writer,
     pub(super) inbox: Arc<Inbox>,
-    pub(super) handler: Box<dyn Handler>,
+    pub(super) methods: Methods,
     pub(super) evaluator: tokio::task::JoinHandle<()>,
 }
 
@@ -144,10 +145,11 @@ impl Server {
         let writer = Writer { store: Arc::clone(&store), index: Arc::default() };
         let evaluator = tokio::spawn(Arc::clone(&lot).run());
         let context = Arc::new(stub::over(store, lot));
-        let handler = Box::new(query(&context, TestQuery(ask(writer.clone()))));
+        let mut methods = Methods::new(&Services::around(&context));
+        methods.add::<Get>(query(&context, TestQuery(ask(writer.clone()))));
         // Every table has been written to: an index of zero would be answered as one.
         writer.set("warm", "1");
-        Self { context, writer, inbox: Arc::default(), handler, evaluator }
+        Self { context, writer, inbox: Arc::default(), methods, evaluator }
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -179,7 +181,7 @@ impl Server {
             received: Instant::now().into(),
             deadline: deadline.map(Into::into),
         };
-        let mut future = self.handler.handle(Call { info, body: &body });
+        let mut future = HandlerFuture::from(self.methods.attempt(Call { info, body: &body }));
         match Future::poll(Pin::new(&mut future), &mut std::task::Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => answer,
             Poll::Pending => panic!("a query is answered or parked in its turn"),

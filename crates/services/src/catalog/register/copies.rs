@@ -14,7 +14,7 @@ use proconsul_structs::{
     txn::{RecordOp, TxnOp},
 };
 
-use crate::gate::require;
+use crate::call::faults::require;
 
 /// Bytes that one registration or transaction may copy between nodes, instances and checks.
 const COPIED_BYTES_MAX: usize = 128 << 20;

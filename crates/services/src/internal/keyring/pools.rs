@@ -2,30 +2,28 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Handler, waiting};
+use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    RpcInfo, Secret,
+    Secret,
     internal::{KeyringRequest, KeyringResponse, KeyringResponses},
+    methods::internal::KeyringOperation,
 };
-use proconsul_types::CallInfo;
 use tokio::join;
 
 use super::{check, invalid_key, key_of, stays_here};
 use crate::{
-    Context,
+    call::{Handler, future},
     gossip::{Gossip, KeyringSummary, Pool},
 };
 
 /// Handler that asks the members of the server's pools, and the other datacenters unless the request comes from one.
-pub(in crate::internal) fn in_pools(context: &Arc<Context>, gossip: Arc<dyn Gossip>) -> impl Handler + use<> {
-    let context = Arc::clone(context);
-    waiting(move |_: CallInfo, request: KeyringRequest| {
-        let checked = context.authorizers.of(request.token()).and_then(|rights| check(&rights, &request));
-        let (gossip, datacenter) = (Arc::clone(&gossip), context.datacenter.clone());
+pub(in crate::internal) fn in_pools(gossip: Arc<dyn Gossip>) -> Handler<KeyringOperation> {
+    future(move |services, rights, request| {
+        let gossip = Arc::clone(&gossip);
         async move {
-            checked?;
-            let responses = Some(operate(&*gossip, &datacenter, request).await?);
-            Ok(KeyringResponses { responses, ..KeyringResponses::default() })
+            check(&rights, &request)?;
+            let responses = Some(operate(&*gossip, &services.context.datacenter, request).await?);
+            Ok::<_, Fault>(KeyringResponses { responses, ..KeyringResponses::default() })
         }
     })
 }

@@ -4,12 +4,13 @@ use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, Store, WatchSet};
-use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap, query::QueryOptions};
-use proconsul_types::WireText;
+use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap};
+use proconsul_types::AnsweredBy;
 
+use super::{Attempt, Consistency, Failure, ForwardTarget};
 use crate::{
     AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock, blocking::Lot,
-    events::Feed, is_unresolved,
+    events::Feed,
 };
 
 /// State of an entry that was submitted to the log.
@@ -37,6 +38,16 @@ impl Appended {
 pub trait Log: Send + Sync {
     /// Appends an entry. The outcome is available once the entry is committed and applied, not before.
     fn append(&self, entry: Entry) -> Appended;
+
+    /// Like [`append`](Self::append), with [`Failure::NOT_LEADER`] for an entry that was rejected because this server does not lead. The
+    /// default takes Consul's text "No cluster leader" for that.
+    #[doc(hidden)]
+    fn propose(&self, entry: Entry) -> Attempt<Outcome> {
+        match self.append(entry) {
+            Appended::Done(outcome) => Attempt::Ready(outcome.map_err(Failure::from_text)),
+            Appended::Pending(outcome) => Attempt::pending(async { outcome.await.map_err(Failure::from_text) }),
+        }
+    }
 
     /// This log as a [`GuardedLog`], if it is one. A context wraps its log in one when it gets ACLs; other logs keep the default.
     fn guarded(&self) -> Option<&GuardedLog> {
@@ -77,7 +88,7 @@ pub trait Leadership: Send + Sync {
     }
 }
 
-/// Wait for a quorum's confirmation of the leader.
+/// Wait for a quorum's confirmation of the leader. It fails if this server has lost leadership.
 pub type Confirmation = Pin<Box<dyn Future<Output = Result<(), Fault>> + Send>>;
 
 /// Datacenters whose servers this one reaches.
@@ -190,9 +201,14 @@ impl Context {
     /// # Errors
     /// There is no such token.
     pub async fn rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
-        match self.authorizers.of(token) {
-            Err(fault) if is_unresolved(&fault) => self.authorizers.fetch(token).await,
-            resolved => resolved,
+        Ok(self.rights_or_forward(token).await?)
+    }
+
+    /// Like [`rights`](Self::rights), for a handler: the leader gets the call if this follower is too far behind to have the token.
+    pub(crate) async fn rights_or_forward(&self, token: Option<&Token>) -> Result<Rights, Failure> {
+        match self.authorizers.resolve_locally(token)? {
+            Some(rights) => Ok(rights),
+            None => self.authorizers.fetch_or_forward(token).await,
         }
     }
 
@@ -201,11 +217,9 @@ impl Context {
     /// # Errors
     /// There is no such token any more.
     pub fn current_rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
-        match self.authorizers.of(token) {
-            Err(fault) if is_unresolved(&fault) => {
-                self.authorizers.watching(token, &self.store.snapshot(), &mut WatchSet::off())
-            }
-            resolved => resolved,
+        match self.authorizers.resolve_locally(token)? {
+            Some(rights) => Ok(rights),
+            None => self.authorizers.watching(token, &self.store.snapshot(), &mut WatchSet::off()),
         }
     }
 
@@ -214,43 +228,25 @@ impl Context {
     /// # Errors
     /// The request is for another datacenter, and there is no path to it.
     pub fn check_datacenter(&self, request: &impl RpcInfo) -> Result<(), Fault> {
-        let datacenter = request.datacenter();
-        if datacenter.as_bytes().is_empty() || *datacenter == self.datacenter {
-            Ok(())
-        } else {
-            Err(WireText::NO_PATH_TO_DATACENTER.into())
-        }
+        self.check_target(AnsweredBy::Datacenter, request)
     }
 
-    /// Checks that this server may answer a request: it is for this datacenter, and this server leads, or the caller takes an answer that
-    /// may be old. A server passes a call on that was refused here: see [`Elsewhere`].
+    /// Checks that this server may handle a request: it is for this datacenter, and this server leads or the request allows a stale read.
     ///
     /// # Errors
-    /// The call is for another server.
+    /// The call is for another server. [`forward_target`](Self::forward_target) says which.
     pub fn check_destination(&self, request: &impl RpcInfo) -> Result<(), Fault> {
-        self.check_datacenter(request)?;
-        if self.leadership.leads() || request.query_options().is_some_and(|options| self.may_answer_stale(options)) {
-            Ok(())
-        } else {
-            Err(WireText::NO_LEADER.into())
-        }
+        self.check_target(AnsweredBy::Leader, request)
     }
 
-    /// True if a follower may answer. It leaves a caller that has seen a later index to the leader, so that time never goes back.
-    fn may_answer_stale(&self, options: &QueryOptions) -> bool {
-        options.allow_stale
-            && !options.require_consistent
-            && self.leadership.last_contact().is_some()
-            && (options.min_query_index <= 1 || options.min_query_index <= self.store.snapshot().index)
-    }
-
-    /// Confirmation that a request must wait for; `None`: it asks for no consistent read, or there is nobody to ask.
-    pub(crate) fn confirmation(&self, request: &impl RpcInfo) -> Option<Confirmation> {
-        request.query_options().filter(|options| options.require_consistent).and_then(|_| self.leadership.confirm())
+    fn check_target(&self, answered_by: AnsweredBy, request: &impl RpcInfo) -> Result<(), Fault> {
+        let target = self.forward_target(answered_by, request.datacenter(), Consistency::of(request));
+        target.map_or(Ok(()), |target| Err(Failure::Forward(target).into()))
     }
 }
 
 /// Server that a refused call is for.
+#[deprecated(note = "use `ForwardTarget`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elsewhere {
     /// One of the datacenter that the request names.
@@ -259,15 +255,15 @@ pub enum Elsewhere {
     Leader,
 }
 
+#[allow(deprecated, reason = "the methods of a deprecated type")]
 impl Elsewhere {
-    /// Reads the refusal of [`Context::check_destination`]. `None`: it is another fault. Nothing has changed then, so that the call may
-    /// be made anywhere.
+    /// Reads the error text of [`Context::check_destination`]. `None`: it is another error.
+    #[deprecated(note = "use `Context::forward_target`, or match on `Failure::Forward`")]
     pub fn of(fault: &Fault) -> Option<Self> {
-        let text = fault.text.as_bytes();
-        if text == WireText::NO_PATH_TO_DATACENTER.as_str().as_bytes() {
-            Some(Self::Datacenter)
-        } else {
-            (text == WireText::NO_LEADER.as_str().as_bytes()).then_some(Self::Leader)
+        match Failure::from_text(fault.clone()) {
+            Failure::Forward(ForwardTarget::Datacenter) => Some(Self::Datacenter),
+            Failure::Forward(ForwardTarget::Leader) => Some(Self::Leader),
+            Failure::Refused(_) => None,
         }
     }
 }

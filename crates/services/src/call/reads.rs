@@ -1,4 +1,5 @@
 //! Catalog reads for other parts of this process, with the rights of a caller and from one snapshot of the store.
+#![allow(deprecated, reason = "the methods of deprecated types")]
 use std::{net::Ipv4Addr, sync::Arc};
 
 use proconsul_msgpack::GoStr;
@@ -16,6 +17,7 @@ use proconsul_structs::{
 use crate::{Context, Rights, View, blocking::Query, catalog, health, visible};
 
 /// Creates [`Reads`], and holds what they share: counters are looked up once.
+#[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
 pub struct Reader {
     context: Arc<Context>,
     healthy_instances: health::services::Instances,
@@ -39,6 +41,7 @@ impl Reader {
 }
 
 /// Reads of one caller, all from the same snapshot. They leave out what the caller may not see.
+#[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
 pub struct Reads<'a> {
     reader: &'a Reader,
     at: Arc<Snapshot>,

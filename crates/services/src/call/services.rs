@@ -1,12 +1,12 @@
-//! ACLs and the service mesh: the services that have settings, state of their own and duties.
+//! The context of every handler and leader task.
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::{Fault, Registry};
+use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
 
-use crate::{Context, Features, OwnCalls, ReadWaiters, acl};
+use crate::{Context, Failure, Features, OwnCalls, ReadWaiters, acl};
 
 /// Time after which a duty looks at the store again when no more waits can be registered.
 const UNWATCHED_PAUSE: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ const MISSED_PAUSE: Duration = Duration::from_millis(50);
 /// Background work with its name. It runs until it is done or dropped.
 pub type Task = (&'static str, BoxFuture<'static, ()>);
 
-/// ACLs and the service mesh of one server.
+/// Everything that handlers and leader tasks work with: the [`Context`], the settings, and the state of ACLs and of the service mesh.
 pub struct Services {
     /// Store, log and rights.
     pub context: Arc<Context>,
@@ -25,7 +25,7 @@ pub struct Services {
     pub features: Features,
     /// Name of the primary datacenter, never empty.
     pub primary: GoStr,
-    /// Way of the server's own calls. Its owner connects it before any duty starts.
+    /// Link to the typed entry. The server connects it before any leader task starts.
     pub calls: OwnCalls,
     /// Certificate authority of the mesh.
     pub connect: crate::connect::Connect,
@@ -68,18 +68,9 @@ impl Services {
         })
     }
 
-    /// Registers the methods: those of bytes 0 and 4 in `rpc`, those of byte 7 in `insecure`.
-    pub fn register(self: &Arc<Self>, rpc: &mut Registry, insecure: &mut Registry) {
-        crate::connect::register(rpc, insecure, self);
-        acl::records::register(rpc, self);
-        crate::config_entry::register(rpc, self);
-        crate::intention::register(rpc, self);
-        crate::discovery_chain::register(rpc, self);
-        crate::federation::register(rpc, self);
-        crate::prepared_query::register(rpc, self);
-        crate::topology::register(rpc, self);
-        acl::login::register(rpc, self);
-        crate::exports::register(rpc, self);
+    /// Creates services with default settings around a context, whose authorizers stay.
+    pub(crate) fn around(context: &Context) -> Arc<Self> {
+        Self::new(context.clone(), Features::default())
     }
 
     /// Work of the leader, in the order in which Consul starts it.
@@ -102,7 +93,12 @@ impl Services {
     /// # Errors
     /// The log did not take the entry, or the store refused it.
     pub async fn apply(&self, entry: Entry) -> Result<Outcome, Fault> {
-        match self.context.log.append(entry).outcome().await? {
+        Ok(self.commit(entry).await?)
+    }
+
+    /// Like [`apply`](Self::apply), for a handler: its call is forwarded if this server has lost leadership.
+    pub(crate) async fn commit(&self, entry: Entry) -> Result<Outcome, Failure> {
+        match self.context.log.propose(entry).outcome().await? {
             Outcome::Error(text) => Err(text.into()),
             outcome => Ok(outcome),
         }

@@ -1,0 +1,30 @@
+//! The path of a call, whichever listener it came from.
+//!
+//! [`Methods`] holds one [`Handler`] for each method. Every call takes the same steps in front of its handler: choose the server by the
+//! method's row, confirm leadership for a consistent read, resolve the token. The result is a reply or a [`Failure`], whose type says
+//! whether the call must be forwarded. [`ServerBackend`] is the typed entry, and [`Methods::attempt`] the entry for msgpack bytes.
+mod backend; // the typed entry
+pub(crate) mod context; // server state, and the traits that services depend on
+mod decode; // requests from msgpack
+pub(crate) mod echo; // errors that repeat the caller's input
+mod endpoint; // the steps in front of every handler
+pub(crate) mod faults; // error texts of handlers
+pub(crate) mod features; // settings of ACLs and of the service mesh
+mod handler; // the forms of a handler
+mod methods; // handlers by method
+mod outcome; // typed results of a call and of a log entry
+pub(crate) mod own_calls; // calls that a server makes itself
+pub(crate) mod read_waiters; // tasks that wait for a change in the state store
+pub(crate) mod reads; // deprecated catalog reads
+mod routing; // choice of the server
+pub(crate) mod services; // the context of every handler
+
+pub use backend::{Forwarding, ServerBackend};
+pub(crate) use handler::{Admitted, Form, Response, write_with};
+pub use handler::{Handler, Refused, Route, Servable, future, immediate, write};
+pub use methods::Methods;
+pub use outcome::{Attempt, Failure, ForwardTarget};
+pub use routing::Consistency;
+pub(crate) use routing::to_primary;
+
+pub use crate::blocking::query;

@@ -1,0 +1,138 @@
+//! The typed entry of a server.
+use std::{convert::identity, sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
+use proconsul_backend::{Backend, CallError, Callable, Origin};
+use proconsul_budget::Work;
+use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
+use proconsul_structs::RpcInfo;
+use proconsul_types::{CallInfo, MethodRow, Operation, WireText};
+use tokio::sync::oneshot;
+
+use super::{Attempt, Failure, ForwardTarget, Methods, Response};
+use crate::{OwnCalls, Services};
+
+/// Sends calls to other servers.
+pub trait Forwarding: Send + Sync {
+    /// Forwards a call and returns the reply. If this server becomes the leader while the call waits for one, `methods` handles it.
+    fn forward(
+        self: Arc<Self>,
+        target: ForwardTarget,
+        methods: Arc<Methods>,
+        call: Call<'_>,
+    ) -> BoxFuture<'static, Result<Answer, Failure>>;
+}
+
+/// The [`Backend`] of a server. A call that this server handles is not encoded, unless it is a blocking query: those are parked by
+/// their bytes. Clones are cheap.
+#[derive(Clone)]
+pub struct ServerBackend(Arc<Methods>);
+
+impl ServerBackend {
+    /// Makes `methods` the handlers of their services' own calls, and of every backend that [`of`](Self::of) returns from now on. Only
+    /// the first call counts. `forwarding` is used for as long as its owner keeps it; `None`: the server knows no other.
+    #[doc(hidden)]
+    pub fn connect(methods: &Arc<Methods>, forwarding: Option<&Arc<dyn Forwarding>>) -> Self {
+        methods.services().calls.attach(methods, forwarding);
+        Self(Arc::clone(methods))
+    }
+
+    /// Returns the backend of the server that `services` belong to. Outside a server it has the methods that need neither gossip nor Raft.
+    pub fn of(services: &Arc<Services>) -> Self {
+        Self(services.calls.methods().unwrap_or_else(|| Arc::new(Methods::standard(services, None))))
+    }
+}
+
+impl Backend for ServerBackend {
+    async fn call<M: Callable>(&self, origin: Origin, request: M::Request) -> Result<M::Reply, CallError> {
+        Ok(call::<M>(&self.0.services().calls, Some(&self.0), origin, request).await?)
+    }
+}
+
+/// Tries a call on this server, and forwards it if it must be. Without `methods`, the connected [`Entrance`](crate::Entrance) does both.
+pub(super) async fn call<M: Callable>(
+    calls: &OwnCalls,
+    methods: Option<&Arc<Methods>>,
+    origin: Origin,
+    request: M::Request,
+) -> Result<M::Reply, Failure> {
+    let (info, request) = (call_info(M::ROW, M::INDEX, origin), Arc::new(request));
+    let answer = match methods {
+        None => calls.through_entrance(info, &encoded(&*request)?).outcome().await?,
+        Some(methods) => match attempt_within_budget::<M>(methods, info, &request).await {
+            Ok(Response::Typed(reply)) => return Ok(reply),
+            Ok(Response::Wire(answer)) => answer,
+            Err(Failure::Forward(target)) => {
+                calls.forward(target, methods, info, &encoded(&*request)?).outcome().await?
+            }
+            Err(refused) => return Err(refused),
+        },
+    };
+    let reply = reply_bytes(answer).await?;
+    Ok(proconsul_msgpack::from_bytes(&reply).map_err(|error| Fault::answer(error.to_string()))?)
+}
+
+/// Starts the call on the caller's thread. A read that proves costly starts again on the pool.
+async fn attempt_within_budget<M: Callable>(
+    methods: &Arc<Methods>,
+    info: CallInfo,
+    request: &Arc<M::Request>,
+) -> Result<Response<M::Reply>, Failure> {
+    let row = M::ROW;
+    let is_read =
+        row.operation != Operation::Write && row.raft.is_empty() && row.forwarded_as != Some(Operation::Write);
+    let mut work = if is_read { Work::read } else { Work::write }(M::INDEX, 0);
+    let begun = match work.begin(|| attempt::<M>(methods, info, request)) {
+        Some(Attempt::Ready(result)) => return result,
+        Some(Attempt::Pending(future)) => Some(future),
+        None => None,
+    };
+    let start = || {
+        let (methods, request) = (Arc::clone(methods), Arc::clone(request));
+        async move { attempt::<M>(&methods, info, &request).outcome().await }.boxed()
+    };
+    // Boxed, because the callers' futures would otherwise grow by a state that few calls reach.
+    Box::pin(work.complete_or_restart(begun, start)).await
+}
+
+fn attempt<M: Callable>(methods: &Methods, info: CallInfo, request: &M::Request) -> Attempt<Response<M::Reply>> {
+    let blocks = request.query_options().is_some_and(|options| options.min_query_index > 0);
+    if let Some(endpoint) = methods.typed::<M>().filter(|_| !blocks) {
+        return endpoint.attempt(|| Ok(request.clone()), None, info.deadline, identity);
+    }
+    match encoded(request) {
+        Ok(body) => methods.attempt(Call { info, body: &body }).map(|answer| answer.map(Response::Wire)),
+        Err(fault) => Attempt::failed(fault),
+    }
+}
+
+pub(super) fn call_info(method: &'static MethodRow, method_index: u16, origin: Origin) -> CallInfo {
+    CallInfo { method, method_index, peer: origin.peer, received: Instant::now(), deadline: origin.deadline }
+}
+
+/// Returns the encoded reply. A blocking query is parked until it has one.
+pub(super) async fn reply_bytes(answer: Answer) -> Result<Bytes, Fault> {
+    let parking = match answer {
+        Answer::Now(Reply::Encoded(reply)) => return Ok(reply),
+        Answer::Now(Reply::Value(value)) => return encoded(&*value),
+        Answer::Later(parking) => parking,
+    };
+    let (sender, receiver) = oneshot::channel();
+    let parked = parking.park(ReplyTo::new(Arc::new(ReplySender(Mutex::new(Some(sender)))), 0));
+    let reply = receiver.await.map_err(|_| WireText::SHUTTING_DOWN)?;
+    parked.done(reply.is_ok());
+    reply
+}
+
+/// Takes the place of a connection for one parked query.
+struct ReplySender(Mutex<Option<oneshot::Sender<Result<Bytes, Fault>>>>);
+
+impl SendAnswer for ReplySender {
+    fn send(&self, _: u64, reply: Result<Bytes, Fault>) {
+        if let Some(sender) = self.0.lock().take() {
+            let _caller_went = sender.send(reply);
+        }
+    }
+}

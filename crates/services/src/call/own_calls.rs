@@ -1,0 +1,114 @@
+//! Calls that a server makes itself, from leader tasks and from the ACL resolver.
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use proconsul_backend::{Callable, Origin};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, encoded};
+use proconsul_structs::Method;
+use proconsul_types::{CallInfo, WireText};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{Attempt, Failure, ForwardTarget, Forwarding, Methods, backend};
+
+/// Handlers of a server's methods with forwarding in front of them, for a program that assembles a server from a net/rpc registry.
+pub type Entrance = dyn Fn(Call<'_>) -> HandlerFuture + Send + Sync;
+
+/// Link from the services back to the typed entry. It is weak, because the handlers own the services. Clones share the link.
+#[derive(Clone, Default)]
+pub struct OwnCalls(Arc<Links>);
+
+#[derive(Default)]
+struct Links {
+    methods: OnceLock<Weak<Methods>>,
+    forwarding: OnceLock<Weak<dyn Forwarding>>,
+    entrance: OnceLock<Weak<Entrance>>,
+}
+
+impl OwnCalls {
+    /// Sends the calls of services that belong to no server to `entrance`, while it lives. Only the first entrance counts.
+    pub fn connect(&self, entrance: &Arc<Entrance>) {
+        self.0.entrance.get_or_init(|| Arc::downgrade(entrance));
+    }
+
+    /// Calls a method as a client would, with the request's datacenter and token. A blocking query waits.
+    ///
+    /// # Errors
+    /// The method has failed, or no server that may handle it is reachable.
+    #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
+    pub async fn call<M>(&self, request: &M::Request) -> Result<M::Reply, Fault>
+    where
+        M: Method<Request: Serialize, Reply: DeserializeOwned>,
+    {
+        let answer = self.call_encoded(backend::call_info(M::ROW, M::INDEX, Origin::local()), encoded(request)?);
+        let reply = backend::reply_bytes(answer.outcome().await?).await?;
+        proconsul_msgpack::from_bytes(&reply).map_err(|error| Fault::answer(error.to_string()))
+    }
+
+    /// Calls the typed entry. A failure is final: the call has been forwarded if it had to be.
+    pub(crate) async fn send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Fault> {
+        Ok(self.try_send::<M>(request).await?)
+    }
+
+    /// Like [`send`](Self::send), for a caller that tells an unreachable server from a refusal.
+    pub(crate) async fn try_send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Failure> {
+        Box::pin(backend::call::<M>(self, self.methods().as_ref(), Origin::local(), request.clone())).await
+    }
+
+    pub(super) fn attach(&self, methods: &Arc<Methods>, forwarding: Option<&Arc<dyn Forwarding>>) {
+        self.0.methods.get_or_init(|| Arc::downgrade(methods));
+        if let Some(forwarding) = forwarding {
+            self.0.forwarding.get_or_init(|| Arc::downgrade(forwarding));
+        }
+    }
+
+    pub(super) fn methods(&self) -> Option<Arc<Methods>> {
+        self.0.methods.get()?.upgrade()
+    }
+
+    /// Forwards a call that `methods` could not handle.
+    pub(super) fn forward(
+        &self,
+        target: ForwardTarget,
+        methods: &Arc<Methods>,
+        info: CallInfo,
+        body: &[u8],
+    ) -> Attempt<Answer> {
+        match self.0.forwarding.get().and_then(Weak::upgrade) {
+            Some(forwarding) => Attempt::Pending(forwarding.forward(target, Arc::clone(methods), Call { info, body })),
+            None if self.0.entrance.get().is_some() => self.through_entrance(info, body),
+            None => Attempt::failed(Failure::Forward(target)),
+        }
+    }
+
+    /// Forwards a request that a routing hook has addressed to another datacenter. A failure is final, so that the original request is
+    /// not forwarded too.
+    pub(super) fn forward_rewritten(&self, info: CallInfo, body: Bytes) -> Attempt<Answer> {
+        let calls = self.clone();
+        Attempt::pending(async move {
+            let forwarded = match calls.methods() {
+                Some(methods) => calls.forward(ForwardTarget::Datacenter, &methods, info, &body),
+                None => calls.through_entrance(info, &body),
+            };
+            Ok(forwarded.outcome().await.map_err(Fault::from)?)
+        })
+    }
+
+    pub(super) fn through_entrance(&self, info: CallInfo, body: &[u8]) -> Attempt<Answer> {
+        let Some(entrance) = self.0.entrance.get().and_then(Weak::upgrade) else {
+            return Attempt::failed(WireText::NO_SERVERS);
+        };
+        let answer = entrance(Call { info, body });
+        Attempt::pending(async { answer.await.map_err(Failure::from_text) })
+    }
+
+    fn call_encoded(&self, info: CallInfo, body: Bytes) -> Attempt<Answer> {
+        let Some(methods) = self.methods() else { return self.through_entrance(info, &body) };
+        let calls = self.clone();
+        Attempt::pending(async move {
+            match methods.attempt(Call { info, body: &body }).outcome().await {
+                Err(Failure::Forward(target)) => calls.forward(target, &methods, info, &body).outcome().await,
+                handled => handled,
+            }
+        })
+    }
+}
