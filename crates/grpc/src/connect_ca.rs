@@ -78,7 +78,7 @@ fn status(error: &SignError) -> Status {
         SignError::Denied(_) => Status::permission_denied(error.to_string()),
         SignError::RateLimited => Status::resource_exhausted(error.to_string()),
         SignError::Failed(fault) => {
-            // Not a warning: any caller can cause it by a malformed name, and the leader's duty warns of a broken authority.
+            // Not a warning: any caller can cause it by a malformed name, and the leader task warns of a broken authority.
             tracing::debug!(%fault, "a leaf certificate was not signed");
             Status::internal("failed to sign leaf certificate")
         }

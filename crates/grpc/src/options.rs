@@ -72,7 +72,7 @@ pub(crate) fn token(metadata: &MetadataMap) -> Option<Token> {
     value(metadata, TOKEN_KEY).map(Token::new)
 }
 
-/// Returns the rights of the token in the metadata.
+/// Returns the permissions of the token in the metadata.
 ///
 /// # Errors
 /// The authorizer does not know the token.
@@ -90,7 +90,7 @@ pub(crate) async fn demand(context: &Context, metadata: &MetadataMap, access: Ac
     Ok(asked)
 }
 
-/// Checks that the caller has a token, with whatever rights: Consul's rule for the calls of every data plane.
+/// Checks that the caller has a token, with whatever permissions: Consul's rule for the calls of every data plane.
 ///
 /// # Errors
 /// There is no token in the metadata, or it is unknown.

@@ -44,7 +44,7 @@ use crate::{
 /// Dependencies of the services on the rest of the server.
 #[derive(Clone)]
 pub struct Deps {
-    /// Store, log and rights, shared with net/rpc.
+    /// Store, log and permissions, shared with net/rpc.
     pub context: Arc<Context>,
     /// Node id of the server, which is its raft id as well.
     pub node_id: Arc<str>,
@@ -101,7 +101,7 @@ impl Surfaces {
         Self::with_other_datacenters(deps, None)
     }
 
-    /// As [`new`](Self::new), for a server that passes subscriptions on to other datacenters.
+    /// As [`new`](Self::new), for a server that forwards subscriptions to other datacenters.
     ///
     /// # Errors
     /// As [`new`](Self::new).
@@ -109,7 +109,7 @@ impl Surfaces {
         Self::of_services(deps, &deps.default_services(), others, None)
     }
 
-    /// As [`with_other_datacenters`](Self::with_other_datacenters), for a server of a cluster: it passes calls on to the leader,
+    /// As [`with_other_datacenters`](Self::with_other_datacenters), for a server of a cluster: it forwards calls to the leader,
     /// and answers no read before it has its data.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! `hashicorp.consul.resource.ResourceService`: storage of the v2 API's resources, under registered types.
 //!
-//! A request is checked before anything is read, in Consul's order and with its texts: fields, type, tenancy, rights, then the stored
+//! A request is checked before anything is read, in Consul's order and with its texts: fields, type, tenancy, permissions, then the stored
 //! resource. A write reads the resource, decides, and appends to the log with the version that it read (compare and swap). Unique ids and
 //! generations are made before the log, so that every server applies the same.
 //!

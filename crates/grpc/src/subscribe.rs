@@ -105,7 +105,7 @@ impl Subscribe {
     fn ended(&self, why: &Ended, token: Option<&Token>) -> Status {
         match why {
             Ended::Ended(End::Stopped) => Status::unknown(WireText::SUBSCRIPTION_STOPPED.to_string()),
-            // A client without rights gets the reason, and does not come back.
+            // A client without permissions gets the reason, and does not come back.
             Ended::Ended(End::RightsChanged) => match self.context.current_rights(token) {
                 Err(fault) => options::unknown(&fault),
                 Ok(_) => Status::aborted(WireText::SUBSCRIPTION_RIGHTS_CHANGED.to_string()),

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use proconsul_netrpc::Fault;
 use proconsul_services::{
     Appended, Context, Leadership, LeadershipFacts, Log, SoleServer,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_types::{GrpcListener, WireText};
@@ -61,7 +61,7 @@ impl Leadership for Leader {
 
 fn server(leader: Leader) -> Arc<Context> {
     let store = Arc::new(Store::new());
-    let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(LocalLog { store: Arc::clone(&store), last: Mutex::new(10) });
     Arc::new(Context::new("dc1".into(), store, lot, log, Arc::new(leader)))
 }
@@ -81,7 +81,7 @@ pub(crate) fn deposed() -> Arc<Context> {
     server(Leader::Deposed)
 }
 
-/// Peerings of a server with these features. No duty runs.
+/// Peerings of a server with these features. No leader task runs.
 pub(crate) fn peers(context: &Context, features: proconsul_services::Features) -> Arc<crate::peers::Peers> {
     let waiters = Arc::<proconsul_services::ReadWaiters>::default();
     context.store.follow(&waiters);

@@ -68,7 +68,7 @@ pub(crate) struct Facts {
     pub(crate) slow: Arc<SlowCalls>,
     /// Gossip pools; `None`: the server has none.
     pub(crate) gossip: Option<AskedPools>,
-    /// Servers that calls are passed on to; `None`: the server has no gossip.
+    /// Servers that calls are forwarded to; `None`: the server has no gossip.
     pub(crate) router: Option<Router>,
     /// Consensus; `None`: the server replicates nothing.
     pub(crate) raft: Option<Raft>,

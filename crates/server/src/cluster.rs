@@ -4,15 +4,15 @@ mod apply_thread; // the state machine apart from Raft
 mod chunks; // large entries in pieces
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
-mod lane; // threads apart from calls
 mod leader_channel; // gRPC calls for the leader
-mod leadership; // start and end of the leader's duties
+mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services
 mod machine; // the store as Raft's state machine
 mod membership; // founding, autopilot, leaving
 mod node_id; // the node's id on disk
 mod own_node; // this server's node in the catalog
 mod replicated; // Raft on its threads and on the port
+mod runtime; // threads apart from calls
 mod stats; // Status.RaftStats
 mod store_check; // comparison of the servers' stores
 mod transport; // Raft's connections to other servers
@@ -43,7 +43,7 @@ pub(crate) use self::{
     node_id::{NodeIdentity, canonical_id},
     replicated::Replicated,
 };
-use crate::{duties::Duties, gossip::Pools};
+use crate::{gossip::Pools, leader_tasks::LeaderTasks};
 
 /// Gossip tag of proconsul's servers; its value is their version.
 pub(crate) const VERSION_TAG: &str = "proconsul";
@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pools: Arc<Pools>,
     /// ACLs are on.
     acls: bool,
-    /// Way of the pool's events to the leader's duties.
+    /// Way of the pool's events to the leader tasks.
     to_duties: Mutex<Option<mpsc::Sender<Event>>>,
 }
 
@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.
-    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: Duties, own: RegisterRequest) {
+    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: LeaderTasks, own: RegisterRequest) {
         tokio::join!(
             self.follow_pool(events),
             Box::pin(Arc::clone(&self.membership).run()),

@@ -11,19 +11,17 @@ mod locator; // mesh gateways that lead to other datacenters
 mod metrics; // metrics of the pools
 mod point; // network coordinates, converted
 mod pools; // start of the pools
-mod routing; // members as servers that calls are passed on to
+mod routing; // members as servers that calls are forwarded to
 mod services; // gossip as methods need it
 
+pub(crate) use admin::AskedPools;
 pub use config::{
     EncryptionKey, GossipConfig, MeshGateways, Network, PoolConfig, RECONNECT_TIMEOUT_DEFAULT, RECONNECT_TIMEOUT_MIN,
     RETRY_INTERVAL_DEFAULT, RetryJoin, SERF_LAN_PORT_DEFAULT, SERF_WAN_PORT_DEFAULT,
 };
 pub use federation::{GATEWAY_MEMBERS_MAX, GATEWAY_PACKETS_MAX};
 pub use gateway::{GATEWAY_IDLE_MAX, GATEWAY_PACKET_BYTES_MAX};
-pub(crate) use {
-    admin::AskedPools,
-    leader::{COORDINATE_INTERVAL, Leader, Stock},
-    point::point,
-    pools::{Own, Pools},
-    services::PoolServices,
-};
+pub(crate) use leader::{COORDINATE_INTERVAL, CatalogOrigin, Leader};
+pub(crate) use point::point;
+pub(crate) use pools::{Own, Pools};
+pub(crate) use services::PoolServices;

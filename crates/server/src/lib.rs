@@ -7,13 +7,13 @@ mod agent_network; // gossip and TLS, as auto-config tells agents of them
 mod agent_tokens; // the server's own ACL tokens, set while it runs
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
-mod duties; // work that only the leader does
 mod forwarding; // forwarding to the leader and to other datacenters
 mod founding; // first catalog entries of a new cluster
 mod gossip; // gossip pools and their configuration
 mod grpc_ports; // gRPC ports
 mod grpc_routes; // gRPC connections
 mod grpc_sockets; // gRPC over unix sockets
+mod leader_tasks; // work that only the leader does
 mod mesh_tls; // TLS that follows the mesh's certificate authority
 mod methods; // net/rpc methods behind their middleware layers
 mod peer_network; // connections to peered clusters

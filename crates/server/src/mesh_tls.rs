@@ -9,7 +9,7 @@ use proconsul_services::{
 use proconsul_tls::{Tls, create::Pair};
 use tokio::time::timeout;
 
-use crate::gossip::Stock;
+use crate::gossip::CatalogOrigin;
 
 /// Pause after a first failure. It doubles with each further one.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
@@ -25,14 +25,14 @@ const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(600);
 pub(crate) async fn start(
     services: &Arc<Services>,
     tls: &Tls,
-    stock: Stock,
+    catalog_origin: CatalogOrigin,
     has_port: bool,
 ) -> impl Future<Output = ()> + use<> {
-    let is_alone = !matches!(stock, Stock::Replicated);
+    let is_alone = !matches!(catalog_origin, CatalogOrigin::Replicated);
     // The indexes of such a server do not depend on its ports, and a restored one stays true to its file.
     let serial = if is_alone { Serial::Random } else { Serial::Logged };
     let mut own_leaf = OwnLeaf::new(services, tls, serial).filter(|_| has_port);
-    // After a failure the leader's duty tries again, and warns.
+    // After a failure the leader task tries again, and warns.
     if is_alone
         && connect::initialize(services).await.is_ok()
         && let Some(own_leaf) = &mut own_leaf

@@ -14,7 +14,7 @@ use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
 use proconsul_services::{
     Context, Features, ServerBackend, Services,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
     events::Feed,
 };
 use proconsul_state::Store;
@@ -62,7 +62,7 @@ pub struct Server {
     services: Arc<Services>,
     agent_tokens: Arc<AgentTokens>,
     backend: ServerBackend,
-    lot: Arc<Lot>,
+    lot: Arc<ParkedQueries>,
     feed: Arc<Feed>,
     store: Arc<Store>,
     port: Arc<RpcPort>,
@@ -84,7 +84,7 @@ pub struct Server {
     health: Health,
     /// Task that keeps `health` up to date; `None`: it never changes.
     reporting: Option<JoinHandle<()>>,
-    /// Tasks that do the leader's duties, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
+    /// Tasks that do the leader tasks, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
     supervisor: Supervisor,
 }
@@ -162,7 +162,7 @@ impl Server {
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
         let context = Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log);
         let services = Services::new(context, Features::default());
@@ -281,7 +281,7 @@ impl Server {
     }
 
     /// Parked blocking queries.
-    pub fn lot(&self) -> &Arc<Lot> {
+    pub fn lot(&self) -> &Arc<ParkedQueries> {
         &self.lot
     }
 

@@ -1,4 +1,5 @@
-//! ACLs: tokens resolved to rights, and the methods and duties that keep tokens, policies and roles.
+//! ACLs: tokens resolved to permissions, and the methods and leader tasks that keep tokens, policies and roles.
+pub(crate) mod authorize; // authorizes a write by every record that it would change
 mod bootstrap; // the first management token
 mod expanded; // a token with every policy that it has
 pub(crate) mod gate; // steps that the methods of ACLs share
@@ -7,18 +8,20 @@ mod identity; // a token with its roles and policies
 mod initialization; // records that a new leader makes sure of
 pub mod login; // auth methods, binding rules, login and logout
 pub(crate) mod names; // ids and names of records
-mod own_rights; // methods by which a token learns its own rights
+mod own_rights; // methods by which a token learns its own permissions
 mod policies; // methods of policies
 mod reaper; // deletion of expired tokens
-pub(crate) mod records; // tables of the methods and duties of tokens, policies and roles
+pub(crate) mod records; // tables of the methods and leader tasks of tokens, policies and roles
 mod replica; // replication from the primary datacenter
-mod resolver; // from a token to its rights
+mod resolver; // from a token to its permissions
+pub(crate) mod rights; // access checks
 mod roles; // methods of roles
 mod settings; // the `acl` block
 mod stored; // records as callers see them
 mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
-pub(crate) mod token_writer; // creation, change and deletion of tokens
+pub(crate) mod token_writer;
+pub(crate) mod visible; // ACL filters for the catalog // creation, change and deletion of tokens
 
 pub use expanded::synthetic_policy;
 pub use identity::{Identity, Source};

@@ -1,20 +1,29 @@
 //! Blocking queries.
 //!
-//! A query with an index that is not in the past is **parked as data**: its method, the bytes of its request, its watches, its
-//! deadline, and the address of its answer. It holds neither a task nor a buffer. Identical queries share one entry of the
-//! [`Lot`], which is evaluated once and encoded once when a watch fires. Start at [`Query`] and [`Lot`].
+//! A client that sends the index of the reply it already has waits until the reply changes. Such a query is **parked as data** in
+//! [`ParkedQueries`]: its method, the bytes of its request, the parts of the state store that it watches, its deadline, and the connection
+//! that gets the reply. It holds neither a task nor a buffer, and identical queries share one entry.
+//!
+//! For example, 1,000 agents call `KVS.Get` for the key `a` with `MinQueryIndex` 7. The first call is evaluated, finds index 7, and creates
+//! an entry that watches `a`. The other 999 have the same bytes, so they join that entry without reading the state store. A write to `b`
+//! matches no watch and wakes nothing. A write to `a` at index 9 marks the entry. A worker then evaluates it once on the newest snapshot,
+//! encodes the reply once, and sends the same bytes to all 1,000 connections.
+//!
+//! A method takes part by implementing [`Query`].
 mod cache; // cache of encoded answers
 mod guard; // guard of a parked query
-mod lot; // parked queries
 mod method; // handler of a query
+mod parked; // parked queries
 mod times; // wait times
 
 pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};
-pub use lot::{Counts, Lot, PARKED_LARGE_BYTES_MAX, PARKED_MAX, WaitingElsewhere};
 pub(crate) use method::fingerprint_of;
 #[doc(hidden)]
 pub use method::query;
 pub use method::{Found, Query};
+pub use parked::{Counts, PARKED_LARGE_BYTES_MAX, PARKED_MAX, ParkedQueries, WaitingElsewhere};
+/// Earlier name of [`ParkedQueries`].
+pub type Lot = ParkedQueries;
 pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes};
 
 #[cfg(test)]

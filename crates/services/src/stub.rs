@@ -5,7 +5,7 @@ use proconsul_state::{Entry, Store};
 
 use crate::{
     Appended, Context, Leadership, LeadershipFacts, Log,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 
 /// Log that must not be written to, and a leader without facts.
@@ -30,11 +30,11 @@ impl Leadership for Stub {
 /// Server with an empty store.
 pub(crate) fn context() -> Context {
     let store = Arc::new(Store::new());
-    let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     over(store, lot)
 }
 
 /// Server over this store.
-pub(crate) fn over(store: Arc<Store>, lot: Arc<Lot>) -> Context {
+pub(crate) fn over(store: Arc<Store>, lot: Arc<ParkedQueries>) -> Context {
     Context::new("dc1".into(), store, lot, Arc::new(Stub), Arc::new(Stub))
 }

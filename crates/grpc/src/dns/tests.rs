@@ -4,7 +4,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Fault, Registry};
 use proconsul_services::{
     Access, Appended, Authorizer, Authorizers, Entrance, Features, Leadership, LeadershipFacts, Log, Rights,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_structs::{
@@ -37,7 +37,7 @@ impl Leadership for Nobody {
     }
 }
 
-/// Rights to all nodes and services but `hidden`. The token `unknown` does not exist.
+/// Permissions to all nodes and services but `hidden`. The token `unknown` does not exist.
 struct Some_;
 
 impl Authorizer for Some_ {
@@ -87,7 +87,7 @@ fn with_features(with_rules: bool, features: Features) -> Dns {
         };
         store.apply(index as u64 + 2, &Entry::Register(Box::new(request)));
     }
-    let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let context = Context::new("dc1".into(), store, lot, Arc::new(Nobody), Arc::new(Nobody));
     let context = if with_rules { context.with_authorizers(Arc::new(Some_)) } else { context };
     Dns::new(&Services::new(context, features), &Arc::new(Settings::default()))

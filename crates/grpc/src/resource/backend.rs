@@ -84,7 +84,7 @@ impl From<WireText> for StorageError {
 #[derive(Clone)]
 pub(super) struct Backend {
     pub(super) context: Arc<Context>,
-    /// `None`: nothing is passed on.
+    /// `None`: nothing is forwarded.
     pub(super) cluster: Option<Cluster>,
 }
 

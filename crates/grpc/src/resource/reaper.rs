@@ -43,7 +43,7 @@ enum Next {
 }
 
 impl Reaper {
-    /// Reaper with all rights.
+    /// Reaper with all permissions.
     pub(crate) fn new(context: &Context, watches: &Arc<Watches>) -> Self {
         let context = Arc::new(Context { authorizers: Arc::new(AllowAll), ..context.clone() });
         Self { resources: Resources::with_watches(&context, Arc::clone(watches)) }

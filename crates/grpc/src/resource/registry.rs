@@ -42,7 +42,7 @@ pub(super) struct Registration {
 pub(super) const TOMBSTONE: Registration = registration("internal", "v1", "Tombstone", Scope::Undefined, Operator)
     .with_message("hashicorp.consul.resource.Tombstone");
 
-/// Rule of types whose rights depend on the resource's name alone.
+/// Rule of types whose permissions depend on the resource's name alone.
 const BY_NAME: Rule = Key { reads_first: false };
 
 static TYPES: [Registration; 13] = [

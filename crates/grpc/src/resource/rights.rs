@@ -1,4 +1,4 @@
-//! Access rules of each type, and the caller's rights.
+//! Access rules of each type, and the caller's permissions.
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_proto_public::{
@@ -25,7 +25,7 @@ pub(super) fn token_of(metadata: &MetadataMap) -> Token {
     Token::new(metadata.get(options::TOKEN_KEY).map_or(ANONYMOUS.as_bytes(), |value| value.as_bytes()))
 }
 
-/// Returns the rights of a token.
+/// Returns the permissions of a token.
 pub(super) async fn rights_of(context: &Context, token: &Token) -> Result<Rights, Status> {
     context.rights(Some(token)).await.map_err(|fault| unresolved(&fault))
 }

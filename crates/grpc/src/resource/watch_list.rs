@@ -109,7 +109,7 @@ impl First {
 }
 
 impl Events {
-    /// Checks a resource against the current rights of the client's token.
+    /// Checks a resource against the current permissions of the client's token.
     fn is_visible(&self, resource: &Resource) -> Result<bool, Status> {
         if !is_of_version(resource, self.kind) {
             return Ok(false);

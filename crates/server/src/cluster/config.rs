@@ -53,10 +53,10 @@ pub enum Bootstrap {
 pub enum MixedRole {
     /// It joins without a vote. Once it has had one, as a founder has, it acts as [`Voter`](Self::Voter).
     NonVoter,
-    /// It votes, and leads unless it lacks a leader's duty that the cluster uses.
+    /// It votes, and leads unless it lacks a leader task that the cluster uses.
     #[default]
     Voter,
-    /// It votes and leads, whichever duties it lacks.
+    /// It votes and leads, whichever leader tasks it lacks.
     Leader,
 }
 

@@ -1,4 +1,4 @@
-//! gRPC connections to the leader's server port: byte 8 for calls that are passed on, byte 9 for the resource store.
+//! gRPC connections to the leader's server port: byte 8 for calls that are forwarded, byte 9 for the resource store.
 use std::{convert::Infallible, io, net::SocketAddr, time::Duration};
 
 use futures_util::future::BoxFuture;

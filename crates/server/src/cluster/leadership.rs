@@ -1,4 +1,4 @@
-//! Start and end of the leader's duties.
+//! Start and end of the leader tasks.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_grpc::Health;
@@ -12,9 +12,9 @@ use tokio::{
 };
 
 use super::Cluster;
-use crate::duties::Duties;
+use crate::leader_tasks::LeaderTasks;
 
-/// Events of the datacenter's pool that wait for the leader's duties. Further ones are dropped.
+/// Events of the datacenter's pool that wait for the leader tasks. Further ones are dropped.
 const DUTY_EVENTS_MAX: usize = 4096;
 
 /// Time between two tries of a leader's write, and between two looks whether this server may lead.
@@ -24,8 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Does the duties in each term that this server leads, until the future is dropped.
-    pub(super) async fn lead(self: &Arc<Self>, duties: &Duties) {
+    /// Does the leader tasks in each term that this server leads, until the future is dropped.
+    pub(super) async fn lead(self: &Arc<Self>, duties: &LeaderTasks) {
         let (mut views, is_leader) = (self.raft().watch(), metrics::gauge!(metric::SERVER_IS_LEADER.name));
         loop {
             is_leader.set(0);
@@ -44,7 +44,7 @@ impl Cluster {
         }
     }
 
-    async fn lead_term(self: &Arc<Self>, duties: &Duties, running: &mut Option<JoinSet<()>>) {
+    async fn lead_term(self: &Arc<Self>, duties: &LeaderTasks, running: &mut Option<JoinSet<()>>) {
         let began = Instant::now();
         loop {
             self.yield_to_consul().await;
@@ -72,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// Hands leadership to a Consul server if this one lacks a duty that the cluster uses.
+    /// Hands leadership to a Consul server if this one lacks a leader task that the cluster uses.
     async fn yield_to_consul(&self) {
         for successor in self.membership.successors() {
             // A transfer stops all calls, so none is tried to a server that does not answer.
@@ -88,7 +88,7 @@ impl Cluster {
         }
     }
 
-    /// Has the cluster's Consul servers, present and future, assign virtual addresses as this one does.
+    /// Has the cluster's Consul servers, present and future, assign virtual IPs as this one does.
     pub(crate) async fn enable_virtual_ips(self: Arc<Self>) {
         while let Some(flag) = self.store.snapshot().missing_virtual_ip_flags().into_iter().next() {
             if self.replicated.log.append(flag).outcome().await.is_err() {

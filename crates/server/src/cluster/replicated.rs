@@ -17,9 +17,9 @@ use tracing::Instrument;
 use super::{
     Bootstrap, ClusterConfig,
     apply_thread::OnApplyThread,
-    lane::Lane,
     log::RaftLog,
     machine::StoreMachine,
+    runtime::DedicatedRuntime,
     transport::{Addresses, Transport},
 };
 use crate::StartError;
@@ -33,9 +33,9 @@ pub(crate) struct Replicated {
     pub(super) machine: Arc<StoreMachine>,
     pub(super) addresses: Arc<Addresses>,
     /// Runs Raft, and watches its sockets.
-    lane: Lane,
+    lane: DedicatedRuntime,
     /// Accepts on the server port, and does the handshakes of servers.
-    accepts: Lane,
+    accepts: DedicatedRuntime,
 }
 
 impl Replicated {
@@ -48,7 +48,8 @@ impl Replicated {
         tls: &Tls,
     ) -> Result<Self, StartError> {
         let failed = |source: io::Error| StartError::Raft { source: source.into() };
-        let (lane, accepts) = (Lane::start("raft").map_err(failed)?, Lane::start("accept").map_err(failed)?);
+        let (lane, accepts) =
+            (DedicatedRuntime::start("raft").map_err(failed)?, DedicatedRuntime::start("accept").map_err(failed)?);
         let (machine, addresses) = (Arc::new(StoreMachine::new(Arc::clone(store))), Arc::default());
         let tcp = TcpConnect::new(datacenter, Some(tls.clone()));
         let transport = Arc::new(Transport { tcp, datacenter: datacenter.into(), addresses: Arc::clone(&addresses) });

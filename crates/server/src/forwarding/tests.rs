@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proconsul_msgpack::{Value, from_slice, to_vec};
 use proconsul_services::{
     Features, LeadershipFacts, ServerBackend, Services,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::Store;
 use proconsul_structs::{
@@ -79,7 +79,7 @@ fn server_with(
     register: impl FnOnce(&mut Methods),
 ) -> Server {
     let store = Arc::new(Store::new());
-    let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::from(LEADER)));
     let role = Arc::new(Role { leads: AtomicBool::new(leads), leader: Mutex::new(leader.into()) });
     let context = proconsul_services::Context::new("dc1".into(), store, lot, log, Arc::clone(&role) as _);

@@ -25,7 +25,7 @@ pub(crate) const COORDINATE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Origin of the catalog at the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stock {
+pub(crate) enum CatalogOrigin {
     /// It is this cluster's own: agents that the pool does not know are removed.
     Own,
     /// It was restored for inspection, and keeps its agents. Only members change it.
@@ -41,7 +41,7 @@ pub(crate) struct Leader {
     pub(crate) store: Arc<Store>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) here: Here,
-    pub(crate) stock: Stock,
+    pub(crate) catalog_origin: CatalogOrigin,
 }
 
 impl Leader {
@@ -55,7 +55,7 @@ impl Leader {
         for ticks in [&mut compare, &mut coordinate] {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         }
-        let mut reaps = self.stock == Stock::Own;
+        let mut reaps = self.catalog_origin == CatalogOrigin::Own;
         loop {
             tokio::select! {
                 event = events.recv() => match event {
@@ -65,7 +65,7 @@ impl Leader {
                 },
                 _ = compare.tick() => {
                     self.compare_all(reaps).await;
-                    reaps = self.stock != Stock::Restored;
+                    reaps = self.catalog_origin != CatalogOrigin::Restored;
                 }
                 _ = coordinate.tick() => self.write_coordinate().await,
             }
@@ -93,7 +93,7 @@ impl Leader {
     }
 
     async fn reconcile(&self, member: &Member, status: members::Status) {
-        if self.stock == Stock::Restored && *member.name == *self.here.node {
+        if self.catalog_origin == CatalogOrigin::Restored && *member.name == *self.here.node {
             return;
         }
         let versions = member.versions;
@@ -117,7 +117,7 @@ impl Leader {
 
     /// Writes this server's coordinate, once there is somebody to measure a distance to.
     async fn write_coordinate(&self) {
-        let own = self.pool.coordinate(&self.here.node).filter(|_| self.stock == Stock::Own);
+        let own = self.pool.coordinate(&self.here.node).filter(|_| self.catalog_origin == CatalogOrigin::Own);
         let Some(own) = own.filter(|own| own.vec.iter().any(|value| *value != 0.0)) else { return };
         let update =
             Coordinate { node: self.here.node.as_str().into(), coord: Some(point(own)), ..Coordinate::default() };

@@ -49,7 +49,7 @@ pub(crate) struct Pools {
     pub(crate) lan: Pool,
     /// Pool of all datacenters' servers; `None`: it is off, or its port was taken.
     pub(crate) wan: Option<Pool>,
-    /// Servers of the pools, for calls that are passed on.
+    /// Servers of the pools, for calls that are forwarded.
     pub(crate) router: Router,
     /// Other datacenters are reached through mesh gateways.
     pub(crate) through_gateways: bool,

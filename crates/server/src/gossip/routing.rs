@@ -1,4 +1,4 @@
-//! Members of the gossip pools as servers that calls are passed on to.
+//! Members of the gossip pools as servers that calls are forwarded to.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status};

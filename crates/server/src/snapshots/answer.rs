@@ -1,6 +1,5 @@
 //! Checks of a snapshot request, and error answers. Texts are Consul's: `agent/consul/snapshot_endpoint.go`, golden groups `routing`
 //! and `acl`.
-
 use proconsul_msgpack::GoStr;
 use proconsul_services::{Access, Context};
 use proconsul_structs::snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse};
@@ -13,7 +12,7 @@ pub(super) enum Operation {
     Restore,
 }
 
-/// Checks the datacenter and the token's rights, and returns the operation, or the error text for the client. An empty datacenter
+/// Checks the datacenter and the token's permissions, and returns the operation, or the error text for the client. An empty datacenter
 /// is an error.
 pub(super) async fn check(request: &SnapshotRequest, context: &Context) -> Result<Operation, GoStr> {
     if request.datacenter != context.datacenter {

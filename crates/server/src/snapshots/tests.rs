@@ -1,6 +1,6 @@
 use proconsul_services::{
     Log,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_structs::{
@@ -15,7 +15,7 @@ use crate::sole_log::SoleLog;
 /// Serves a store that is larger than the buffers between it and a client that reads nothing.
 fn snapshots() -> Arc<Snapshots> {
     let store = Arc::new(Store::new());
-    let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
     let context = Arc::new(Context::new("dc1".into(), store, lot, Arc::clone(&log) as _, Arc::clone(&log) as _));
     let mut noise = 1_u64; // incompressible

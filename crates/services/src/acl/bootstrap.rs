@@ -23,7 +23,7 @@ use super::{
     names::{RESERVED_PREFIX, new_id},
     token_writer::{is_in_use, read_back},
 };
-use crate::{Failure, Rights, Services, call::faults::require, catalog::register::check_uuid};
+use crate::{Failure, Rights, Services, call::faults::require, methods::catalog::register::check_uuid};
 
 /// File in the data directory that allows one more bootstrap. It holds the index of the last one.
 const RESET_FILE: &str = "acl-bootstrap-reset";
@@ -50,7 +50,7 @@ pub(super) async fn bootstrap(
     Ok(read_back(&services, &accessor)?)
 }
 
-/// New global token with all rights.
+/// New global token with all permissions.
 pub(super) fn management_token(description: &str, secret_id: Token) -> AclToken {
     let token = AclToken {
         accessor_id: new_id(),

@@ -12,7 +12,7 @@ use proconsul_structs::{
 };
 
 use super::{AclSettings, DownPolicy, grants::keep_first, stored::Stored};
-use crate::{View, go_list::nil_if_empty};
+use crate::{View, methods::go_list::nil_if_empty};
 
 /// End of the id of a synthetic policy, behind its rules in hexadecimal: FNV-1a (128 bits) of no bytes.
 const SYNTHETIC_ID_END: &str = "6c62272e07bb014262b821756295c58d";

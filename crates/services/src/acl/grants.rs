@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     call::faults::{because, require},
-    go_list::nil_if_empty,
+    methods::go_list::nil_if_empty,
 };
 
 const INVALID_NAME: &str = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";

@@ -5,7 +5,7 @@ pub(crate) use proconsul_state::acl::is_identity_name;
 pub(super) use proconsul_state::entry_rules::quoted;
 use uuid::Uuid;
 
-use crate::{call::faults::require, catalog::register::check_uuid};
+use crate::{call::faults::require, methods::catalog::register::check_uuid};
 
 /// Start of the ids of built-in records.
 pub(super) const RESERVED_PREFIX: &str = "00000000-0000-0000-0000-0000000000";

@@ -1,4 +1,4 @@
-//! Methods by which a token learns its own rights: `ACL.PolicyResolve`, `ACL.RoleResolve` and `ACL.Authorize`.
+//! Methods by which a token learns its own permissions: `ACL.PolicyResolve`, `ACL.RoleResolve` and `ACL.Authorize`.
 use std::{collections::HashMap, sync::Arc};
 
 use proconsul_msgpack::GoStr;
@@ -19,7 +19,7 @@ use super::{
     stored::{Stored, has_secret},
     token_writer::is_root_name,
 };
-use crate::{Access, Failure, Rights, Services, blocking::complete, go_list::nil_if_empty};
+use crate::{Access, Failure, Rights, Services, blocking::complete, methods::go_list::nil_if_empty};
 
 pub(super) async fn policies(
     services: Arc<Services>,

@@ -28,7 +28,7 @@ use crate::{
     Access, Failure, Rights, Services, View,
     blocking::{Found, Query},
     call::faults::require,
-    go_list::nil_if_empty,
+    methods::go_list::nil_if_empty,
 };
 
 pub(super) async fn set(

@@ -8,7 +8,7 @@ use super::{
     gate::{local_tokens_enabled, now},
     token_writer,
 };
-use crate::{Services, replication::Pace};
+use crate::{Services, leader::replication::Pace};
 
 /// Most ids in one entry that deletes records.
 pub(super) const DELETIONS_MAX: usize = 4096;

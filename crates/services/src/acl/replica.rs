@@ -23,7 +23,7 @@ use super::{gate::now, reaper::DELETIONS_MAX};
 use crate::{
     Rights, Services,
     call::{Route, faults::because},
-    replication::Pace,
+    leader::replication::Pace,
 };
 
 /// Most records that one call fetches.
@@ -97,7 +97,7 @@ async fn reported_round<R: Replicated>(services: &Services, reached: u64) -> Res
     outcome
 }
 
-/// Waits for a change in the primary datacenter, and copies it. Deletions come first: they free names, and end rights.
+/// Waits for a change in the primary datacenter, and copies it. Deletions come first: they free names, and end permissions.
 ///
 /// No record is stored ahead of a role or policy that it links to: a token would lack their rules meanwhile, `deny` rules too. Such a
 /// record is left to the next round. The primary datacenter sends no links to deleted records, so none is left out for good.

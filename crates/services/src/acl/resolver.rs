@@ -1,9 +1,9 @@
-//! From a token to its rights. Source: Consul 1.21.4, `ACLResolver`.
+//! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
 mod asking; // tokens that this server lacks
 mod cache; // answers of the primary datacenter
 mod compiled; // compiled policies, shared between tokens
 mod dry_run; // reports of what a default of `deny` would refuse
-mod kept; // rights by token
+mod kept; // permissions by token
 mod links; // roles and policies that a replicated token is ahead of
 mod secrets; // secrets as keys of maps
 mod shared; // values that all users of one key share
@@ -39,11 +39,11 @@ use proconsul_types::{GoQuoted, WireText, metric};
 use tokio::sync::OnceCell;
 
 use self::{
-    cache::{Cache, Fetched, Told},
+    cache::{Cache, Fetched, PrimaryLookup},
     compiled::Compiler,
     kept::{Kept, KeptRights, is_past},
     links::LinkCache,
-    secrets::{Guess, Secret},
+    secrets::{Secret, SecretRef},
     shared::InUse,
     token_rights::{Fallback, TokenRights},
 };
@@ -224,8 +224,8 @@ impl Resolver {
         self.primary == self.datacenter
     }
 
-    /// Resolves a token in the current store, and keeps its rights.
-    fn resolve_and_keep(&self, secret: Guess<'_>, moment: Moment) -> Result<Rights, Unresolved> {
+    /// Resolves a token in the current store, and keeps its permissions.
+    fn resolve_and_keep(&self, secret: SecretRef<'_>, moment: Moment) -> Result<Rights, Unresolved> {
         let (epoch, began) = (self.kept.epoch(), Instant::now());
         let (rights, holder) = self.resolve(secret, &self.store.snapshot(), &mut WatchSet::off(), moment)?;
         if let Holder::Stored(identity) | Holder::Cached(identity) = &holder {
@@ -238,7 +238,7 @@ impl Resolver {
 
     fn resolve(
         &self,
-        secret: Guess<'_>,
+        secret: SecretRef<'_>,
         at: &Tables,
         watches: &mut WatchSet,
         moment: Moment,
@@ -280,7 +280,7 @@ impl Resolver {
 
     fn holder(
         &self,
-        secret: Guess<'_>,
+        secret: SecretRef<'_>,
         at: &Tables,
         watches: &mut WatchSet,
         moment: Moment,
@@ -290,8 +290,8 @@ impl Resolver {
         }
         let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leadership.leads());
         match (self.cached(secret, moment), moment) {
-            (Some(Told::Token(fetched)), _) => Ok(Holder::Cached(self.gather(&fetched, at, watches)?)),
-            (Some(Told::Down), _) => Ok(Holder::Unknown),
+            (Some(PrimaryLookup::Token(fetched)), _) => Ok(Holder::Cached(self.gather(&fetched, at, watches)?)),
+            (Some(PrimaryLookup::Down), _) => Ok(Holder::Unknown),
             (_, Moment::Begin) if may_ask => Err(Unresolved::NeedsFetch),
             (None, Moment::Waiting) if !self.has_tokens => Err(Unresolved::NeedsFetch),
             _ => {
@@ -327,7 +327,7 @@ impl Resolver {
         self.links.complete(token, at)
     }
 
-    fn stored(&self, secret: Guess<'_>, at: &Tables) -> Option<Arc<AclToken>> {
+    fn stored(&self, secret: SecretRef<'_>, at: &Tables) -> Option<Arc<AclToken>> {
         let stored = at.token_by_secret(secret.0, &mut WatchSet::off()).1.filter(|_| self.has_tokens);
         // Calls come before the first leader has stored the anonymous token.
         let is_anonymous = self.is_primary() && secret.is(ANONYMOUS_SECRET.as_bytes());
@@ -336,14 +336,14 @@ impl Resolver {
         })
     }
 
-    fn cached(&self, secret: Guess<'_>, moment: Moment) -> Option<Told> {
+    fn cached(&self, secret: SecretRef<'_>, moment: Moment) -> Option<PrimaryLookup> {
         let is_async = self.settings.down_policy == DownPolicy::AsyncCache && !self.has_tokens;
         match moment {
             Moment::Asked => self.cache.latest(secret, Duration::ZERO),
             Moment::Waiting => self.cache.latest(secret, self.wait_max),
             Moment::Begin => {
                 let outdated =
-                    || self.cache.latest(secret, self.wait_max).filter(|told| matches!(told, Told::Token(_)));
+                    || self.cache.latest(secret, self.wait_max).filter(|told| matches!(told, PrimaryLookup::Token(_)));
                 let fresh = self.cache.fresh(secret).inspect(|_| self.hits.increment(1));
                 fresh.or_else(|| is_async.then(outdated).flatten())
             }
@@ -408,7 +408,7 @@ impl Authorizers for Resolver {
         let secret = secret_of(token);
         let (rights, holder) = self.resolve(secret, at, watches, Moment::Waiting)?;
         if !matches!(holder, Holder::Unknown) && self.kept.find(secret).is_none() {
-            // Keeps a changed policy compiled for the next waiting call. The snapshot may be old, so no new call gets these rights.
+            // Keeps a changed policy compiled for the next waiting call. The snapshot may be old, so no new call gets these permissions.
             self.kept.keep(
                 secret,
                 Kept { rights: rights.clone(), epoch: self.kept.epoch(), is_reusable: false, expires: None },
@@ -446,9 +446,9 @@ impl Follower for Resolver {
 }
 
 /// Secret of a token, never empty.
-fn secret_of(token: Option<&Token>) -> Guess<'_> {
+fn secret_of(token: Option<&Token>) -> SecretRef<'_> {
     let secret = token.map(|token| token.reveal().as_bytes());
-    Guess(secret.filter(|secret| !secret.is_empty()).unwrap_or(ANONYMOUS_SECRET.as_bytes()))
+    SecretRef(secret.filter(|secret| !secret.is_empty()).unwrap_or(ANONYMOUS_SECRET.as_bytes()))
 }
 
 fn server_token(at: &Tables) -> Token {

@@ -10,13 +10,13 @@ const TTL_DEFAULT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct AclSettings {
-    /// Rights are enforced.
+    /// Permissions are enforced.
     pub enabled: bool,
     /// `default_policy` is `allow`.
     pub default_allow: bool,
     /// Accesses that no rule covers are allowed, counted and logged, whatever `default_allow` says.
     pub dry_run: bool,
-    /// Rights of a token that the primary datacenter cannot be asked for.
+    /// Permissions of a token that the primary datacenter cannot be asked for.
     pub down_policy: DownPolicy,
     /// Time for which a token of the primary datacenter is cached.
     pub token_ttl: Duration,
@@ -62,7 +62,7 @@ pub enum DownPolicy {
     Allow,
     /// Nothing is allowed.
     Deny,
-    /// A cached token keeps its rights; any other gets the default policy.
+    /// A cached token keeps its permissions; any other gets the default policy.
     ExtendCache,
     /// As `ExtendCache`, and no call waits for the renewal of a cached token.
     AsyncCache,

@@ -1,4 +1,4 @@
-//! Creation, change and deletion of tokens, for requests and logins. The caller's rights are checked before.
+//! Creation, change and deletion of tokens, for requests and logins. The caller's permissions are checked before.
 use std::sync::Arc;
 
 use proconsul_msgpack::{GoStr, Time};

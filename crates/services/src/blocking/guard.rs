@@ -3,11 +3,11 @@ use std::sync::Arc;
 
 use proconsul_netrpc::Parked;
 
-use super::lot::{Lot, Ticket};
+use super::parked::{ParkedQueries, Ticket};
 
-/// Removes the query from the lot when it is dropped: the client has gone, or has its answer.
+/// Removes the query from the table of parked queries when it is dropped: the client has gone, or has its answer.
 pub(super) struct ParkedGuard {
-    pub(super) lot: Arc<Lot>,
+    pub(super) lot: Arc<ParkedQueries>,
     pub(super) ticket: Ticket,
 }
 

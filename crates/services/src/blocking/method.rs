@@ -12,7 +12,7 @@ use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-use super::lot::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking};
+use super::parked::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking};
 use crate::{
     Context, Leadership, Rights, View,
     call::{Admitted, Attempt, Form, Handler, Response, Servable},
@@ -53,7 +53,7 @@ pub trait Query: Send + Sync + 'static {
         None
     }
 
-    /// False if the token is not resolved, so that an unknown one is no error. The view's rights allow nothing then.
+    /// False if the token is not resolved, so that an unknown one is no error. The view's permissions allow nothing then.
     fn needs_rights(&self, _: &<Self::Method as Method>::Request) -> bool {
         true
     }
@@ -193,7 +193,7 @@ impl<Q: Query> BoundQuery<Q> {
         // A follower's answers tell their age, which changes all the time.
         let index = self.context.leadership.leads().then(|| self.query.index(view, request)).flatten();
         let index = index.filter(|_| rights.allows_all() || !self.context.authorizers.reports_accesses());
-        // The token is part of the request, and the version of its rights part of the index that a cached answer must have.
+        // The token is part of the request, and the version of its permissions part of the index that a cached answer must have.
         let index = index.and_then(|index| Some(index ^ rights.version()?));
         if let Some(answer) = index.and_then(|index| cache.find(method, body, index)) {
             return Ok(Reply::Encoded(answer));
@@ -208,7 +208,7 @@ impl<Q: Query> BoundQuery<Q> {
         Ok(Reply::Encoded(encoded))
     }
 
-    /// Rights of a query that may wait. A change of them has it evaluated again.
+    /// Permissions of a query that may wait. A change of them has it evaluated again.
     fn watch_rights(&self, request: &RequestOf<Q>, at: &Snapshot, watches: &mut WatchSet) -> Result<Rights, Fault> {
         if self.query.needs_rights(request) {
             self.context.authorizers.watching(request.token(), at, watches)

@@ -9,8 +9,8 @@ use proconsul_types::AnsweredBy;
 
 use super::{Attempt, Consistency, Failure, ForwardTarget};
 use crate::{
-    AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock, blocking::Lot,
-    events::Feed,
+    AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock,
+    blocking::ParkedQueries, events::Feed,
 };
 
 /// State of an entry that was submitted to the log.
@@ -108,7 +108,7 @@ pub struct Context {
     /// Store that reads are answered from.
     pub store: Arc<Store>,
     /// Parked blocking queries.
-    pub lot: Arc<Lot>,
+    pub lot: Arc<ParkedQueries>,
     /// Publisher of the store's changes. Its driver is [`Feed::run`].
     pub feed: Arc<Feed>,
     /// Node name of this server.
@@ -119,7 +119,7 @@ pub struct Context {
     pub log: Arc<dyn Log>,
     /// Source of leadership facts.
     pub leadership: Arc<dyn Leadership>,
-    /// Resolver of tokens to rights.
+    /// Resolver of tokens to permissions.
     pub authorizers: Arc<dyn Authorizers>,
     /// Session expiry and lock delays. The log must report each applied entry to it.
     pub session_clock: Arc<SessionClock>,
@@ -127,23 +127,23 @@ pub struct Context {
     pub datacenters: Option<Arc<dyn Datacenters>>,
 }
 
-/// Server and rights that a call runs with.
+/// Server and permissions that a call runs with.
 #[derive(Clone, Copy)]
 pub struct Caller<'a> {
     /// The server.
     pub context: &'a Context,
-    /// Rights of the caller.
+    /// Permissions of the caller.
     pub rights: &'a Rights,
 }
 
-/// Server, snapshot and rights that a query is answered with.
+/// Server, snapshot and permissions that a query is answered with.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     /// The server.
     pub context: &'a Context,
     /// Snapshot that the answer comes from.
     pub at: &'a Snapshot,
-    /// Rights of the caller.
+    /// Permissions of the caller.
     pub rights: &'a Rights,
 }
 
@@ -152,7 +152,7 @@ impl Context {
     pub fn new(
         datacenter: GoStr,
         store: Arc<Store>,
-        lot: Arc<Lot>,
+        lot: Arc<ParkedQueries>,
         log: Arc<dyn Log>,
         leadership: Arc<dyn Leadership>,
     ) -> Self {
@@ -204,7 +204,7 @@ impl Context {
         Ok(self.rights_or_forward(token).await?)
     }
 
-    /// Like [`rights`](Self::rights), for a handler: the leader gets the call if this follower is too far behind to have the token.
+    /// Like [`rights`](Self::permissions), for a handler: the leader gets the call if this follower is too far behind to have the token.
     pub(crate) async fn rights_or_forward(&self, token: Option<&Token>) -> Result<Rights, Failure> {
         match self.authorizers.resolve_locally(token)? {
             Some(rights) => Ok(rights),

@@ -12,11 +12,11 @@ pub struct Features {
     /// The `acl` block.
     pub acl: AclSettings,
     /// The block `auto_config.authorization`.
-    pub auto_config: crate::auto_config::AutoConfigSettings,
+    pub auto_config: crate::methods::auto_config::AutoConfigSettings,
     /// `connect.enabled = false`: there is no service mesh.
     pub connect_disabled: bool,
     /// Settings of the certificate authority.
-    pub connect: crate::connect::ConnectSettings,
+    pub connect: crate::methods::connect::ConnectSettings,
     /// `peering.enabled = false`.
     pub peering_disabled: bool,
     /// `config_entries.bootstrap`, normalized and validated: entries that a leader creates if they are missing.

@@ -10,7 +10,7 @@ use proconsul_types::metric::Metric;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Attempt, Failure};
-use crate::{Caller, Context, Rights, Services, authorize};
+use crate::{Caller, Context, Rights, Services, acl::authorize};
 
 /// Method that a server can have a handler for. It is implemented for every such [`Method`].
 pub trait Servable:

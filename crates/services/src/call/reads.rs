@@ -1,4 +1,4 @@
-//! Catalog reads for other parts of this process, with the rights of a caller and from one snapshot of the store.
+//! Catalog reads for other parts of this process, with the permissions of a caller and from one snapshot of the store.
 #![allow(deprecated, reason = "the methods of deprecated types")]
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -14,7 +14,12 @@ use proconsul_structs::{
     service::ServiceNode,
 };
 
-use crate::{Context, Rights, View, blocking::Query, catalog, health, visible};
+use crate::{
+    Context, Rights, View,
+    acl::visible,
+    blocking::Query,
+    methods::{catalog, health},
+};
 
 /// Creates [`Reads`], and holds what they share: counters are looked up once.
 #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
@@ -34,7 +39,7 @@ impl Reader {
         }
     }
 
-    /// Starts reads with these rights. If they are a fault, since there is no such token, every read returns it.
+    /// Starts reads with these permissions. If they are a fault, since there is no such token, every read returns it.
     pub fn of(&self, rights: Result<Rights, Fault>) -> Reads<'_> {
         Reads { reader: self, at: self.context.store.snapshot(), rights }
     }

@@ -8,10 +8,10 @@ use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
 
 use crate::{Context, Failure, Features, OwnCalls, ReadWaiters, acl};
 
-/// Time after which a duty looks at the store again when no more waits can be registered.
+/// Time after which a leader task looks at the store again when no more waits can be registered.
 const UNWATCHED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Time after which a duty looks at the store again when that changed during its last look.
+/// Time after which a leader task looks at the store again when that changed during its last look.
 const MISSED_PAUSE: Duration = Duration::from_millis(50);
 
 /// Background work with its name. It runs until it is done or dropped.
@@ -19,7 +19,7 @@ pub type Task = (&'static str, BoxFuture<'static, ()>);
 
 /// Everything that handlers and leader tasks work with: the [`Context`], the settings, and the state of ACLs and of the service mesh.
 pub struct Services {
-    /// Store, log and rights.
+    /// Store, log and permissions.
     pub context: Arc<Context>,
     /// Settings.
     pub features: Features,
@@ -28,7 +28,7 @@ pub struct Services {
     /// Link to the typed entry. The server connects it before any leader task starts.
     pub calls: OwnCalls,
     /// Certificate authority of the mesh.
-    pub connect: crate::connect::Connect,
+    pub connect: crate::methods::connect::Connect,
     /// Resolver of tokens.
     pub acl: Arc<acl::Resolver>,
     pub(crate) acl_initialized: acl::Initialized,
@@ -59,7 +59,7 @@ impl Services {
             primary,
             calls,
             waiters,
-            connect: crate::connect::Connect::default(),
+            connect: crate::methods::connect::Connect::default(),
             acl,
             acl_initialized: acl::Initialized::default(),
             acl_replica: acl::ReplicaStatus::default(),
@@ -76,10 +76,10 @@ impl Services {
     /// Work of the leader, in the order in which Consul starts it.
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
         let mut duties = acl::records::duties(self);
-        duties.push(crate::config_entry::duty(self));
-        duties.extend(crate::connect::duties(self));
-        duties.extend(crate::api_gateways::duty(self));
-        duties.extend(crate::federation::duties(self));
+        duties.push(crate::methods::config_entry::duty(self));
+        duties.extend(crate::methods::connect::duties(self));
+        duties.extend(crate::leader::api_gateways::duty(self));
+        duties.extend(crate::methods::federation::duties(self));
         duties
     }
 

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use pending::Pending;
-use subscription::Places;
+use subscription::SubscriptionPermits;
 pub use subscription::{Ended, Subscription, TOGETHER_BYTES_MAX};
 use tokens::Tokens;
 
@@ -33,18 +33,22 @@ pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
 /// Interval at which subjects without subscribers, and what is past its time, are forgotten.
 const PRUNE_EVERY: Duration = Duration::from_secs(5);
 
-/// Publisher of a store's changes.
+/// Publishes the changes of a state store to subscribers.
 ///
-/// The store tells it of each applied entry, and it notes which subjects the entry concerns. [`catch_up`](Self::catch_up) then
-/// compares the state that was published last with the newest one, once for each of these subjects. If many entries were applied
-/// in between, their changes merge.
+/// Applying a log entry does not build events. The feed only notes which subjects the entry may have changed, using the same watches as
+/// blocking queries. Later, [`catch_up`](Self::catch_up) compares the snapshot that was published last with the newest snapshot, once for
+/// each noted subject, and publishes the differences. Several entries that were applied in between become one batch of events.
+///
+/// For example, a client subscribes to the health of `web` at index 10. Entry 11 registers the instance `web-2`, entry 12 writes a key,
+/// and entry 13 marks the check of `web-2` as critical. Entries 11 and 13 match the subject's watches. If the feed runs only after entry
+/// 13, the client gets one event, at index 13: `web-2` with its critical check. Its view then equals a full read at index 13.
 pub struct Feed {
     /// Locked before `pending`.
     state: Mutex<State>,
     pending: Mutex<Pending>,
     store: Arc<Store>,
     work: Notify,
-    places: Arc<Places>,
+    places: Arc<SubscriptionPermits>,
 }
 
 struct State {
@@ -84,7 +88,7 @@ impl Feed {
             pending: Mutex::new(Pending::new(store.snapshot())),
             store: Arc::clone(store),
             work: Notify::new(),
-            places: Places::new(subscriptions_max),
+            places: SubscriptionPermits::new(subscriptions_max),
         });
         store.follow(&feed);
         // An entry may have been applied since the snapshot was taken.
@@ -93,7 +97,7 @@ impl Feed {
     }
 
     /// Subscribes as a request of `subscribe.StateChangeSubscription` asks, except that its datacenter is not looked at. The
-    /// subscription is ended when the rights of its token change.
+    /// subscription is ended when the permissions of its token change.
     ///
     /// # Errors
     /// The token is unknown, the request has no subject that exists, or there are too many subscriptions.
@@ -118,19 +122,20 @@ impl Feed {
         let subject = Subject::of(request)?;
         let mut subscription = self.subscribe(&subject, request.index)?;
         self.state.lock().tokens.add(token.as_ref(), rights.version(), subscription.ender());
-        // Looked up again: a change since the first time ended nothing, as the subscription was not there yet.
+        // The token is resolved again now that the subscription is registered: a change of its permissions since the first
+        // resolution could not have closed the subscription.
         let rights = authorizers.watching(token.as_ref(), &self.store.snapshot(), &mut WatchSet::off());
         subscription.rights = rights.map_err(Refused::Token)?;
         subscription.token = token;
         Ok(subscription)
     }
 
-    /// Subscribes with all rights, for use within the server. `after` is the index that the subscriber has, zero for none.
+    /// Subscribes with all permissions, for use within the server. `after` is the index that the subscriber has, zero for none.
     ///
     /// # Errors
     /// There are too many subscriptions.
     pub fn subscribe(&self, subject: &Subject, after: u64) -> Result<Subscription, Refused> {
-        let place = Places::take(&self.places).ok_or(Refused::TooMany)?;
+        let place = SubscriptionPermits::take(&self.places).ok_or(Refused::TooMany)?;
         let mut wakes = Wakes::default();
         let mut state = self.state.lock();
         let at = self.publish(&mut state, &mut wakes);
@@ -176,7 +181,7 @@ impl Feed {
         state.publisher.reset_all(End::Stopped);
     }
 
-    /// Ends the subscriptions whose rights have another version now. The store does not tell that of tokens that it lacks.
+    /// Ends the subscriptions whose permissions have another version now. The store does not tell that of tokens that it lacks.
     pub(crate) fn review(&self, authorizers: &dyn Authorizers) {
         let (at, tokens) = (self.store.snapshot(), self.state.lock().tokens.distinct());
         let version = |token: Token| {
@@ -205,14 +210,15 @@ impl Feed {
                 self.pending.lock().forget(subject);
                 continue;
             }
-            // An entry behind `index` may concern what the subject has depended on since then.
+            // `index` is that of the last entry that matched the subject's old watches. If the subject now watches other records, such as
+            // the node of a new instance, a later entry may have changed those unnoticed. The batch then gets the newest index.
             let depends_on_more = self.watch(subject, &work.newest);
             let index = if depends_on_more { work.newest.index } else { *index };
             match diff(&compared, subject, index) {
                 Some(batch) if batch.is_one_message() => {
                     state.publisher.publish_quietly(subject, batch, wakes);
                 }
-                // In several messages, subscribers would have a state between two indexes. They start over with a snapshot.
+                // A subscriber would expose a state between two indexes if the batch took several messages, so it gets a new snapshot.
                 Some(_) => state.publisher.reset(subject, End::Reset),
                 None => {}
             }

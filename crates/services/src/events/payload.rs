@@ -7,7 +7,7 @@ use proconsul_structs::{
     kvs::DirEntry, node::Node, session::Session,
 };
 
-use crate::{Access, Rights, visible};
+use crate::{Access, Rights, acl::visible};
 
 /// Kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -60,14 +60,14 @@ pub struct ReadyServer {
 const RECORD_BYTES: usize = 512;
 
 impl Payload {
-    /// True if a caller with these rights may read the event. Demands what Consul demands for it.
+    /// True if a caller with these permissions may read the event. Demands what Consul demands for it.
     pub fn is_visible_to(&self, rights: &Rights) -> bool {
         if rights.allows_all() {
             return true;
         }
         match self {
             Self::Health(_, one) => visible::check_service_node(rights, one),
-            Self::ConfigEntry(_, entry) => crate::config_entry::may_read(rights, entry),
+            Self::ConfigEntry(_, entry) => crate::methods::config_entry::may_read(rights, entry),
             Self::ServiceName(_, name) => rights.allows(Access::ServiceRead(name)),
             Self::CaRoots(_) | Self::ReadyServers(_) => rights.allows(Access::ServiceWriteAny),
             Self::Key(_, entry) => rights.allows(Access::KeyRead(&entry.key)),

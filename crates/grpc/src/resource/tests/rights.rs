@@ -1,4 +1,4 @@
-//! Rights of callers.
+//! Permissions of callers.
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
@@ -9,7 +9,7 @@ use proconsul_structs::Token;
 use super::*;
 use crate::resource::ResourceService;
 
-/// Rights to read and list keys of artists, `secret` excepted.
+/// Permissions to read and list keys of artists, `secret` excepted.
 struct Reader;
 
 impl Authorizer for Reader {
@@ -83,7 +83,7 @@ async fn a_list_leaves_out_what_may_not_be_read() {
     assert_eq!(tombstones, denied("'operator:read'"));
 }
 
-/// Rights to write one service, and those of an operator.
+/// Permissions to write one service, and those of an operator.
 struct Owner(GoStr);
 
 impl Authorizer for Owner {

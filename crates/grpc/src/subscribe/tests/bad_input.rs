@@ -108,7 +108,7 @@ async fn subscribers_that_come_and_go_leave_nothing() {
     assert_eq!(world.context.feed.counts().bytes, 0);
 }
 
-/// Gives all rights to the tokens in a store, and none to others.
+/// Gives all permissions to the tokens in a store, and none to others.
 struct Known(Arc<Store>);
 
 impl Authorizers for Known {

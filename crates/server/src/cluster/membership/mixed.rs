@@ -1,4 +1,4 @@
-//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the duties that the cluster uses,
+//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the leader tasks that the cluster uses,
 //! or over servers of a newer Consul.
 //!
 //! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
@@ -81,7 +81,7 @@ impl Membership {
     /// Describes the reasons why a Consul server is the better leader of this cluster.
     ///
     /// A newer Consul server is one, whichever features are in use. It decodes fields that this server keeps without validating them,
-    /// and it stops at an entry that it cannot decode. Its leader also has duties that this server does not know of.
+    /// and it stops at an entry that it cannot decode. Its leader also has leader tasks that this server does not know of.
     fn shortcomings(&self) -> Vec<String> {
         let primary = &self.parts.config.primary_datacenter;
         let is_secondary = !primary.is_empty() && *primary != self.parts.datacenter;

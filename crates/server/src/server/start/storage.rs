@@ -2,7 +2,7 @@
 use std::{io, sync::Arc};
 
 use proconsul_raft::storage::FileSystem;
-use proconsul_services::{Log, SessionClock, blocking::Lot};
+use proconsul_services::{Log, SessionClock, blocking::ParkedQueries};
 use proconsul_state::{Snapshot, Store};
 use uuid::Uuid;
 
@@ -11,7 +11,7 @@ use crate::{
     ClusterConfig, StartError,
     cluster::{NodeIdentity, Replicated, canonical_id, data_dir},
     founding,
-    gossip::Stock,
+    gossip::CatalogOrigin,
     server_log::ServerLog,
     sole_log::SoleLog,
 };
@@ -21,10 +21,10 @@ pub(super) struct Storage {
     /// Node id, as Raft and gossip have it.
     pub(super) id: String,
     pub(super) store: Arc<Store>,
-    pub(super) lot: Arc<Lot>,
+    pub(super) lot: Arc<ParkedQueries>,
     pub(super) session_clock: Arc<SessionClock>,
     pub(super) log: Arc<dyn ServerLog>,
-    pub(super) catalog_origin: Stock,
+    pub(super) catalog_origin: CatalogOrigin,
 }
 
 /// Raft over a data directory, before it has gossip.
@@ -52,7 +52,7 @@ impl Storage {
         };
 
         let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), config.query_times);
+        let lot = ParkedQueries::new(Arc::clone(&store), config.query_times);
         let session_clock = SessionClock::new(Arc::clone(&store), config.session_ttl_min);
         // The session clock comes first: a lock delay holds before a query shows that its key is free.
         store.follow(&session_clock);
@@ -62,18 +62,18 @@ impl Storage {
             (Some(_), Some(_)) => return Err(StartError::RestoreInCluster),
             (Some((cluster, identity)), None) => {
                 let replica = Replica::start(basis, cluster, identity, &store).await?;
-                (Arc::clone(&replica.replicated.log) as _, Some(replica), Stock::Replicated)
+                (Arc::clone(&replica.replicated.log) as _, Some(replica), CatalogOrigin::Replicated)
             }
             (None, Some(snapshot)) => {
                 let log = sole();
                 log.replace(snapshot);
-                (log, None, Stock::Restored)
+                (log, None, CatalogOrigin::Restored)
             }
             (None, None) => {
                 let log = sole();
                 let entries = founding::registrations(&basis.own_node(&canonical_id(&id)));
                 entries.into_iter().for_each(|entry| drop(log.append(entry)));
-                (log, None, Stock::Own)
+                (log, None, CatalogOrigin::Own)
             }
         };
         Ok((Self { id, store, lot, session_clock, log, catalog_origin }, replica))

@@ -9,7 +9,8 @@ use tokio::{sync::mpsc::Receiver, task::JoinHandle};
 
 use super::{Backend, Basis, Membership, Storage};
 use crate::{
-    cluster::canonical_id, duties::Duties, founding, gossip::Leader, mesh_tls, methods, peer_network::TcpPeers,
+    cluster::canonical_id, founding, gossip::Leader, leader_tasks::LeaderTasks, mesh_tls, methods,
+    peer_network::TcpPeers,
 };
 
 /// Work that has begun before the first client is accepted.
@@ -33,17 +34,17 @@ pub(super) async fn start_leading(
         // The first client finds the management token. After a failure the leader task tries again, and warns.
         let _retried = Box::pin(proconsul_services::acl::initialize(services)).await;
     }
-    let stock = storage.catalog_origin;
-    let mesh_tls = Box::pin(Box::pin(mesh_tls::start(services, &basis.tls, stock, basis.has_grpc_tls)).await);
+    let catalog_origin = storage.catalog_origin;
+    let mesh_tls = Box::pin(Box::pin(mesh_tls::start(services, &basis.tls, catalog_origin, basis.has_grpc_tls)).await);
     let members = pools.as_ref().map(|pools| Leader {
         pool: pools.lan.clone(),
         store: Arc::clone(&storage.store),
         log: Arc::clone(&services.context.log),
         here: basis.here.clone(),
-        stock,
+        catalog_origin,
     });
     grpc.peering.connect(TcpPeers { has_tls_port: basis.has_grpc_tls });
-    let duties = Duties {
+    let duties = LeaderTasks {
         peering: grpc.peering.clone(),
         services: Arc::clone(services),
         reaper: grpc.reaper.clone(),

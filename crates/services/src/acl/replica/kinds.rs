@@ -23,7 +23,7 @@ use crate::{
         identity::ids, policies, roles, stored::Stored, token_reads::REDACTED, token_writer, token_writer::same_secret,
     },
     call::faults::{because, require},
-    replication::{Replication, query_options},
+    leader::replication::{Replication, query_options},
 };
 
 /// Records of the primary datacenter, with its index.

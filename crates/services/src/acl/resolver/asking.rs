@@ -24,8 +24,8 @@ use tokio::{
 
 use super::{
     Resolver,
-    cache::{Fetched, Told},
-    secrets::Guess,
+    cache::{Fetched, PrimaryLookup},
+    secrets::SecretRef,
 };
 use crate::{
     Failure,
@@ -49,7 +49,7 @@ pub(super) const PASSING_TTL: Duration = Duration::from_secs(1);
 
 impl Resolver {
     /// Asks for a token, so that the store or the caches have it afterwards if it exists, with its roles and policies.
-    pub(super) async fn ask(&self, secret: Guess<'_>) -> Result<(), Failure> {
+    pub(super) async fn ask(&self, secret: SecretRef<'_>) -> Result<(), Failure> {
         self.misses.increment(1);
         if self.stored(secret, &self.store.snapshot()).is_none() {
             self.ask_for_token(secret).await?;
@@ -58,7 +58,7 @@ impl Resolver {
     }
 
     /// Asks the primary datacenter for the roles and policies that a stored token lacks. Concurrent calls wait for one response.
-    async fn ask_for_links(&self, secret: Guess<'_>) -> Result<(), Fault> {
+    async fn ask_for_links(&self, secret: SecretRef<'_>) -> Result<(), Fault> {
         let due = || {
             let at = self.store.snapshot();
             self.stored(secret, &at).map(|token| self.with_links(token, &at).1).unwrap_or_default()
@@ -78,7 +78,7 @@ impl Resolver {
         Ok(())
     }
 
-    async fn ask_for_token(&self, secret: Guess<'_>) -> Result<(), Failure> {
+    async fn ask_for_token(&self, secret: SecretRef<'_>) -> Result<(), Failure> {
         if self.has_tokens && !self.leadership.leads() {
             match self.read(secret, &self.datacenter).await {
                 Ok(token) => return self.catch_up(token.raft_index.create_index).await,
@@ -93,14 +93,14 @@ impl Resolver {
     }
 
     /// Asks the primary datacenter and caches its answer. Calls with the same token wait for one answer.
-    pub(super) async fn renew(&self, secret: Guess<'_>) -> Result<(), Fault> {
+    pub(super) async fn renew(&self, secret: SecretRef<'_>) -> Result<(), Fault> {
         let flight = self.flights.get_or_make(&secret.to_key(), || Ok::<_, Fault>(OnceCell::new()))?;
         let ask = || async {
             let limit = if self.has_replicated_tokens() { PRIMARY_TIMEOUT_REPLICATED } else { PRIMARY_TIMEOUT };
             let fetched = timeout(limit, self.fetch_whole(secret)).await;
             let told = match fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into())) {
-                Ok(fetched) => Told::Token(Arc::new(fetched)),
-                Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => Told::Missing,
+                Ok(fetched) => PrimaryLookup::Token(Arc::new(fetched)),
+                Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => PrimaryLookup::Missing,
                 Err(fault) if says(&fault, &WireText::PERMISSION_DENIED) => {
                     self.cache.remove(secret);
                     return Err(fault);
@@ -118,19 +118,22 @@ impl Resolver {
         self.has_tokens && is_replicated::<AclToken>(&self.store.snapshot())
     }
 
-    fn while_down(&self, secret: Guess<'_>, fault: &Fault) -> Told {
+    fn while_down(&self, secret: SecretRef<'_>, fault: &Fault) -> PrimaryLookup {
         if self.has_replicated_tokens() {
-            return Told::Missing;
+            return PrimaryLookup::Missing;
         }
         if !self.warned.swap(true, Relaxed) {
             tracing::warn!(%fault, "the primary datacenter resolves no token: acl.down_policy decides");
         }
         let extends = matches!(self.settings.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
-        self.cache.latest(secret, Duration::ZERO).filter(|told| extends && *told != Told::Missing).unwrap_or(Told::Down)
+        self.cache
+            .latest(secret, Duration::ZERO)
+            .filter(|told| extends && *told != PrimaryLookup::Missing)
+            .unwrap_or(PrimaryLookup::Down)
     }
 
-    fn ttl(&self, told: &Told) -> Duration {
-        let Told::Token(fetched) = told else { return PASSING_TTL };
+    fn ttl(&self, told: &PrimaryLookup) -> Duration {
+        let PrimaryLookup::Token(fetched) = told else { return PASSING_TTL };
         let has_links = !(fetched.roles.is_empty() && fetched.policies.is_empty());
         let is_replicated_soon = self.has_tokens || has_links && is_replicated::<AclPolicy>(&self.store.snapshot());
         let shorter = [
@@ -142,7 +145,7 @@ impl Resolver {
     }
 
     /// Fetches a token, and those of its roles and policies that the store lacks: one that replication has yet to bring may deny.
-    async fn fetch_whole(&self, secret: Guess<'_>) -> Result<Fetched, Fault> {
+    async fn fetch_whole(&self, secret: SecretRef<'_>) -> Result<Fetched, Fault> {
         let token = self.read(secret, &self.primary).await?;
         if token.local {
             // Consul leaves such a token to the down policy too.
@@ -180,7 +183,7 @@ impl Resolver {
     }
 
     /// Reads a token: from the leader of this datacenter, or from any server of another.
-    async fn read(&self, secret: Guess<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
+    async fn read(&self, secret: SecretRef<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
         let (token, allow_stale) = (Token::new(secret.0), *datacenter != self.datacenter);
         let request = AclTokenGetRequest {
             token_id: token.clone(),
@@ -190,7 +193,7 @@ impl Resolver {
             query_options: QueryOptions { token, allow_stale, ..QueryOptions::default() },
         };
         let answer = self.calls.send::<TokenRead>(&request).await?;
-        // A leader without a replication token passes the call on, and the index is then another datacenter's.
+        // A leader without a replication token forwards the call, and the index is then another datacenter's.
         let is_from_there = answer.source_datacenter == *datacenter;
         Ok(answer.token.filter(|_| is_from_there).ok_or(WireText::ACL_NOT_FOUND)?.0)
     }
@@ -219,7 +222,7 @@ fn is_replicated<R: Record>(at: &Tables) -> bool {
     at.record::<R>(&[], &mut WatchSet::off()).0 > 0
 }
 
-/// True if a fault has a text in it; servers that pass an error on put words before it.
+/// True if a fault has a text in it; servers that forward an error put words before it.
 fn says(fault: &Fault, text: &WireText) -> bool {
     fault.text.to_str_lossy().contains(text.as_str())
 }

@@ -6,7 +6,7 @@ use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::acl::{AclPolicy, AclRole, AclToken};
 use tokio::time::Instant;
 
-use super::secrets::{BySecret, Guess, Secret};
+use super::secrets::{BySecret, Secret, SecretRef};
 
 /// Tokens of the primary datacenter that stay cached when room is made, as in Consul. That happens at twice the number.
 const CACHED_TOKENS_MAX: usize = 10 * 1024;
@@ -25,7 +25,7 @@ pub(super) struct Fetched {
 
 /// Result of asking the primary datacenter.
 #[derive(Clone, PartialEq)]
-pub(super) enum Told {
+pub(super) enum PrimaryLookup {
     Token(Arc<Fetched>),
     /// There is no answer: the down policy decides.
     Down,
@@ -34,7 +34,7 @@ pub(super) enum Told {
 }
 
 struct Entry {
-    told: Told,
+    told: PrimaryLookup,
     asked: Instant,
     ttl: Duration,
     /// The entry is renewed in the background until then, as a query or a stream waits with it.
@@ -52,12 +52,12 @@ pub(super) struct Cache(Mutex<BySecret<Entry>>);
 
 impl Cache {
     /// Finds an answer that is within its time.
-    pub(super) fn fresh(&self, secret: Guess<'_>) -> Option<Told> {
+    pub(super) fn fresh(&self, secret: SecretRef<'_>) -> Option<PrimaryLookup> {
         self.0.lock().get(&secret).filter(|entry| entry.is_fresh()).map(|entry| entry.told.clone())
     }
 
     /// Finds an answer of any age, and has it renewed for the time that it is `needed`.
-    pub(super) fn latest(&self, secret: Guess<'_>, needed: Duration) -> Option<Told> {
+    pub(super) fn latest(&self, secret: SecretRef<'_>, needed: Duration) -> Option<PrimaryLookup> {
         let mut entries = self.0.lock();
         let entry = entries.get_mut(&secret)?;
         entry.needed_until = entry.needed_until.max(Instant::now() + needed);
@@ -65,7 +65,7 @@ impl Cache {
     }
 
     /// Stores an answer. True if it replaces a different one.
-    pub(super) fn put(&self, secret: Guess<'_>, told: Told, ttl: Duration) -> bool {
+    pub(super) fn put(&self, secret: SecretRef<'_>, told: PrimaryLookup, ttl: Duration) -> bool {
         let (mut entries, now) = (self.0.lock(), Instant::now());
         if let Some(entry) = entries.get_mut(&secret) {
             (entry.asked, entry.ttl) = (now, ttl);
@@ -75,14 +75,14 @@ impl Cache {
             }
             return differs;
         }
-        if told != Told::Missing {
+        if told != PrimaryLookup::Missing {
             make_room(&mut entries);
             entries.insert(secret.to_key(), Entry { told, asked: now, ttl, needed_until: now });
         }
         false
     }
 
-    pub(super) fn remove(&self, secret: Guess<'_>) {
+    pub(super) fn remove(&self, secret: SecretRef<'_>) {
         self.0.lock().remove(&secret);
     }
 
@@ -97,8 +97,9 @@ impl Cache {
 
     /// Lists the tokens that are needed and past their time.
     pub(super) fn due(&self) -> Vec<Secret> {
-        let is_due =
-            |entry: &Entry| !entry.is_fresh() && entry.needed_until > Instant::now() && entry.told != Told::Missing;
+        let is_due = |entry: &Entry| {
+            !entry.is_fresh() && entry.needed_until > Instant::now() && entry.told != PrimaryLookup::Missing
+        };
         self.0.lock().iter().filter(|(_, entry)| is_due(entry)).map(|(secret, _)| secret.clone()).collect()
     }
 }
@@ -108,7 +109,8 @@ fn make_room(entries: &mut BySecret<Entry>) {
     if entries.len() < 2 * CACHED_TOKENS_MAX {
         return;
     }
-    let mut tokens: Vec<_> = entries.drain().filter(|(_, entry)| matches!(entry.told, Told::Token(_))).collect();
+    let mut tokens: Vec<_> =
+        entries.drain().filter(|(_, entry)| matches!(entry.told, PrimaryLookup::Token(_))).collect();
     tokens.sort_unstable_by_key(|(_, entry)| entry.asked);
     entries.extend(tokens.into_iter().rev().take(CACHED_TOKENS_MAX));
 }
@@ -121,11 +123,11 @@ mod tests {
     fn guesses_push_out_no_token() {
         let cache = Cache::default();
         let fetched = Fetched { token: Arc::default(), roles: Vec::new(), policies: Vec::new() };
-        cache.put(Guess(b"real"), Told::Token(Arc::new(fetched)), Duration::ZERO);
+        cache.put(SecretRef(b"real"), PrimaryLookup::Token(Arc::new(fetched)), Duration::ZERO);
         for guess in 0..3 * CACHED_TOKENS_MAX {
-            cache.put(Guess(&guess.to_be_bytes()), Told::Down, Duration::ZERO);
+            cache.put(SecretRef(&guess.to_be_bytes()), PrimaryLookup::Down, Duration::ZERO);
         }
         assert!(cache.0.lock().len() <= 2 * CACHED_TOKENS_MAX);
-        assert!(cache.latest(Guess(b"real"), Duration::ZERO).is_some());
+        assert!(cache.latest(SecretRef(b"real"), Duration::ZERO).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! Rights by token, kept until any ACL record changes.
+//! Permissions by token, kept until any ACL record changes.
 use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
     time::SystemTime,
@@ -7,13 +7,13 @@ use std::{
 use parking_lot::RwLock;
 use proconsul_msgpack::Time;
 
-use super::secrets::{BySecret, Guess};
+use super::secrets::{BySecret, SecretRef};
 use crate::Rights;
 
-/// Tokens whose rights are kept, at most. A random eighth makes room then.
+/// Tokens whose permissions are kept, at most. A random eighth makes room then.
 const KEPT_TOKENS_MAX: usize = 200_000;
 
-/// Rights of the tokens in use. Outdated entries stay for a while, as they keep the policies compiled that have not changed.
+/// Permissions of the tokens in use. Outdated entries stay for a while, as they keep the policies compiled that have not changed.
 #[derive(Default)]
 pub(super) struct KeptRights {
     entries: RwLock<BySecret<Kept>>,
@@ -21,12 +21,12 @@ pub(super) struct KeptRights {
     epoch: AtomicU64,
 }
 
-/// Rights of one token.
+/// Permissions of one token.
 pub(super) struct Kept {
     pub(super) rights: Rights,
     /// Epoch before the store was read.
     pub(super) epoch: u64,
-    /// False if the rights may end without a change of the store.
+    /// False if the permissions may end without a change of the store.
     pub(super) is_reusable: bool,
     pub(super) expires: Option<Time>,
 }
@@ -41,13 +41,13 @@ impl KeptRights {
         self.epoch.fetch_add(1, SeqCst);
     }
 
-    pub(super) fn find(&self, secret: Guess<'_>) -> Option<Rights> {
+    pub(super) fn find(&self, secret: SecretRef<'_>) -> Option<Rights> {
         let entries = self.entries.read();
         let kept = entries.get(&secret)?;
         (kept.is_reusable && kept.epoch == self.epoch() && !is_past(kept.expires)).then(|| kept.rights.clone())
     }
 
-    pub(super) fn keep(&self, secret: Guess<'_>, kept: Kept) {
+    pub(super) fn keep(&self, secret: SecretRef<'_>, kept: Kept) {
         let mut entries = self.entries.write();
         if entries.len() >= KEPT_TOKENS_MAX {
             entries.retain(|_, _| fastrand::u8(..8) != 0);

@@ -18,9 +18,9 @@ pub(super) struct Secret(pub(super) GoStr);
 
 /// Borrowed form of a [`Secret`].
 #[derive(Clone, Copy, Hash)]
-pub(super) struct Guess<'a>(pub(super) &'a [u8]);
+pub(super) struct SecretRef<'a>(pub(super) &'a [u8]);
 
-impl Guess<'_> {
+impl SecretRef<'_> {
     /// Compares in a time that depends only on the lengths.
     pub(super) fn is(self, secret: &[u8]) -> bool {
         match (<&[u8; UUID_BYTES]>::try_from(self.0), <&[u8; UUID_BYTES]>::try_from(secret)) {
@@ -39,7 +39,7 @@ impl Guess<'_> {
     }
 }
 
-impl Equivalent<Secret> for Guess<'_> {
+impl Equivalent<Secret> for SecretRef<'_> {
     fn equivalent(&self, key: &Secret) -> bool {
         self.is(&key.0)
     }
@@ -47,13 +47,13 @@ impl Equivalent<Secret> for Guess<'_> {
 
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        Guess(&self.0).is(&other.0)
+        SecretRef(&self.0).is(&other.0)
     }
 }
 
 impl Hash for Secret {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        Guess(&self.0).hash(state);
+        SecretRef(&self.0).hash(state);
     }
 }
 
@@ -65,11 +65,15 @@ mod tests {
     fn every_byte_and_the_length_count() {
         for length in 1..=UUID_BYTES + 1 {
             let secret = vec![b'a'; length];
-            assert!(Guess(&secret).is(&secret) && !Guess(&secret[1..]).is(&secret) && !Guess(&secret).is(&secret[1..]));
+            assert!(
+                SecretRef(&secret).is(&secret)
+                    && !SecretRef(&secret[1..]).is(&secret)
+                    && !SecretRef(&secret).is(&secret[1..])
+            );
             for at in 0..length {
                 let mut guess = secret.clone();
                 guess[at] = b'b';
-                assert!(!Guess(&guess).is(&secret), "byte {at} of {length}");
+                assert!(!SecretRef(&guess).is(&secret), "byte {at} of {length}");
             }
         }
     }

@@ -172,8 +172,8 @@ fn kept_rights_end_with_their_token() {
     let kept = KeptRights::default();
     for (seconds, holds) in [(1, false), (1 << 40, true)] {
         let expires = Some(Time::from_unix(seconds, 0));
-        kept.keep(Guess(b"t"), Kept { rights: Rights::none(), epoch: 0, is_reusable: true, expires });
-        assert_eq!(kept.find(Guess(b"t")).is_some(), holds);
+        kept.keep(SecretRef(b"t"), Kept { rights: Rights::none(), epoch: 0, is_reusable: true, expires });
+        assert_eq!(kept.find(SecretRef(b"t")).is_some(), holds);
     }
 }
 

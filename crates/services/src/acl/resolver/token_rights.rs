@@ -1,4 +1,4 @@
-//! Rights of one token: its rules, then the default policy.
+//! Permissions of one token: its rules, then the default policy.
 use std::sync::Arc;
 
 use proconsul_acl::{Decision, Level, Question, Resource, Scope};

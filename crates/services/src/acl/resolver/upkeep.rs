@@ -7,7 +7,7 @@ use std::{
 use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
-use super::{Resolver, secrets::Guess, token_rights::Fallback};
+use super::{Resolver, secrets::SecretRef, token_rights::Fallback};
 use crate::Context;
 
 /// Time between two looks for cached tokens that are due.
@@ -16,11 +16,11 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 /// Tokens that are renewed at a time.
 const RENEWALS_MAX: usize = 32;
 
-/// Time after which unused rights are freed, and warnings are repeated.
+/// Time after which unused permissions are freed, and warnings are repeated.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 
 impl Resolver {
-    /// Renews the cached tokens that queries and streams wait with, and frees unused rights, until the future is dropped.
+    /// Renews the cached tokens that queries and streams wait with, and frees unused permissions, until the future is dropped.
     pub async fn run(self: Arc<Self>, context: Arc<Context>) {
         if self.settings.enabled {
             tokio::join!(self.renew_needed(&context), self.sweep());
@@ -32,7 +32,7 @@ impl Resolver {
             sleep(RENEW_INTERVAL).await;
             let renewals = stream::iter(self.cache.due()).for_each_concurrent(RENEWALS_MAX, |secret| async move {
                 // The token's next call gets the error.
-                let _refused = self.renew(Guess(&secret.0)).await;
+                let _refused = self.renew(SecretRef(&secret.0)).await;
             });
             renewals.await;
             let has_changed = self.cache_changed.swap(false, Relaxed);

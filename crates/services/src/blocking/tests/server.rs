@@ -24,7 +24,7 @@ use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     Context, Services, View,
-    blocking::{Counts, Found, Lot, PARKED_MAX, Query, QueryTimes, query},
+    blocking::{Counts, Found, PARKED_MAX, ParkedQueries, Query, QueryTimes, query},
     call::Methods,
     stub,
 };
@@ -140,7 +140,7 @@ impl Server {
 
     pub(super) fn with_query(ask: impl FnOnce(Writer) -> Box<Evaluate>, parked_max: usize) -> Self {
         let store = Arc::new(Store::new());
-        let lot = Lot::bounded(Arc::clone(&store), QueryTimes::default(), parked_max);
+        let lot = ParkedQueries::bounded(Arc::clone(&store), QueryTimes::default(), parked_max);
         store.follow(&lot);
         let writer = Writer { store: Arc::clone(&store), index: Arc::default() };
         let evaluator = tokio::spawn(Arc::clone(&lot).run());

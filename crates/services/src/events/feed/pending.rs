@@ -10,10 +10,10 @@ use slab::Slab;
 
 use crate::events::Subject;
 
-/// Tables that decide on the rights of a token.
+/// Tables that decide on the permissions of a token.
 const RIGHTS: [RecordTable; 3] = [RecordTable::AclTokens, RecordTable::AclPolicies, RecordTable::AclRoles];
 
-/// Waiter for a change of rights. The others have numbers of subjects.
+/// Waiter for a change of permissions. The others have numbers of subjects.
 const RIGHTS_WAITER: usize = usize::MAX;
 
 /// Subjects to compare, and the two states to compare them in.
@@ -46,7 +46,7 @@ pub(super) struct Work {
     pub(super) newest: Arc<Snapshot>,
     /// Subjects that may differ, with the index of the last entry that concerns each.
     pub(super) subjects: Vec<(Subject, u64)>,
-    /// True if the rights of some token may differ.
+    /// True if the permissions of some token may differ.
     pub(super) rights: bool,
     /// True if the store was replaced. No subscriber has the state `published` then.
     pub(super) replaced: bool,

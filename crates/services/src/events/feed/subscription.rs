@@ -45,12 +45,12 @@ pub struct Subscription {
     /// Messages of the last batch that are still to be returned, with their gRPC prefixes.
     rest: Bytes,
     /// Counts the subscription until it is dropped.
-    _place: Place,
+    _place: SubscriptionPermit,
 }
 
 impl Subscription {
-    /// Creates a subscription with all rights.
-    pub(super) fn new(events: proconsul_stream::Subscription<EventBatch>, place: Place) -> Self {
+    /// Creates a subscription with all permissions.
+    pub(super) fn new(events: proconsul_stream::Subscription<EventBatch>, place: SubscriptionPermit) -> Self {
         Self { events, rights: Rights::default(), token: None, rest: Bytes::new(), _place: place }
     }
 
@@ -59,7 +59,7 @@ impl Subscription {
         self.events.ender()
     }
 
-    /// Rights of the subscriber.
+    /// Permissions of the subscriber.
     pub fn rights(&self) -> &Rights {
         &self.rights
     }
@@ -69,7 +69,7 @@ impl Subscription {
         self.token.as_ref()
     }
 
-    /// Returns the next message, with all events of a batch whatever the rights, or notes the task to wake when there is one.
+    /// Returns the next message, with all events of a batch whatever the permissions, or notes the task to wake when there is one.
     ///
     /// # Errors
     /// The end of the subscription, with its reason. Later calls return it again.
@@ -85,7 +85,7 @@ impl Subscription {
         self.poll_framed(cx).map_ok(|message| unframed(&message))
     }
 
-    /// Like [`poll_encoded`](Self::poll_encoded), with the prefix of a gRPC message. Subscribers with equal rights share the bytes.
+    /// Like [`poll_encoded`](Self::poll_encoded), with the prefix of a gRPC message. Subscribers with equal permissions share the bytes.
     ///
     /// # Errors
     /// There is no further message.
@@ -145,34 +145,34 @@ fn mark(index: u64, payload: Payload) -> Bytes {
 }
 
 /// Count of the subscriptions to a feed.
-pub(super) struct Places {
+pub(super) struct SubscriptionPermits {
     taken: AtomicUsize,
     max: usize,
 }
 
 /// One subscription in the count.
-pub(super) struct Place(Arc<Places>);
+pub(super) struct SubscriptionPermit(Arc<SubscriptionPermits>);
 
-impl Places {
+impl SubscriptionPermits {
     pub(super) fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { taken: AtomicUsize::new(0), max })
     }
 
     /// Counts a subscription. `None` if there are too many.
-    pub(super) fn take(self: &Arc<Self>) -> Option<Place> {
+    pub(super) fn take(self: &Arc<Self>) -> Option<SubscriptionPermit> {
         let more = |taken| (taken < self.max).then_some(taken + 1);
-        self.taken.fetch_update(Relaxed, Relaxed, more).ok().map(|_| Place(Arc::clone(self)))
+        self.taken.fetch_update(Relaxed, Relaxed, more).ok().map(|_| SubscriptionPermit(Arc::clone(self)))
     }
 }
 
-impl Drop for Place {
+impl Drop for SubscriptionPermit {
     fn drop(&mut self) {
         self.0.taken.fetch_sub(1, Relaxed);
     }
 }
 
-impl std::fmt::Debug for Place {
+impl std::fmt::Debug for SubscriptionPermit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Place")
+        f.write_str("SubscriptionPermit")
     }
 }

@@ -1,4 +1,4 @@
-//! Subscriptions by token, to end those whose rights changed.
+//! Subscriptions by token, to end those whose permissions changed.
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -18,7 +18,7 @@ const PRUNED_MIN: usize = 64;
 /// Subscriptions with the tokens that they were opened with. Ended ones are dropped when their number may have reached half of all.
 #[derive(Default)]
 pub(super) struct Tokens {
-    /// With the version of the rights at their start.
+    /// With the version of the permissions at their start.
     open: Vec<(Token, Option<u64>, Ender)>,
     /// Length at which ended subscriptions are dropped next.
     prune_at: usize,

@@ -1,0 +1,49 @@
+//! Work that only the leader does. It begins after a barrier, and ends with leadership.
+use std::sync::Arc;
+
+use futures_util::{FutureExt, future::BoxFuture};
+use proconsul_gossip::Event;
+use proconsul_grpc::{PeeringDuty, Reaper};
+use proconsul_services::{Context, Services};
+use tokio::{sync::mpsc::Receiver, task::JoinSet};
+use tracing::Instrument;
+
+use crate::{cluster::Cluster, gossip::Leader, supervisor::Supervisor, tombstones};
+
+/// Parts of a server that its leader tasks work with.
+pub(crate) struct LeaderTasks {
+    pub(crate) services: Arc<Services>,
+    pub(crate) peering: PeeringDuty,
+    pub(crate) reaper: Reaper,
+    /// `None`: the server has no gossip.
+    pub(crate) members: Option<Leader>,
+    pub(crate) supervisor: Supervisor,
+}
+
+impl LeaderTasks {
+    /// Starts every leader task; they end with the set. `events`: those of the datacenter's pool. `cluster`: `None` in `--dev`.
+    pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
+        let Context { store, log, session_clock, coordinates, .. } = &*self.services.context;
+        // Those of ACLs and the mesh come first. The leader tasks that this server lacks are in `duties::LACKING`.
+        let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
+            ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
+            ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),
+            ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
+            ("peerings", Some(self.peering.clone().run().boxed())),
+            ("virtual addresses", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
+            ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
+            ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),
+            ("coordinates", Some(Arc::clone(coordinates).run(Arc::clone(log)).boxed())),
+            ("deleted resources", Some(self.reaper.clone().run().boxed())),
+        ];
+        let named = |(name, duty): (&'static str, Option<BoxFuture<'static, ()>>)| {
+            Some(self.supervisor.guard(name, duty?).instrument(tracing::debug_span!("duty", name)))
+        };
+        let others = self.services.duties().into_iter().map(|(name, mut duty)| {
+            // Without a cluster a write waits for nothing, so that one turn stores the first records before any client comes.
+            let is_done = cluster.is_none() && (&mut duty).now_or_never().is_some();
+            (name, (!is_done).then_some(duty))
+        });
+        others.chain(duties).filter_map(named).collect()
+    }
+}

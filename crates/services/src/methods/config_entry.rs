@@ -1,0 +1,34 @@
+//! ConfigEntry: settings of the mesh by kind and name. The primary datacenter takes all writes.
+mod access; // permissions by kind
+mod duties; // first entries, and copies in secondary datacenters
+mod read; // Get, List, ListAll, ResolveServiceConfig
+mod write; // Apply, Delete
+
+pub(crate) use access::may_read;
+pub(crate) use duties::{duty, log_entry};
+use proconsul_structs::{
+    config_entry::ConfigEntryKind,
+    methods::config_entry::{Apply, Delete, Get, List, ListAll, ResolveServiceConfig},
+    newer::is_newer_kind,
+};
+use proconsul_types::metric;
+
+use crate::{
+    blocking::query,
+    call::{Methods, future},
+};
+
+pub(crate) fn register(methods: &mut Methods) {
+    let context = &methods.context();
+    methods.add::<Apply>(future(write::apply).routed(write::route_apply).timed(&metric::CONFIG_ENTRY_APPLY));
+    methods.add::<Delete>(future(write::delete).routed(write::route).timed(&metric::CONFIG_ENTRY_DELETE));
+    methods.add::<Get>(query(context, read::One));
+    methods.add::<List>(query(context, read::OfKind));
+    methods.add::<ListAll>(query(context, read::OfKinds));
+    methods.add::<ResolveServiceConfig>(query(context, read::Resolved));
+}
+
+fn check_kind(kind: &ConfigEntryKind) -> Result<(), String> {
+    let is_valid = ConfigEntryKind::KNOWN.contains(kind) || is_newer_kind(kind);
+    if is_valid { Ok(()) } else { Err(format!("invalid config entry kind: {kind}")) }
+}

@@ -1,0 +1,140 @@
+//! A leader's work on config entries: it creates the first ones in the primary datacenter, and copies them in a secondary one.
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use proconsul_entries::stored_hash;
+use proconsul_netrpc::Fault;
+use proconsul_state::{Entry, Outcome, Record, WatchSet};
+use proconsul_structs::{
+    config_entry::{
+        ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryOp, ConfigEntryRequest,
+    },
+    methods::config_entry::ListAll,
+    query::WriteRequest,
+    raft::RaftIndex,
+};
+use proconsul_types::metric;
+
+use super::write::stored;
+use crate::{
+    Services, Task,
+    call::faults::{because, require},
+    leader::replication::{Pace, Replication, query_options},
+    methods::intention::migration,
+};
+
+/// Pause before the first entries are tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Times that a refused change is tried in one go, as long as others succeed: it may depend on them.
+const PASSES_MAX: usize = 4;
+
+/// Kinds that others depend on, in the order in which they are written.
+const FOUNDATIONS: &[Kind] = &[
+    Kind::Mesh,
+    Kind::ProxyDefaults,
+    Kind::ServiceDefaults,
+    Kind::JwtProvider,
+    Kind::ServiceResolver,
+    Kind::ServiceSplitter,
+];
+
+type Change = (ConfigEntryOp, ConfigEntry);
+
+pub(crate) fn duty(services: &Arc<Services>) -> Task {
+    let services = Arc::clone(services);
+    ("config entries", if services.is_primary() { initialize(services).boxed() } else { replicate(services).boxed() })
+}
+
+/// Log entry of a change that the leader makes itself.
+pub(crate) fn log_entry(services: &Services, op: ConfigEntryOp, entry: ConfigEntry) -> Entry {
+    let datacenter = services.context.datacenter.clone();
+    Entry::ConfigEntry(Box::new(ConfigEntryRequest { op, datacenter, entry, write_request: WriteRequest::default() }))
+}
+
+async fn initialize(services: Arc<Services>) {
+    while let Err(fault) = migration::run(&services).await {
+        tracing::error!(%fault, again_in = ?RETRY_PAUSE, "intentions were not moved into config entries, and stay read-only");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let mut missing = services.features.bootstrap_entries.clone();
+    missing.sort_by_key(rank);
+    missing.iter_mut().for_each(|entry| entry.set_raft_index(RaftIndex::default()));
+    missing.retain(|entry| stored(&services, entry).is_none());
+    let mut changes = missing.into_iter().map(|entry| (ConfigEntryOp::UpsertCas, entry)).collect();
+    while let Err(fault) = apply_all(&services, &mut changes, None).await {
+        tracing::error!(%fault, again_in = ?RETRY_PAUSE, "an entry of config_entries.bootstrap was not created");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn replicate(services: Arc<Services>) {
+    let replication = Replication {
+        what: "config entries",
+        status: &metric::LEADER_REPLICATION_CONFIG_ENTRIES_STATUS,
+        index: &metric::LEADER_REPLICATION_CONFIG_ENTRIES_INDEX,
+    };
+    replication.run(|reached| round(&services, reached)).await;
+}
+
+async fn round(services: &Services, reached: u64) -> Result<u64, Fault> {
+    let request = ConfigEntryListAllRequest {
+        kinds: Some(Kind::KNOWN.to_vec()),
+        datacenter: services.primary.clone(),
+        query_options: query_options(services, reached),
+    };
+    let remote =
+        services.calls.send::<ListAll>(&request).await.map_err(because("failed to retrieve remote config entries"))?;
+    let index = remote.query_meta.index;
+    let (_, local) = services.context.store.snapshot().records(&mut WatchSet::off());
+    // An index that went back is that of a rebuilt datacenter.
+    let mut changes = differences(&local, &remote.entries, if index < reached { 0 } else { reached });
+    apply_all(services, &mut changes, Some(Pace::of_writes())).await?;
+    migration::follow_primary(services, index).await?;
+    Ok(index)
+}
+
+/// Lists the changes that make the local entries equal to the remote ones: deletions first, and no entry before one that it needs.
+fn differences(local: &[Arc<ConfigEntry>], remote: &[ConfigEntry], reached: u64) -> Vec<Change> {
+    let is_copied = |entry: &&ConfigEntry| !matches!(entry.kind(), Kind::ExportedServices | Kind::Unknown(_));
+    let mut unmatched: BTreeMap<_, _> =
+        local.iter().map(|it| &**it).filter(is_copied).map(|it| (it.key().ok(), it)).collect();
+    let is_current = |copy: &ConfigEntry, original: &ConfigEntry| match stored_hash(original) {
+        0 => Record::raft_index(original).modify_index <= reached,
+        hash => hash == stored_hash(copy),
+    };
+    let mut written: Vec<_> = remote.iter().filter(is_copied).collect();
+    written.retain(|original| !unmatched.remove(&original.key().ok()).is_some_and(|copy| is_current(copy, original)));
+    written.sort_by_key(|entry| rank(entry));
+    let mut deleted: Vec<_> = unmatched.into_values().collect();
+    deleted.sort_by_key(|entry| Reverse(rank(entry)));
+    let deletions = deleted.into_iter().map(|entry| (ConfigEntryOp::Delete, entry.clone()));
+    deletions.chain(written.into_iter().map(|entry| (ConfigEntryOp::Upsert, entry.clone()))).collect()
+}
+
+fn rank(entry: &ConfigEntry) -> usize {
+    FOUNDATIONS.iter().position(|kind| *kind == entry.kind()).unwrap_or(FOUNDATIONS.len())
+}
+
+/// Appends changes, and leaves those in the list that may not have taken place.
+async fn apply_all(services: &Services, changes: &mut Vec<Change>, mut pace: Option<Pace>) -> Result<(), Fault> {
+    let mut last_refusal = String::new();
+    for _ in 0..PASSES_MAX {
+        let mut refused = Vec::new();
+        for (op, entry) in &*changes {
+            if let Some(pace) = &mut pace {
+                pace.wait().await;
+            }
+            let appended = services.context.log.append(log_entry(services, op.clone(), entry.clone()));
+            if let Outcome::Error(cause) = appended.outcome().await? {
+                last_refusal = format!("{op} of {}/{}: {cause}", entry.kind(), entry.name());
+                refused.push((op.clone(), entry.clone()));
+            }
+        }
+        if std::mem::replace(changes, refused).len() == changes.len() {
+            break;
+        }
+    }
+    require!(changes.is_empty(), "{} change(s) refused, such as {last_refusal}", changes.len());
+    Ok(())
+}

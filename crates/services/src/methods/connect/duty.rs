@@ -1,0 +1,141 @@
+//! The leader's upkeep: a first root, intermediates that follow the primary datacenter, and the removal of old roots.
+use std::{future::pending, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use proconsul_netrpc::Fault;
+use proconsul_structs::{GoDuration, Shared, connect_ca::CaRoot};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::{
+    StoredCa,
+    authority::Authority,
+    expiry, now, primary,
+    provider::{Provider, SECOND},
+    secondary, writes,
+};
+use crate::{Failure, Services, Task, leader::replication::Pace};
+
+/// Time between two looks for roots to remove.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+/// Pause after a first failure. It doubles with each further one.
+const BACKOFF_FIRST: Duration = Duration::from_millis(500);
+/// Longest pause after a failure.
+const BACKOFF_MAX: Duration = Duration::from_secs(32);
+
+pub(crate) fn duties(services: &Arc<Services>) -> Vec<Task> {
+    if services.features.connect_disabled {
+        return Vec::new();
+    }
+    vec![
+        ("certificate authority", maintain(Arc::clone(services)).boxed()),
+        ("old roots", prune_at_intervals(Arc::clone(services)).boxed()),
+        ("expiry of the certificate authority", expiry::report(Arc::clone(services)).boxed()),
+    ]
+}
+
+/// Founds the authority, as far as that needs no other datacenter. It writes nothing to a store that has one, or with Connect off.
+///
+/// # Errors
+/// The settings are refused, the log takes no entries, or the stored authority cannot sign.
+pub async fn initialize(services: &Services) -> Result<(), Fault> {
+    if services.features.connect_disabled {
+        return Ok(());
+    }
+    let _changing = services.connect.changing.lock().await;
+    let stored = configured(services).await?;
+    if !services.is_primary() {
+        return Ok(());
+    }
+    if stored.active().is_some() {
+        return Authority::of(services, &stored).map(drop);
+    }
+    let config = stored.config()?;
+    let provider = Provider::usable(config)?;
+    Ok(Box::pin(primary::adopt(services, &stored, &provider, config.clone())).await?)
+}
+
+/// Returns the authority's records, after it has stored a first configuration if there was none.
+pub(super) async fn configured(services: &Services) -> Result<StoredCa, Failure> {
+    let stored = StoredCa::current(services);
+    let lacks_id = services.is_primary() && stored.trust_domain().is_err();
+    let mut config = match stored.config() {
+        Ok(_) if !lacks_id => return Ok(stored),
+        Ok(config) => config.clone(),
+        Err(_) => services.features.connect.first_configuration()?,
+    };
+    if lacks_id && config.cluster_id.is_empty() {
+        config.cluster_id = Uuid::new_v4().to_string().into();
+    }
+    writes::set_config(services, config).await?;
+    Ok(StoredCa::current(services))
+}
+
+/// Runs a round after each change of the records, a restore among them, and after each answer of the primary datacenter.
+async fn maintain(services: Arc<Services>) {
+    let (mut pace, mut backoff) = (Pace::of_rounds(), BACKOFF_FIRST);
+    loop {
+        pace.wait().await;
+        let before = StoredCa::current(&services);
+        match Box::pin(round(&services)).await {
+            Ok(primary_index) => {
+                backoff = BACKOFF_FIRST;
+                tokio::select! {
+                    () = before.outdated(&services) => {}
+                    () = primary_answers(&services, primary_index) => {}
+                }
+            }
+            Err(fault) => {
+                tracing::warn!(%fault, again_in = ?backoff, "the certificate authority could not be set up or renewed");
+                let _unchanged = timeout(backoff, StoredCa::current(&services).outdated(&services)).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
+            }
+        }
+    }
+}
+
+/// Brings the authority up to date. A secondary datacenter returns the index of the primary's roots.
+async fn round(services: &Services) -> Result<Option<u64>, Failure> {
+    initialize(services).await?;
+    if services.is_primary() {
+        return Ok(None);
+    }
+    let (root, index) = secondary::primary_root(services, 0).await?;
+    let _changing = services.connect.changing.lock().await;
+    secondary::follow(services, &StoredCa::current(services), root).await.map(|()| Some(index))
+}
+
+/// Waits for the end of a blocking query. That comes within minutes, which also times the renewal of the intermediate.
+async fn primary_answers(services: &Services, seen: Option<u64>) {
+    match seen {
+        Some(seen) => drop(secondary::primary_root(services, seen).await),
+        None => pending().await,
+    }
+}
+
+async fn prune_at_intervals(services: Arc<Services>) {
+    loop {
+        sleep(PRUNE_INTERVAL).await;
+        if let Err(fault) = prune(&services).await {
+            tracing::warn!(%fault, "old root certificates could not be removed");
+        }
+    }
+}
+
+async fn prune(services: &Services) -> Result<(), Failure> {
+    let _changing = services.connect.changing.lock().await;
+    let stored = StoredCa::current(services);
+    let leaf_ttl = Provider::of(stored.config()?)?.leaf_ttl;
+    let kept: Vec<_> = stored.roots.iter().filter(|root| is_needed(root, leaf_ttl)).cloned().map(Shared).collect();
+    let removed = stored.roots.len() - kept.len();
+    if removed > 0 {
+        writes::set_roots(services, &stored, kept).await?;
+        tracing::info!(removed, "old root certificates are no longer trusted");
+    }
+    Ok(())
+}
+
+/// True until two lifetimes of a leaf after the root's rotation.
+fn is_needed(root: &CaRoot, leaf_ttl: GoDuration) -> bool {
+    root.active || root.rotated_out_at.is_zero() || root.rotated_out_at.unix().0 >= now() - leaf_ttl.0 / SECOND * 2
+}

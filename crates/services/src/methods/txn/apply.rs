@@ -1,0 +1,91 @@
+//! `Txn.Apply`: transactions that may write. Every refusal of this server comes before the log.
+use proconsul_budget::{move_to_pool, repeatable};
+use proconsul_netrpc::Fault;
+use proconsul_state::{Entry, Outcome, WatchSet};
+use proconsul_structs::{
+    session::{SessionOp, SessionRequest},
+    txn::{TxnError, TxnOp, TxnRequest, TxnResponse},
+};
+use proconsul_types::WireText;
+
+use super::{
+    filter, refused,
+    vet::{errors, vet},
+};
+use crate::{
+    Caller, Failure, Rights,
+    acl::authorize,
+    call::{Attempt, Response},
+};
+
+/// Error of a transaction whose results outgrew their limit between the check and the apply.
+const RESULTS_DROPPED: &str =
+    "the transaction is committed, but its results are too large to return: read the keys with a request of their own";
+
+/// Results that are filtered by ACLs in the connection's turn. More are filtered on the pool.
+const RESULTS_IN_TURN_MAX: usize = 1024;
+
+/// Checks every step, appends them as one log entry, and filters the results by the caller's permissions.
+pub(super) fn apply(caller: Caller<'_>, request: TxnRequest) -> Attempt<Response<TxnResponse>> {
+    match append(caller, request) {
+        Err(errors) => Attempt::Ready(Ok(Response::Typed(refused(errors)))),
+        Ok(Attempt::Ready(outcome)) => Attempt::Ready(outcome.and_then(|outcome| finish(caller.rights, outcome))),
+        Ok(Attempt::Pending(outcome)) => {
+            let rights = caller.rights.clone();
+            Attempt::pending(async move {
+                let outcome = outcome.await?;
+                if matches!(&outcome, Outcome::Txn(response) if response.results.as_ref().map_or(0, Vec::len) > RESULTS_IN_TURN_MAX)
+                {
+                    move_to_pool().await;
+                }
+                finish(&rights, outcome)
+            })
+        }
+    }
+}
+
+/// Appends a transaction, or returns the errors of its steps.
+fn append(caller: Caller<'_>, mut request: TxnRequest) -> Result<Attempt<Outcome>, Vec<TxnError>> {
+    let ops = request.ops.as_deref_mut().unwrap_or_default();
+    if let Some(errors) = repeatable(|| vet(caller, ops)) {
+        return Err(errors);
+    }
+    if let Some(error) = repeatable(|| caller.context.store.snapshot().txn_limit_error(ops)) {
+        return Err(vec![error]);
+    }
+    let entry = match as_session_destroy(caller, &request) {
+        Some(destroy) => Entry::Session(Box::new(destroy)),
+        None => Entry::Txn(Box::new(request)),
+    };
+    authorize::try_append(caller, entry).map_err(errors)
+}
+
+/// Converts a transaction that only deletes one session to the entry of `Session.Apply`, which also releases the session's locks.
+/// A step leaves them held, and Consul's servers must apply the same entry alike.
+fn as_session_destroy(caller: Caller<'_>, request: &TxnRequest) -> Option<SessionRequest> {
+    let [TxnOp { kv: None, node: None, service: None, check: None, session: Some(step), .. }] =
+        request.ops.as_deref()?
+    else {
+        return None;
+    };
+    caller.context.store.snapshot().session(&step.session.id, &mut WatchSet::off()).1?;
+    let (datacenter, session) = (request.datacenter.clone(), step.session.clone());
+    Some(SessionRequest { datacenter, op: SessionOp::Destroy, session, ..SessionRequest::default() })
+}
+
+fn finish(rights: &Rights, outcome: Outcome) -> Result<Response<TxnResponse>, Failure> {
+    match outcome {
+        Outcome::Txn(response) if response.results.is_none() && response.errors.is_none() => {
+            tracing::warn!("{RESULTS_DROPPED}");
+            Err(Fault::answer(RESULTS_DROPPED).into())
+        }
+        Outcome::Txn(mut response) => {
+            filter(rights, &mut response.results);
+            Ok(Response::Typed(*response))
+        }
+        // See `as_session_destroy`.
+        Outcome::Nothing => Ok(Response::Typed(TxnResponse { results: Some(Vec::new()), errors: None })),
+        Outcome::Error(cause) => Err(WireText::raft_apply_failed(&cause).into()),
+        other => Err(Fault::answer(format!("unexpected outcome of a transaction: {other:?}")).into()),
+    }
+}
