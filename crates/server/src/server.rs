@@ -13,8 +13,8 @@ use proconsul_mux::{ROUTES, Row, Then, TlsPolicy, driver};
 use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
 use proconsul_services::{
-    Context, Entrance, Features, Services,
-    blocking::{Lot, QueryTimes},
+    Context, Features, ServerBackend, Services,
+    blocking::{ParkedQueries, QueryTimes},
     events::Feed,
 };
 use proconsul_state::Store;
@@ -32,7 +32,7 @@ use crate::{
     agent_tokens::AgentTokens,
     cluster::Cluster,
     gossip::{GossipConfig, Pools},
-    methods::Registries,
+    methods,
     rpc_port::RpcPort,
     sole_log::SoleLog,
     supervisor::Supervisor,
@@ -61,9 +61,8 @@ pub struct Server {
     datacenter: String,
     services: Arc<Services>,
     agent_tokens: Arc<AgentTokens>,
-    /// Keeps the way of the server's own calls open.
-    _entrance: Arc<Entrance>,
-    lot: Arc<Lot>,
+    backend: ServerBackend,
+    lot: Arc<ParkedQueries>,
     feed: Arc<Feed>,
     store: Arc<Store>,
     port: Arc<RpcPort>,
@@ -85,7 +84,7 @@ pub struct Server {
     health: Health,
     /// Task that keeps `health` up to date; `None`: it never changes.
     reporting: Option<JoinHandle<()>>,
-    /// Tasks that do the leader's duties, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
+    /// Tasks that do the leader tasks, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
     supervisor: Supervisor,
 }
@@ -155,14 +154,19 @@ impl Server {
         &self.services
     }
 
+    /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
+    pub fn backend(&self) -> &ServerBackend {
+        &self.backend
+    }
+
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
         let context = Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log);
         let services = Services::new(context, Features::default());
-        let Registries { rpc, insecure } = Registries::new(&services, "", None, None);
+        let netrpc = methods::served(&Arc::new(methods::table(&services, "", None, None)));
         let grpc = Surfaces::new(&Deps {
             context: Arc::clone(&services.context),
             node_id: "".into(),
@@ -172,7 +176,7 @@ impl Server {
             limits: Arc::default(),
         });
         let grpc: Vec<_> = grpc.iter().flat_map(Surfaces::served).map(|row| &row.row).collect();
-        rpc.served().chain(insecure.served()).chain(grpc).collect()
+        netrpc.into_iter().chain(grpc).collect()
     }
 
     /// Routes of the server port that a server of this version serves. Type byte 3 is one of them: it is answered with a TLS handshake.
@@ -277,7 +281,7 @@ impl Server {
     }
 
     /// Parked blocking queries.
-    pub fn lot(&self) -> &Arc<Lot> {
+    pub fn lot(&self) -> &Arc<ParkedQueries> {
         &self.lot
     }
 

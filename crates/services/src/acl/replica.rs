@@ -19,11 +19,12 @@ use proconsul_types::WireText;
 use tokio::time::{Instant, timeout_at};
 
 use self::{kinds::Replicated, plan::Plan};
-use super::{
-    gate::{Route, because, now},
-    reaper::DELETIONS_MAX,
+use super::{gate::now, reaper::DELETIONS_MAX};
+use crate::{
+    Rights, Services,
+    call::{Route, faults::because},
+    leader::replication::Pace,
 };
-use crate::{Services, replication::Pace};
 
 /// Most records that one call fetches.
 const FETCHED_MAX: usize = 1024;
@@ -39,12 +40,18 @@ pub(crate) struct ReplicaStatus(Mutex<AclReplicationStatus>);
 
 /// Makes the request a consistent read, as only the leader replicates.
 pub(super) fn route_status(services: &Services, request: &mut DcSpecificRequest) -> Result<Route, Fault> {
-    services.context.check_datacenter(request)?;
+    if !services.context.is_own_datacenter(&request.datacenter) {
+        return Ok(Route::AsSent);
+    }
     (request.query_options.allow_stale, request.query_options.require_consistent) = (false, true);
     Ok(Route::Rewritten)
 }
 
-pub(super) async fn status(services: Arc<Services>, _: DcSpecificRequest) -> Result<AclReplicationStatus, Fault> {
+pub(super) async fn status(
+    services: Arc<Services>,
+    _: Rights,
+    _: DcSpecificRequest,
+) -> Result<AclReplicationStatus, Fault> {
     let (settings, progress) = (&services.features.acl, services.acl_replica.0.lock().clone());
     if !settings.enabled || services.is_primary() {
         return Ok(AclReplicationStatus::default());
@@ -90,7 +97,7 @@ async fn reported_round<R: Replicated>(services: &Services, reached: u64) -> Res
     outcome
 }
 
-/// Waits for a change in the primary datacenter, and copies it. Deletions come first: they free names, and end rights.
+/// Waits for a change in the primary datacenter, and copies it. Deletions come first: they free names, and end permissions.
 ///
 /// No record is stored ahead of a role or policy that it links to: a token would lack their rules meanwhile, `deny` rules too. Such a
 /// record is left to the next round. The primary datacenter sends no links to deleted records, so none is left out for good.
