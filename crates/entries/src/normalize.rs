@@ -1,6 +1,7 @@
 //! Stored form of an entry: defaults, letter case, order, hash.
 use std::sync::Arc;
 
+use proconsul_structs::folded;
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_state::entry_rules::{self, upper_case};
 use proconsul_structs::{
@@ -12,7 +13,6 @@ use proconsul_structs::{
     newer::is_newer_kind,
     raft::RaftIndex,
 };
-use proconsul_types::fold::fold;
 
 use crate::{
     loose::{self, Mode},
@@ -112,9 +112,6 @@ fn edit<T: Clone>(shared: &mut Shared<T>) -> &mut T {
     Arc::make_mut(&mut shared.0)
 }
 
-fn lower_case(text: &GoStr) -> GoStr {
-    GoStr::from(&*fold(text))
-}
 
 /// Part of the opaque settings of proxies that servers read.
 #[derive(Default, Wire)]
@@ -148,10 +145,10 @@ fn has_nil_item(value: &Value) -> bool {
 
 fn service_defaults(entry: &mut ServiceDefaults) {
     entry.kind = ConfigEntryKind::ServiceDefaults;
-    entry.protocol = lower_case(&entry.protocol);
+    entry.protocol = folded(&entry.protocol);
     let Some(upstreams) = &mut entry.upstream_config else { return };
     for upstream in upstreams.overrides.iter_mut().flatten().chain(&mut upstreams.defaults) {
-        upstream.protocol = lower_case(&upstream.protocol);
+        upstream.protocol = folded(&upstream.protocol);
         upstream.connect_timeout_ms = upstream.connect_timeout_ms.max(0);
     }
 }
@@ -177,13 +174,13 @@ pub(crate) fn hundredths(weight: f32) -> i64 {
 fn ingress_gateway(entry: &mut IngressGateway) {
     entry.kind = ConfigEntryKind::IngressGateway;
     for listener in entry.listeners.iter_mut().flatten() {
-        listener.protocol = if listener.protocol.is_empty() { "tcp".into() } else { lower_case(&listener.protocol) };
+        listener.protocol = if listener.protocol.is_empty() { "tcp".into() } else { folded(&listener.protocol) };
     }
 }
 
 fn api_gateway(entry: &mut ApiGateway) {
     for listener in entry.listeners.iter_mut().flatten() {
-        listener.protocol = lower_case(&GoStr::from(&listener.protocol)).into();
+        listener.protocol = folded(&GoStr::from(&listener.protocol)).into();
         default_kind(&mut listener.tls.certificates, &ConfigEntryKind::InlineCertificate);
     }
 }

@@ -3,10 +3,6 @@ mod announce; // addresses and examples, printed after the start
 mod reload; // SIGHUP
 
 use std::{
-    fs::{DirBuilder, File},
-    io,
-    os::unix::fs::DirBuilderExt,
-    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -19,7 +15,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{
     cli::{Configuration, ServerArguments},
-    config::{self, Clustered, LeaveOn, Loaded, Mode},
+    config::{self, Clustered, Flags, LeaveOn, Loaded, Mode},
     logging,
     telemetry::{self, MemoryRecorder},
 };
@@ -50,10 +46,7 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    if let Some(directory) = &loaded.admin.data_dir {
-        make(directory)
-            .with_context(|| format!("failed to make the data directory {} (data_dir)", directory.display()))?;
-    }
+    loaded.create_data_dir()?;
     if !arguments.dev {
         raise_file_limit();
     }
@@ -61,13 +54,9 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     let metrics = telemetry::install()?;
     logging::count_dropped(0);
     let restore = arguments.restore.as_deref().map(crate::snapshot::load).transpose()?;
-    let config = Config { admin: loaded.admin.listeners(), restore, ..loaded.server };
-    let mut setup = Setup::default();
+    let config = Config { restore, ..loaded.server_config() };
+    let mut setup = loaded.setup();
     setup.recorded = Some(Arc::new(metrics.clone()));
-    setup.gossip = Some(loaded.gossip);
-    setup.cluster = loaded.cluster.as_ref().map(|cluster| cluster.config.clone());
-    setup.features = loaded.features;
-    setup.grpc_max_conns_per_client = loaded.grpc_max_conns_per_client;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
     tokio::runtime::Builder::new_multi_thread()
         .event_interval(TURNS_PER_SOCKET_POLL)
@@ -81,15 +70,8 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
 /// Reads the configuration files, with the flags on top, and checks the members and certificates that they name.
 fn read(arguments: &ServerArguments) -> Result<Loaded> {
     let Configuration { paths, flags } = &arguments.configuration;
-    let mut flags = flags.clone();
-    if !arguments.dev {
-        flags.mode = Mode::Clustered;
-        flags.read_environment(std::env::var_os);
-    }
-    let loaded = config::load_with(paths, &flags, Config::dev())?;
-    loaded.check_joins()?;
-    loaded.check_certificates()?;
-    Ok(loaded)
+    let mode = if arguments.dev { Mode::Dev } else { Mode::Clustered };
+    Ok(config::read_with(paths, Flags { mode, ..flags.clone() })?)
 }
 
 /// Raises the soft limit of open files to the hard one, as Go's runtime does for Consul. The usual 1,024 allow few agents.
@@ -100,13 +82,6 @@ fn raise_file_limit() {
     }
 }
 
-/// Creates the data directory, readable by its owner only. Each new directory's parent is synced, or a power cut could take it away.
-fn make(directory: &Path) -> io::Result<()> {
-    let directory = std::path::absolute(directory)?;
-    let new = directory.ancestors().take_while(|ancestor| !ancestor.exists()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-    directory.ancestors().skip(1).take(new).try_for_each(|parent| File::open(parent)?.sync_all())
-}
 
 async fn serve(
     config: Config,

@@ -2,6 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, OptionFuture, join};
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_services::{
     Services,
     connect::{self, AgentTls, Serial, ServerLeaf, StoredCa},
@@ -76,7 +77,7 @@ struct OwnLeaf {
     tls: Tls,
     serial: Serial,
     leaf: Option<ServerLeaf>,
-    backoff: Duration,
+    backoff: RetryBackoff,
 }
 
 impl OwnLeaf {
@@ -88,7 +89,7 @@ impl OwnLeaf {
             tls: tls.clone(),
             serial,
             leaf: None,
-            backoff: BACKOFF_FIRST,
+            backoff: RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX),
         })
     }
 
@@ -112,15 +113,14 @@ impl OwnLeaf {
         }
         match self.obtain(&stored).await {
             Ok(leaf) => {
-                self.backoff = BACKOFF_FIRST;
+                self.backoff.reset();
                 self.leaf.insert(leaf).renew_in(&stored)
             }
             Err(error) => {
-                let again_in = self.backoff;
+                let again_in = self.backoff.next_pause();
                 if again_in >= BACKOFF_WARNED {
                     tracing::warn!(error, ?again_in, "the server has no new certificate of the mesh, which peers need");
                 }
-                self.backoff = (again_in * 2).min(BACKOFF_MAX);
                 again_in
             }
         }

@@ -1,6 +1,7 @@
 //! Cluster that data belongs to.
 
-use crate::fold::{fold, same};
+use crate::fold::same;
+use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 
 /// Cluster that data belongs to: this one, or the peered one that it was imported from. It is a part of every key of the catalog,
@@ -57,7 +58,3 @@ impl PeeredName {
     }
 }
 
-/// Folds a name. An empty one, the usual case for peers, costs nothing.
-fn folded(name: &[u8]) -> GoStr {
-    if name.is_empty() { GoStr::EMPTY } else { GoStr::from(fold(name).as_ref()) }
-}

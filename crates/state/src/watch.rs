@@ -12,8 +12,8 @@ mod tests;
 pub use changes::{Change, Changes};
 pub use index::{WatchIndex, WatchKey};
 
-use crate::fold::fold;
 use crate::peer::{Peer, PeeredName};
+use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use std::collections::BTreeSet;
 
@@ -170,7 +170,7 @@ impl Watch {
 
     /// The names of services of one kind. The empty kind is a typical service.
     pub fn kind_names(kind: &[u8]) -> Watch {
-        Watch::KindNames(GoStr::from(fold(kind).as_ref()))
+        Watch::KindNames(folded(kind))
     }
 
     /// The services of one kind.
@@ -180,22 +180,22 @@ impl Watch {
 
     /// One session by its id.
     pub fn session(id: &[u8]) -> Watch {
-        Watch::Session(GoStr::from(fold(id).as_ref()))
+        Watch::Session(folded(id))
     }
 
     /// The sessions of one node by name.
     pub fn node_sessions(name: &[u8]) -> Watch {
-        Watch::NodeSessions(GoStr::from(fold(name).as_ref()))
+        Watch::NodeSessions(folded(name))
     }
 
     /// The coordinates of one node by name.
     pub fn node_coordinates(name: &[u8]) -> Watch {
-        Watch::NodeCoordinates(GoStr::from(fold(name).as_ref()))
+        Watch::NodeCoordinates(folded(name))
     }
 
     /// The services behind one gateway, or the gateways in front of one service.
     pub fn gateway_services(name: &[u8]) -> Watch {
-        Watch::GatewayServices(GoStr::from(fold(name).as_ref()))
+        Watch::GatewayServices(folded(name))
     }
 }
 

@@ -14,7 +14,7 @@ use proconsul_tls::{
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection,
     client::Resumption,
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
@@ -62,7 +62,7 @@ impl Peers {
     fn config(&self, pair: &create::Pair, resumes: bool) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.cert_pem.as_bytes()).expect("a CA")).expect("a CA");
-        let provider = CryptoProvider { kx_groups: vec![ring::kx_group::X25519], ..ring::default_provider() };
+        let provider = CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..aws_lc_rs::default_provider() };
         let chain = vec![CertificateDer::from_pem_slice(pair.cert_pem.as_bytes()).expect("a certificate")];
         let key = PrivateKeyDer::from_pem_slice(pair.key_pem.as_bytes()).expect("a key");
         let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();

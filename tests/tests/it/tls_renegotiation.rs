@@ -6,7 +6,7 @@ use rustls::{
     ConnectionTrafficSecrets, ContentType, ProtocolVersion, SupportedCipherSuite,
     crypto::{
         cipher::{MessageEncrypter, OutboundChunks, OutboundPlainMessage},
-        ring,
+        aws_lc_rs,
     },
 };
 use serde_json::json;
@@ -23,7 +23,7 @@ use crate::support::{
 };
 
 /// Cipher suite of TLS 1.2 whose records are easily made by hand.
-const SUITE: SupportedCipherSuite = ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
+const SUITE: SupportedCipherSuite = aws_lc_rs::cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
 
 /// Connection of TLS 1.2 whose client can write any record, correctly encrypted.
 struct Forger {
@@ -35,7 +35,7 @@ struct Forger {
 impl Forger {
     /// Does a regular handshake, and selects the route of single net/rpc.
     async fn on(server: &Server) -> Self {
-        let provider = rustls::crypto::CryptoProvider { cipher_suites: vec![SUITE], ..ring::default_provider() };
+        let provider = rustls::crypto::CryptoProvider { cipher_suites: vec![SUITE], ..aws_lc_rs::default_provider() };
         let mut config = client_of(None, provider, &[&rustls::version::TLS12]);
         config.enable_secret_extraction = true;
         let mut tcp = dial(PEER_IP, server.rpc_address(), &[TLS]).await;
@@ -133,7 +133,7 @@ async fn a_second_client_hello_in_tls_1_3_ends_the_connection() {
     let pki = Pki::new();
     let server = start(pki.config(|_| {})).await;
     let mut tcp = dial(PEER_IP, server.rpc_address(), &[TLS]).await;
-    let mut peer = SansIoClient::new(client_of(None, ring::default_provider(), &[&rustls::version::TLS13]));
+    let mut peer = SansIoClient::new(client_of(None, aws_lc_rs::default_provider(), &[&rustls::version::TLS13]));
     peer.handshake(&mut tcp).await;
     let hello = client_hello(Begin::Byte(TLS), client(None));
     support::write_until_closed(&mut tcp, &hello).await;

@@ -2,7 +2,7 @@
 use std::{fs, net::Ipv4Addr};
 
 use proconsul_server::Server;
-use rustls::{ClientConfig, SupportedProtocolVersion, crypto::ring};
+use rustls::{ClientConfig, SupportedProtocolVersion, crypto::aws_lc_rs};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -25,7 +25,7 @@ const VERSIONS: [(&str, &SupportedProtocolVersion); 2] =
 
 /// Configuration of a client that stores its sessions. Clones share them.
 fn remembering(identity: Option<&Identity>, version: &'static SupportedProtocolVersion) -> ClientConfig {
-    client_of(identity, ring::default_provider(), &[version])
+    client_of(identity, aws_lc_rs::default_provider(), &[version])
 }
 
 /// Returns true if the handshake resumed an earlier session.

@@ -5,7 +5,7 @@ use proconsul_server::Server;
 use proconsul_tests::golden::tls::AnyServer;
 use rustls::{
     ClientConfig, ClientConnection, SupportedProtocolVersion,
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs},
     pki_types::ServerName,
 };
 use serde_json::json;
@@ -62,7 +62,7 @@ impl Begin {
 
 /// Configuration of a client that accepts any server certificate and presents `identity`.
 pub(crate) fn client(identity: Option<&Identity>) -> ClientConfig {
-    client_of(identity, ring::default_provider(), rustls::ALL_VERSIONS)
+    client_of(identity, aws_lc_rs::default_provider(), rustls::ALL_VERSIONS)
 }
 
 /// Does the same as [`client`], with the given cryptography and TLS versions.

@@ -1,8 +1,8 @@
 //! Requests of subscriptions.
+pub(super) use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbsubscribe::{NamedSubject, SubscribeRequest, Topic, subscribe_request::Subject};
 use proconsul_structs::Token;
-use proconsul_types::fold::fold;
 
 /// A subscription to one name, of a peered cluster or ours, or to all subjects of a topic.
 pub(super) fn subscription(
@@ -31,7 +31,3 @@ fn text(text: &GoStr) -> String {
     text.to_str_lossy().into_owned()
 }
 
-/// A name without the difference of letter case, as Consul compares names.
-pub(super) fn folded(name: &GoStr) -> GoStr {
-    GoStr::from(fold(name).as_ref())
-}

@@ -1,7 +1,7 @@
 //! `inline-certificate`: a certificate for DNS names, and the key that belongs to it.
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::InlineCertificate;
-use rcgen::{KeyPair, PublicKeyData};
+use proconsul_ca::PrivateKey;
 use x509_parser::{
     der_parser::parse_der,
     prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate},
@@ -71,7 +71,7 @@ fn belongs_to(keys: &[Block], certified: &SubjectPublicKeyInfo<'_>) -> Verdict {
              of the following types: [{labels}]"
         ));
     };
-    let public = KeyPair::try_from(&*key.der).map(|pair| pair.subject_public_key_info()).unwrap_or_default();
+    let public = PrivateKey::from_der(&key.der).and_then(|key| key.public_info()).unwrap_or_default();
     let (_, own) = SubjectPublicKeyInfo::from_der(&public).map_err(|_| refusal!("tls: failed to parse private key"))?;
     require!(
         own.algorithm.algorithm == certified.algorithm.algorithm,

@@ -1,4 +1,5 @@
 //! Bootstrap parameters of one proxy's Envoy.
+use proconsul_types::is_uuid;
 use proconsul_convert::Mirror;
 use proconsul_proto_public::pbdataplane::{
     GetEnvoyBootstrapParamsRequest, GetEnvoyBootstrapParamsResponse, get_envoy_bootstrap_params_request::NodeSpec,
@@ -7,7 +8,6 @@ use proconsul_services::{Access, Context, Rights, central::in_service};
 use proconsul_state::{Peer, Snapshot, WatchSet};
 use proconsul_structs::service::ServiceKind;
 use tonic::Status;
-use uuid::Uuid;
 
 use super::access_logs;
 use crate::options;
@@ -54,7 +54,7 @@ fn node(snapshot: &Snapshot, request: &GetEnvoyBootstrapParamsRequest) -> Result
     let watches = &mut WatchSet::default();
     let node = match request.node_spec.as_ref() {
         Some(NodeSpec::NodeId(id)) if !id.is_empty() => {
-            if !is_uuid(id) {
+            if !is_uuid(id.as_bytes()) {
                 return Err(Status::internal("Failure looking up service"));
             }
             snapshot.node_by_id(Peer::LOCAL, id.as_bytes(), watches).1
@@ -66,26 +66,4 @@ fn node(snapshot: &Snapshot, request: &GetEnvoyBootstrapParamsRequest) -> Result
     Ok(node.node.to_str_lossy().into_owned())
 }
 
-/// Accepts a UUID with hyphens, as Consul's index by id does.
-fn is_uuid(id: &str) -> bool {
-    id.len() == uuid::fmt::Hyphenated::LENGTH && Uuid::try_parse(id).is_ok()
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_is_a_uuid_with_its_hyphens() {
-        assert!(is_uuid("1f2e3d4c-5b6a-4978-8796-a5b4c3d2e1f0") && is_uuid("00000000-0000-0000-0000-0000000000AA"));
-        for none in [
-            "",
-            "x",
-            "1f2e3d4c5b6a49788796a5b4c3d2e1f0",
-            "1f2e3d4c-5b6a-4978-8796-a5b4c3d2e1fg",
-            "1f2e3d4c5b6a-4978-8796--a5b4c3d2e1f0",
-        ] {
-            assert!(!is_uuid(none), "{none}");
-        }
-    }
-}

@@ -4,6 +4,7 @@
 //! repeated from the read on.
 use std::{future::Future, time::Duration};
 
+use proconsul_types::backoff::RetryBackoff;
 use super::backend::StorageError;
 use tonic::Status;
 
@@ -39,14 +40,13 @@ where
     F: Future<Output = Result<T, Failed>>,
 {
     let attempts = if version.is_empty() { ATTEMPTS_MAX } else { 1 };
-    let mut wait = WAIT_FIRST;
+    let mut backoff = RetryBackoff::new(WAIT_FIRST, WAIT_MAX);
     for _ in 1..attempts {
         match attempt().await {
             Err(Failed::Storage(StorageError::CasFailure)) => {}
             done => return done,
         }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(WAIT_MAX);
+        tokio::time::sleep(backoff.next_pause()).await;
     }
     attempt().await
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::{backoff::RetryBackoff, metric};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -97,7 +97,7 @@ pub async fn serve<H: Serve>(
     // Every connection's task holds a receiver. `closed` returns when the last one is dropped.
     let (alive, receiver) = watch::channel(());
     let mut stop = pin!(stop);
-    let mut pause = PAUSE_MIN;
+    let mut backoff = RetryBackoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
         let accepted = tokio::select! {
             biased;
@@ -116,13 +116,12 @@ pub async fn serve<H: Serve>(
                 tokio::select! {
                     biased;
                     () = &mut stop => break,
-                    () = sleep(pause) => {}
+                    () = sleep(backoff.next_pause()) => {}
                 }
-                pause = PAUSE_MAX.min(pause * 2);
                 continue;
             }
         };
-        pause = PAUSE_MIN;
+        backoff.reset();
         let is_server = lane.is_some_and(|reserve| reserve.is_server(peer.ip()));
         let has_room = !reserve.is_some_and(|reserve| reserve.is_touched_by(&tcp));
         let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), dispatcher.settings.max_conns_per_client));

@@ -15,9 +15,9 @@ use std::{
     iter::successors,
 };
 
+use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind as Kind};
-use proconsul_types::fold::fold;
 
 /// Kinds of the entries from which chains are compiled.
 pub(super) const KINDS: [Kind; 5] =
@@ -39,11 +39,11 @@ pub(super) struct SplitPath<'a> {
 
 impl Entries {
     pub(super) fn new(all: Vec<ConfigEntry>) -> Self {
-        Self(all.into_iter().map(|entry| ((entry.kind(), GoStr::from(&*fold(entry.name()))), entry)).collect())
+        Self(all.into_iter().map(|entry| ((entry.kind(), folded(entry.name())), entry)).collect())
     }
 
     fn get(&self, kind: Kind, name: &[u8]) -> Option<&ConfigEntry> {
-        self.0.get(&(kind, GoStr::from(&*fold(name))))
+        self.0.get(&(kind, folded(name)))
     }
 
     /// Returns the label `kind/name` of an entry, if the entry exists.

@@ -9,7 +9,7 @@ use std::{
 
 use rustls::{
     RootCertStore, ServerConfig, ServerConnection, StreamOwned,
-    crypto::{CryptoProvider, ring::default_provider},
+    crypto::{CryptoProvider, aws_lc_rs::default_provider},
     server::WebPkiClientVerifier,
 };
 

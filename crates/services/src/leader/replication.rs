@@ -2,6 +2,7 @@
 use std::{future::Future, time::Duration};
 
 use metrics::Gauge;
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_netrpc::Fault;
 use proconsul_structs::query::QueryOptions;
 use proconsul_types::metric::Metric;
@@ -38,7 +39,7 @@ impl Replication {
         Round: Future<Output = Result<u64, Fault>>,
     {
         let gauges = Gauges { status: metrics::gauge!(self.status.name), index: metrics::gauge!(self.index.name) };
-        let (mut pace, mut reached, mut backoff) = (Pace::of_rounds(), 0, BACKOFF_FIRST);
+        let (mut pace, mut reached, mut backoff) = (Pace::of_rounds(), 0, RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX));
         tracing::info!(what = self.what, "replication from the primary datacenter starts");
         loop {
             pace.wait().await;
@@ -46,13 +47,15 @@ impl Replication {
                 Ok(index) => {
                     gauges.status.set(1.0);
                     gauges.index.set(index as f64);
-                    (reached, backoff) = (index, BACKOFF_FIRST);
+                    reached = index;
+backoff.reset();
                 }
                 Err(fault) => {
                     gauges.status.set(0.0);
-                    tracing::warn!(what = self.what, %fault, again_in = ?backoff, "a round of replication failed");
-                    sleep(backoff).await;
-                    (reached, backoff) = (0, (backoff * 2).min(BACKOFF_MAX));
+                    let again_in = backoff.next_pause();
+                    tracing::warn!(what = self.what, %fault, ?again_in, "a round of replication failed");
+                    sleep(again_in).await;
+                    reached = 0;
                 }
             }
         }

@@ -29,6 +29,7 @@ use super::kinds::index_word;
 use super::services::Instance;
 use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
+use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
 use proconsul_structs::conditions::has_tags;
@@ -192,6 +193,3 @@ impl Tables {
     }
 }
 
-fn folded(name: &[u8]) -> GoStr {
-    GoStr::from(crate::fold::fold(name).as_ref())
-}

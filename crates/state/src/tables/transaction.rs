@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Tables;
-use crate::fold::fold;
 use crate::peer::{Peer, PeeredName};
 use crate::watch::{Change, Changes};
 use crate::{LockDelay, ResourceEvent};
-use proconsul_msgpack::GoStr;
+pub(super) use proconsul_structs::folded;
 
 /// Tables that an entry is changing, with its changes so far.
 pub(super) struct Transaction<'a> {
@@ -75,6 +74,3 @@ impl Transaction<'_> {
     }
 }
 
-pub(super) fn folded(name: &[u8]) -> GoStr {
-    GoStr::from(fold(name).as_ref())
-}

@@ -8,7 +8,7 @@ use crate::golden::link::Conn;
 /// A TLS server with the recordings' certificates: echoes one read, then ends. `demands` a client certificate or not.
 fn server(demands: bool) -> (std::net::SocketAddr, thread::JoinHandle<io::Result<()>>) {
     let certs = crate::golden::case::project_golden_dir().join("certs");
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certs.join("ca.pem")).unwrap()).unwrap();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().unwrap();

@@ -2,6 +2,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{GoDuration, Shared, connect_ca::CaRoot};
 use tokio::time::{sleep, timeout};
@@ -73,22 +74,22 @@ pub(super) async fn configured(services: &Services) -> Result<StoredCa, Failure>
 
 /// Runs a round after each change of the records, a restore among them, and after each answer of the primary datacenter.
 async fn maintain(services: Arc<Services>) {
-    let (mut pace, mut backoff) = (Pace::of_rounds(), BACKOFF_FIRST);
+    let (mut pace, mut backoff) = (Pace::of_rounds(), RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX));
     loop {
         pace.wait().await;
         let before = StoredCa::current(&services);
         match Box::pin(round(&services)).await {
             Ok(primary_index) => {
-                backoff = BACKOFF_FIRST;
+                backoff.reset();
                 tokio::select! {
                     () = before.outdated(&services) => {}
                     () = primary_answers(&services, primary_index) => {}
                 }
             }
             Err(fault) => {
-                tracing::warn!(%fault, again_in = ?backoff, "the certificate authority could not be set up or renewed");
-                let _unchanged = timeout(backoff, StoredCa::current(&services).outdated(&services)).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                let again_in = backoff.next_pause();
+                tracing::warn!(%fault, ?again_in, "the certificate authority could not be set up or renewed");
+                let _unchanged = timeout(again_in, StoredCa::current(&services).outdated(&services)).await;
             }
         }
     }

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Peer, Tables, WatchSet, same_instances};
@@ -45,7 +46,7 @@ pub(crate) fn duties(services: &Arc<Services>) -> [Task; 2] {
 
 /// Reports this datacenter's mesh gateways whenever they differ from its stored state.
 async fn keep_reported(services: Arc<Services>) {
-    let (mut pace, mut backoff) = (Pace::of_rounds(), BACKOFF_FIRST);
+    let (mut pace, mut backoff) = (Pace::of_rounds(), RetryBackoff::new(BACKOFF_FIRST, REPORT_PERIOD));
     loop {
         pace.wait().await;
         let (at, mut watches) = (services.context.store.snapshot(), WatchSet::new());
@@ -53,12 +54,12 @@ async fn keep_reported(services: Arc<Services>) {
             && let Err(fault) = report(&services, state).await
         {
             drop(at);
-            tracing::warn!(%fault, again_in = ?backoff, "the mesh gateways are not reported to the primary datacenter");
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(REPORT_PERIOD);
+            let again_in = backoff.next_pause();
+            tracing::warn!(%fault, ?again_in, "the mesh gateways are not reported to the primary datacenter");
+            sleep(again_in).await;
             continue;
         }
-        backoff = BACKOFF_FIRST;
+        backoff.reset();
         let _unchanged = timeout(REPORT_PERIOD, services.changed(at, watches)).await;
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
@@ -128,7 +129,7 @@ impl Tables {
     /// Names of the terminating gateways in front of a service.
     fn terminating_gateways(&self, service: &[u8]) -> BTreeSet<GoStr> {
         let rows = self.gateways.serving(service).filter(|row| row.gateway_kind == ServiceKind::TerminatingGateway);
-        rows.map(|row| GoStr::from(fold::fold(&row.gateway.name).as_ref())).collect()
+        rows.map(|row| folded(&row.gateway.name)).collect()
     }
 
     fn is_served_by(&self, service: &[u8], gateway: &[u8]) -> bool {

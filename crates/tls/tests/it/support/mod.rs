@@ -15,7 +15,7 @@ use rustls::{
     ClientConfig, ClientConnection, ConnectionCommon, Error, HandshakeKind, ProtocolVersion, RootCertStore,
     ServerConfig, ServerConnection,
     client::Resumption,
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs},
     version::{TLS12, TLS13},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
@@ -164,7 +164,7 @@ impl<'a> Client<'a> {
 }
 
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 /// Result of a handshake for both sides.
