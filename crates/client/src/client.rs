@@ -234,7 +234,7 @@ impl Client {
             else {
                 return Err(cause);
             };
-            tracing::debug!(method = row.name, peer = %attempts.peer, %cause, ?after, "the call is made again");
+            tracing::debug!(method = row.name, peer = %attempts.peer, %cause, ?after, "retrying the call");
             if elsewhere {
                 servers.go_elsewhere(&attempts.peer);
             }

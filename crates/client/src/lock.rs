@@ -177,7 +177,7 @@ async fn next(watch: &mut Watch<IndexedDirEntries>) -> IndexedDirEntries {
     loop {
         match watch.next().await {
             Ok(news) => return news,
-            Err(error) => tracing::debug!(error = %error.in_full(), "a lock could not be looked at; going on"),
+            Err(error) => tracing::debug!(error = %error.in_full(), "a lock could not be checked; continuing"),
         }
     }
 }
@@ -272,7 +272,7 @@ impl Release {
     async fn run(mut self) {
         let Self { session, entry, is_done } = &mut self;
         while let Err(error) = session.apply(KvOp::Unlock, entry).await {
-            tracing::debug!(error = %error.in_full(), "a lock that was dropped could not be given back");
+            tracing::debug!(error = %error.in_full(), "a lock that was dropped could not be released");
             if error.is_final() {
                 return;
             }

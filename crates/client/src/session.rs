@@ -206,7 +206,7 @@ impl Renewer {
                     let _ = told.send(result.clone());
                 }
                 while let Err(error) = result {
-                    tracing::debug!(error = %error.in_full(), "a session could not be ended");
+                    tracing::debug!(error = %error.in_full(), "a session could not be destroyed");
                     // One with a time to live ends by itself.
                     if !self.ttl.is_zero() || error.is_final() {
                         return;
@@ -233,7 +233,7 @@ impl Renewer {
             Ok(reply.sessions.iter().flatten().next().is_some())
         });
         if renewed.await == End::Unconfirmed {
-            tracing::warn!("a session could not be renewed in time and is taken for ended");
+            tracing::warn!("a session could not be renewed in time and is treated as expired");
         }
     }
 

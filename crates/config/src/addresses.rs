@@ -263,7 +263,7 @@ impl Expansion<'_> {
             [one] => return Some(one),
             [] => self.problem(
                 "bind_addr",
-                format!("is {any}, and this machine has no {kind} address to tell others: {remedy}"),
+                format!("is {any}, and this machine has no {kind} address to advertise: {remedy}"),
             ),
             _ => {
                 let all = list(&found);

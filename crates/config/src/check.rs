@@ -70,10 +70,10 @@ impl Checker<'_> {
     fn repeated(&mut self, plural: Option<&str>, path: &str, blocks: &[Node]) {
         for again in &blocks[1..] {
             let remedy = match plural {
-                Some(plural) => format!("name each of them {plural}, which may stand any number of times"),
+                Some(plural) => format!("name each of them {plural}, which may appear any number of times"),
                 None => "put both together".to_owned(),
             };
-            let text = format!("stands here and on line {}, and Consul takes one: {remedy}", blocks[0].line);
+            let text = format!("appears here and on line {}, and Consul takes one: {remedy}", blocks[0].line);
             self.problem(again.line, path, text);
         }
     }

@@ -179,7 +179,7 @@ impl Cluster {
 
     fn contradiction(&self) -> Option<PlacedProblem> {
         let bootstrap = self.bootstrap.as_ref().filter(|bootstrap| bootstrap.value);
-        let no_vote = "founds a cluster of one, whose server must vote: remove it, or read_replica";
+        let no_vote = "bootstraps a cluster of one, whose server must vote: remove it, or read_replica";
         match (self.bootstrap(), bootstrap) {
             (Bootstrap::Expect(_), Some(key)) => Some(problem(
                 key,

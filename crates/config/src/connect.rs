@@ -66,7 +66,7 @@ pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>,
             problems.push(PlacedProblem::new(place, key, format!("is refused: {fault}")));
         } else if let Err(fault) = connect.first_configuration() {
             // The server may still follow a leader that has such an authority.
-            warn(set, format!("is NOT IN EFFECT, and this server founds no certificate authority: {fault}"));
+            warn(set, format!("is NOT IN EFFECT, and this server initialises no certificate authority: {fault}"));
         }
     }
     if connect.auto_encrypt

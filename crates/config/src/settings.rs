@@ -94,7 +94,7 @@ impl Settings {
                 problems.push(PlacedProblem::new(
                     &place,
                     "",
-                    format!("does not tell this machine's addresses: {error}"),
+                    format!("does not yield this machine's addresses: {error}"),
                 ));
                 Machine::default()
             }
@@ -249,7 +249,7 @@ pub(super) fn data_dir(to: &mut Settings, value: &Value) -> Result<(), String> {
         return Err(format!("is {:?}, which is not a directory", text(value)));
     }
     if to.cluster.mode == Mode::Dev {
-        let text = "is NOT IN EFFECT for data: with --dev nothing is kept when the server stops; only the admin socket is made in it";
+        let text = "is NOT IN EFFECT for data: with --dev nothing is persisted when the server stops; only the admin socket is made in it";
         to.notes.push(Note { text: text.to_owned(), harmful: true });
     }
     to.admin.data_dir = Some(directory);

@@ -394,9 +394,9 @@ fn values_that_cannot_be_are_told_with_what_they_should_be() {
             "autopilot.min_quorum is a whole number: it must be a whole number that is not negative",
         ),
         ("acl = { enabled = \"true\" }", "acl.enabled is a text: it must be true or false"),
-        ("limits {\n}\nlimits {\n}", "3 limits stands here and on line 1, and Consul takes one: put both together"),
-        ("limits = {}\nlimits {\n}", "2 limits stands here and on line 1, and Consul takes one: put both together"),
-        ("node_meta {}\nnode_meta {}", "2 node_meta stands here and on line 1, and Consul takes one"),
+        ("limits {\n}\nlimits {\n}", "3 limits appears here and on line 1, and Consul takes one: put both together"),
+        ("limits = {}\nlimits {\n}", "2 limits appears here and on line 1, and Consul takes one: put both together"),
+        ("node_meta {}\nnode_meta {}", "2 node_meta appears here and on line 1, and Consul takes one"),
         ("node_name = \"a\"\nNode_Name = \"a\"", "2 Node_Name is node_name of line 1 in other letters: keep one"),
     ] {
         let told = problems(hcl(text));

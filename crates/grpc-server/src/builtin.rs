@@ -18,14 +18,14 @@ const ROWS: [GrpcRow; 5] = [
         "/grpc.health.v1.Health/Check",
         false,
         false,
-        "Returns the health of the server or of one of its duties (`leader`, `ready`).",
+        "Returns the health of the server or of one of its health services (`leader`, `ready`).",
     ),
     row(
         "grpc.health.v1.Health.List",
         "/grpc.health.v1.Health/List",
         false,
         false,
-        "Lists the duties of the server with their health.",
+        "Lists the server's health services with their status.",
     ),
     row(
         "grpc.health.v1.Health.Watch",

@@ -43,7 +43,7 @@ strays! {
     Http2 = "stray_http2", "the client speaks HTTP/2 without a type byte: a gRPC client",
         "use the gRPC port, 8502 or with TLS 8503, or set rpc.http2_preface = true";
     Ssh = "stray_ssh", "the client speaks SSH",
-        "see who takes this port for 22";
+        "see which client mistakes this port for 22";
     ProxyHeader = "stray_proxy", "a load balancer sends the PROXY protocol",
         "turn it off in the load balancer";
     Tls = "stray_tls", "the client begins with a TLS ClientHello, and this server has no CA and certificate to answer it",
@@ -51,13 +51,13 @@ strays! {
     Memberlist = "stray_gossip", "the client speaks gossip (memberlist, Serf)",
         "use the Serf ports, 8301 and 8302: is this port in somebody's retry_join?";
     Redis = "stray_redis", "the client speaks Redis's protocol",
-        "see who takes this port for 6379";
+        "see which client mistakes this port for 6379";
     Postgres = "stray_postgres", "the client speaks PostgreSQL's protocol",
-        "see who takes this port for 5432";
+        "see which client mistakes this port for 5432";
     Smtp = "stray_smtp", "the client speaks SMTP",
-        "see who takes this port for 25";
+        "see which client mistakes this port for 25";
     Rdp = "stray_rdp", "the client speaks RDP",
-        "see who takes this port for 3389: often a port scan";
+        "see which client mistakes this port for 3389: often a port scan";
 }
 
 /// First bytes of a protocol, and the positions where any byte fits.

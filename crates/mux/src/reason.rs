@@ -61,34 +61,34 @@ reasons! {
         "nothing: a probe of a load balancer or a port scan";
     FirstByteTimeout = "first_byte_timeout", Refused, true,
         "no byte came within rpc_handshake_timeout",
-        "see what opens connections and says nothing; a slow network may want a larger limits.rpc_handshake_timeout";
+        "see what opens connections and sends nothing; a slow network may want a larger limits.rpc_handshake_timeout";
     UnknownByte = "unknown_byte", Refused, true,
         "no route begins with the first byte",
         "clients of this port begin with a type byte (0 to 9) or a TLS ClientHello: is the client meant for another port?";
     Retired = "retired", Refused, true,
-        "the route is spoken by other editions or versions only",
+        "only other editions or versions of Consul use this route",
         "upgrade the client, or keep an enterprise edition's gossip away from here";
     PlaintextForbidden = "plaintext_forbidden", Refused, true,
-        "the connection is plain, and verify_incoming demands TLS",
+        "the connection is plaintext, and verify_incoming requires TLS",
         "give the client certificates and verify_outgoing = true, or set tls.internal_rpc.verify_incoming = false";
     TlsInTls = "tls_in_tls", Refused, true,
-        "a TLS handshake was asked for inside TLS",
+        "a TLS handshake was requested inside TLS",
         "the client wraps twice: let it write a route's own type byte after the handshake";
     NoCertificate = "no_certificate", Refused, true,
         "the client asked for TLS, and this server has no certificate",
         "set tls.internal_rpc cert_file and key_file here, or turn verify_outgoing off at the client";
     NoAlpn = "no_alpn", Refused, true,
-        "the TLS handshake agreed on no ALPN name, which is what names the route",
+        "the TLS handshake agreed on no ALPN name, so it selects no route",
         "let the client offer a consul/... name, or write type byte 3 before its handshake";
     NotAServer = "not_a_server", Refused, true,
         "the client's certificate is not a server's, and the route is for servers only",
-        "give that server a certificate for server.<datacenter>.<domain>; a client agent has no business on this route";
+        "give that server a certificate for server.<datacenter>.<domain>; client agents must not use this route";
     NotServed = "not_served", Refused, true,
-        "the client asked for something on a route that nobody serves here yet",
-        "ask a server that serves the route (`proconsul routes` shows which are served)";
+        "the client sent a request on a route that this server does not serve",
+        "use a server that serves the route (`proconsul routes` shows which are served)";
     PrefaceTimeout = "preface_timeout", Refused, true,
         "an HTTP/2 preface was begun and not finished within rpc_handshake_timeout",
-        "see what the client is; a slow network may want a larger limits.rpc_handshake_timeout";
+        "identify the client; on a slow network, raise limits.rpc_handshake_timeout";
     TooManyConnections = "max_conns_per_client", Refused, true,
         "the client has as many connections as rpc_max_conns_per_client allows",
         "see what keeps them open (`proconsul conns`), or raise limits.rpc_max_conns_per_client (on a gRPC port: limits.grpc_max_conns_per_client)";
@@ -97,13 +97,13 @@ reasons! {
         "raise the limit of open files (LimitNOFILE, ulimit -n); connections wait in the kernel until then";
     TlsTimeout = "tls_timeout", Handshake, true,
         "the TLS handshake was not done within rpc_handshake_timeout",
-        "a stalled or very slow client; a slow network may want a larger limits.rpc_handshake_timeout";
+        "look for a stalled client; on a slow network, raise limits.rpc_handshake_timeout";
     InnerByteTimeout = "inner_byte_timeout", Handshake, true,
         "no type byte came within rpc_handshake_timeout inside TLS",
         "after type byte 3 and the handshake, the client has to write a route's type byte";
     TlsCutOff = "tls_cut_off", Handshake, true,
         "the client closed in the middle of the TLS handshake",
-        "its log should say why: often it does not trust our certificate, or gave up waiting";
+        "its log should show why: often it does not trust this server's certificate, or gave up waiting";
     TlsNotTls = "tls_not_tls", Handshake, true,
         "what came in place of a TLS handshake is not TLS",
         "is the client meant for another port, or without TLS?";
@@ -117,8 +117,8 @@ reasons! {
         "the client offers only ALPN names that this port does not know",
         "is the client meant for another port? `proconsul routes` shows the names";
     TlsNoClientCertificate = "tls_no_client_cert", Handshake, true,
-        "the client showed no certificate, and one is demanded",
-        "give it cert_file and key_file; ALPN routes demand one always, type byte 3 only under verify_incoming";
+        "the client presented no certificate, but one is required",
+        "give it cert_file and key_file; ALPN routes always require one, type byte 3 only with verify_incoming";
     TlsCertificateExpired = "tls_cert_expired", Handshake, true,
         "the client's certificate has expired",
         "renew it, and compare the clocks";
@@ -126,7 +126,7 @@ reasons! {
         "the client's certificate is not valid yet",
         "compare the clocks of both sides";
     TlsUnknownCa = "tls_unknown_ca", Handshake, true,
-        "the client's certificate is of a CA that is not known here",
+        "the client's certificate is signed by a CA that is not known here",
         "let both sides have the same CA in ca_file or ca_path; send intermediate certificates along";
     TlsCertificatePurpose = "tls_cert_purpose", Handshake, true,
         "the client's certificate is not for client authentication",
@@ -135,7 +135,7 @@ reasons! {
         "the client's certificate or its signature is not acceptable",
         "the detail says what is wrong with it";
     TlsRefusedByPeer = "tls_refused_by_peer", Handshake, true,
-        "the client refused our certificate or our parameters with an alert",
+        "the client rejected this server's certificate or parameters with an alert",
         "the alert is in the detail: unknown_ca or bad_certificate mean that the client's CA or the expected name differ";
     TlsFailed = "tls_failed", Handshake, true,
         "the TLS handshake failed in another way",
@@ -147,43 +147,43 @@ reasons! {
         "the connection failed or was reset",
         "nothing, unless it happens often: then look at the network or a middlebox's idle timeout";
     Idle = "idle", Ended, false,
-        "the peer had nothing to say for as long as its route allows",
+        "the peer was idle for as long as its route allows",
         "nothing";
     Malformed = "malformed", Ended, true,
-        "the peer sent what its route does not know as a request",
+        "the peer sent data that is not a request on its route",
         "see what the peer is and which version it runs";
     RequestRefused = "request_refused", Ended, true,
-        "a request was answered with an error that ends its connection: no such method here, or a body that cannot be decoded",
+        "a request was answered with an error that closes its connection: no such method here, or a body that cannot be decoded",
         "see which version the peer runs; `proconsul rpc list --served` shows the methods, and byte 7 has two of its own";
     SlowRequest = "slow_request", Ended, true,
-        "a request was not whole in time after its first byte",
-        "a stalled peer or network (rpc_request_read_timeout)";
+        "a request was not complete in time after its first byte",
+        "look for a stalled peer or network";
     SlowReader = "slow_reader", Ended, true,
-        "the peer took none of what was written to it for too long",
+        "the peer read nothing for too long",
         "see whether the peer is stuck";
     YamuxViolation = "yamux_violation", Ended, true,
         "the peer broke the rules of yamux",
         "see what the peer is and which version it runs";
     YamuxGoAway = "yamux_go_away", Ended, true,
-        "the peer ended its yamux session with an error",
+        "the peer closed its yamux session with an error",
         "its log says why";
     YamuxKeepalive = "yamux_keepalive", Ended, false,
         "the peer did not answer a ping of its yamux session",
-        "nothing, unless it happens often: the peer or the way to it is gone without a word";
+        "nothing, unless it happens often: the peer or the network path to it failed silently";
     Http2Violation = "http2_violation", Ended, true,
         "the peer broke the rules of HTTP/2, or does not speak it",
         "see what the peer is: this route carries gRPC";
     Http2Keepalive = "http2_keepalive", Ended, false,
         "the peer did not answer a ping of its HTTP/2 connection",
-        "nothing, unless it happens often: the peer or the way to it is gone without a word";
+        "nothing, unless it happens often: the peer or the network path to it failed silently";
     Http2Pings = "http2_pings", Ended, true,
         "the peer pinged its HTTP/2 connection more often than it may",
         "set the client's keepalive to 15 s or more, and to none while it has no calls";
     Stopped = "stopped", Ended, false,
-        "this server stops",
+        "this server is shutting down",
         "nothing";
     Killed = "killed", Ended, true,
-        "an operator ended the connection",
+        "an operator closed the connection",
         "nothing";
     Internal = "internal", Ended, true,
         "the connection's handler failed unexpectedly",

@@ -26,23 +26,23 @@ pub enum Cause {
     #[error("no stream could be opened")]
     Open(#[source] OpenError),
     /// The stream closed before the answer.
-    #[error("the stream closed before the answer to request {0}")]
+    #[error("the stream closed before the response to request {0}")]
     Lost(RequestSeq),
     /// The stream failed before the answer.
-    #[error("the stream failed before the answer")]
+    #[error("the stream failed before the response")]
     Stream(#[source] Arc<io::Error>),
     /// The connection ended before the answer.
-    #[error("the connection ended before the answer")]
+    #[error("the connection closed before the response")]
     Connection(#[source] Arc<ConnectionError>),
     /// The server closed the connection before the answer.
-    #[error("the server closed the connection before the answer")]
+    #[error("the server closed the connection before the response")]
     ClosedByPeer,
     /// The server has sent nothing for so long, not even the answer to a ping, although the connection stands. Only calls that
     /// may be made again end with this.
     #[error("the server has not responded for {0:?}, not even to a ping")]
     Frozen(Duration),
     /// No answer came in time; the server was told to stop.
-    #[error("there was no answer within {0:?}")]
+    #[error("there was no response within {0:?}")]
     TimedOut(Duration),
     /// The limit of waiting calls is reached; this call was not made.
     #[error("{0} calls wait already")]
@@ -60,10 +60,10 @@ pub enum Cause {
     #[error("the request cannot be encoded")]
     Encode(#[source] Arc<EncodeError>),
     /// The reply does not have the method's type.
-    #[error("the answer cannot be decoded")]
+    #[error("the response cannot be decoded")]
     Decode(#[source] Arc<DecodeError>),
     /// The answer breaks the protocol.
-    #[error("the answer makes no sense: {0}")]
+    #[error("the response is invalid: {0}")]
     Nonsense(Arc<client::CallError>),
 }
 

@@ -70,7 +70,7 @@ pub(crate) fn with_persisted(settings: &AclSettings, mut tokens: AclTokens) -> i
     for (kind, secret) in read(&path)? {
         let Some(token) = field(&mut tokens, &kind) else { continue };
         if !token.is_anonymous() {
-            tracing::warn!(kind, file = %path.display(), "a persisted token overrides the one in acl.tokens");
+            tracing::warn!(kind, file = %path.display(), "a persisted token overrides the token in acl.tokens");
         }
         *token = Token::new(secret);
     }

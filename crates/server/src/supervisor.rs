@@ -25,7 +25,7 @@ impl Supervisor {
                     "its task \"{name}\" has panicked: {}. Restart the server, and please report this",
                     message(&*panic)
                 );
-                tracing::error!("the server cannot go on: {cause}");
+                tracing::error!("the server cannot continue: {cause}");
                 supervisor.fail(cause);
             }
         })

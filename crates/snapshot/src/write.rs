@@ -56,5 +56,5 @@ fn pad(out: &mut impl Write, size: u64) -> io::Result<()> {
 }
 
 fn wrong_size() -> io::Error {
-    io::Error::other("the state has another size than was told")
+    io::Error::other("the state's size differs from the declared size")
 }

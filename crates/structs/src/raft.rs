@@ -145,7 +145,7 @@ message_types! {
     LogVerifierCheckpoint = 41 "RaftLogVerifierCheckpoint",
     /// An operation on second-generation resources.
     ResourceOperation = 42 "ResourceOperationType",
-    /// Gives a service virtual addresses by hand.
+    /// Assigns manual virtual IPs to a service.
     UpdateVirtualIp = 43 "UpdateVirtualIPRequestType",
 }
 

@@ -79,7 +79,7 @@ fn of(
             let has = facts.map(|facts| facts.names.join(", ")).unwrap_or_default();
             all.push(format!(
                 "the certificate of cert_file is not valid for {expected} but for {has:?}: peers with verify_server_hostname refuse \
-                 it, and other servers do not take this one for one of theirs",
+                 it, and other servers do not accept this server as a server of their cluster",
             ));
         }
     }

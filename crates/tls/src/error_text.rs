@@ -18,13 +18,13 @@ pub fn in_words(error: &Error) -> String {
         Error::PeerIncompatible(why) => format!("the peer and this side have not enough in common: {}", spelled(why)),
         Error::PeerMisbehaved(why) => format!("the peer breaks the rules of TLS: {}", spelled(why)),
         Error::InvalidMessage(_) | Error::InappropriateMessage { .. } | Error::InappropriateHandshakeMessage { .. } => {
-            "what came is no TLS, or was damaged on its way: is it the right port?".into()
+            "the data received is not TLS, or was corrupted in transit: is it the right port?".into()
         }
         Error::InvalidCertRevocationList(why) => {
             format!("a list of revoked certificates is of no use: {}", spelled(why))
         }
         Error::InvalidEncryptedClientHello(why) => format!("the encrypted ClientHello is of no use: {}", spelled(why)),
-        Error::InconsistentKeys(_) => "the key is not that of the certificate".into(),
+        Error::InconsistentKeys(_) => "the key does not match the certificate".into(),
         Error::General(text) => text.clone(),
         Error::Other(other) => other.to_string(),
         plain => plain.to_string(),
@@ -133,7 +133,7 @@ fn alert_in_words(alert: AlertDescription) -> &'static str {
         A::NoApplicationProtocol => "the peer does not know the ALPN name that was offered: is it the right port?",
         A::UnrecognisedName => "the peer has no certificate for the name that was asked for",
         A::InternalError => "the peer failed: look at its log",
-        _ => "the peer ended the handshake",
+        _ => "the peer aborted the handshake",
     }
 }
 

@@ -65,7 +65,7 @@ impl Pem {
                 }
             } else if line.strip_prefix(BYTE_ORDER_MARK).is_some_and(|line| line.starts_with(BEGIN)) {
                 pem.set_broken(
-                    "a byte-order mark stands before the first block and hides it: save the file as UTF-8 without one",
+                    "a byte-order mark precedes the first block and hides it: save the file as UTF-8 without one",
                 );
             } else if line.trim_ascii_start().starts_with(BEGIN) {
                 pem.set_broken("a BEGIN line is indented: remove the spaces before each line");

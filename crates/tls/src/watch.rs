@@ -44,7 +44,7 @@ pub async fn watch(tls: Tls, every: Duration) {
             (watch, look)
         });
         let Ok((same, look)) = looked.await else {
-            tracing::error!("the watch on the certificates' files failed and ended; reload with SIGHUP from now on");
+            tracing::error!("the watch on the certificate files failed and stopped; reload with SIGHUP from now on");
             return;
         };
         watch = same;
@@ -56,7 +56,7 @@ pub async fn watch(tls: Tls, every: Duration) {
             }
             Look::Mended => tracing::info!("the certificates' files are again as they were loaded"),
             Look::Failed(error) => {
-                tracing::error!(%error, "certificates not reloaded: the old ones stay in use until the files are right");
+                tracing::error!(%error, "certificates not reloaded: the old certificates stay in use until the files are valid");
             }
         }
         let warn = warned_at.is_none_or(|reported| reported.elapsed() >= SAY_SOON_EVERY);

@@ -231,7 +231,7 @@ async fn a_client_asks_over_tcp_and_is_told_why_not() {
     assert!(client.kill(1, Some(&running.token)).await.expect("with it"));
     assert!(!client.kill(7, Some(&running.token)).await.expect("no such connection"));
     let error = client.get::<Vec<ConnView>>("/v1/server").await.expect_err("that is another type");
-    assert!(error.to_string().contains("gave no answer to /v1/server"), "{error}");
+    assert!(error.to_string().contains("gave no response to /v1/server"), "{error}");
     running.stop().await;
     let error = client.text("/metrics").await.expect_err("nobody listens any more");
     assert!(error.is_absent() && error.to_string().starts_with("no admin listener at http://127.0.0.1:"), "{error}");

@@ -30,9 +30,9 @@ async fn a_request_is_answered_with_what_was_done_or_the_reason_why_not() {
         (r#"{"op":"join","addresses":["a","b"]}"#, true, 200, r#"{"done":"joined","nodes":2}"#),
         (r#"{"op":"join","addresses":["a","b"]}"#, false, 403, "this takes the token"),
         (r#"{"op":"leave"}"#, true, 400, r#"not done: {"op":"leave"}"#),
-        (r#"{"op":"leave""#, true, 400, "no gossip request: EOF"),
+        (r#"{"op":"leave""#, true, 400, "not a gossip request: EOF"),
         (r#"{"op":"join","addresses":[],"wna":true}"#, true, 400, "unknown field `wna`"),
-        ("", true, 400, "no gossip request"),
+        ("", true, 400, "not a gossip request"),
     ] {
         let answer = running.exchange(post(&running, body, is_trusted)).await;
         assert_eq!(status(&answer), expected, "{body}: {answer}");

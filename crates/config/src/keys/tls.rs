@@ -14,10 +14,10 @@ pub(super) static TLS: Keys = Keys(&[
 ]);
 
 const AUTO_CERT_IS_GRPC: &str =
-    "cannot stand here: use_auto_cert is only valid in the tls.grpc stanza. Move it there, or remove it";
-const HOSTNAME_IS_RPC: &str = "cannot stand here: verify_server_hostname is only valid in the tls.defaults and \
+    "is not allowed here: use_auto_cert is only valid in the tls.grpc stanza. Move it there, or remove it";
+const HOSTNAME_IS_RPC: &str = "is not allowed here: verify_server_hostname is only valid in the tls.defaults and \
                                tls.internal_rpc stanzas. Move it to tls.internal_rpc, or remove it";
-const NO_OUTGOING_GRPC: &str = "cannot stand here: verify_outgoing is not valid in the tls.grpc stanza, as a server \
+const NO_OUTGOING_GRPC: &str = "is not allowed here: verify_outgoing is not valid in the tls.grpc stanza, as a server \
                                 dials nobody on that port. Remove it";
 
 /// Row of a key that every listener has.

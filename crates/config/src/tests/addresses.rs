@@ -117,7 +117,7 @@ fn what_is_no_address_for_a_key_is_told_with_the_remedy() {
         (
             &usual,
             r#"bind_addr = "::""#,
-            "bind_addr is ::, and this machine has no public IPv6 address to tell others: set advertise_addr",
+            "bind_addr is ::, and this machine has no public IPv6 address to advertise: set advertise_addr",
         ),
         (
             &two,

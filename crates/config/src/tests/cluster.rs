@@ -103,8 +103,8 @@ fn a_server_listens_everywhere_only_if_it_was_told_of_others() {
 fn values_that_no_cluster_runs_with_are_errors_except_with_dev() {
     for (text, words) in [
         ("bootstrap = true\nbootstrap_expect = 3", "mutually exclusive"),
-        ("bootstrap = true\nread_replica = true", "bootstrap founds a cluster of one"),
-        ("bootstrap_expect = 1\nread_replica = true", "bootstrap_expect founds a cluster of one"),
+        ("bootstrap = true\nread_replica = true", "bootstrap bootstraps a cluster of one"),
+        ("bootstrap_expect = 1\nread_replica = true", "bootstrap_expect bootstraps a cluster of one"),
         ("performance { raft_multiplier = 0 }", "performance.raft_multiplier cannot be 0. Must be between 1 and 10"),
         ("performance { raft_multiplier = 11 }", "cannot be 11"),
         ("autopilot { max_trailing_logs = -1 }", "autopilot.max_trailing_logs cannot be -1"),

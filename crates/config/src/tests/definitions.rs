@@ -3,11 +3,11 @@ use super::{hcl, problems};
 #[test]
 fn two_blocks_for_one_are_told_the_name_for_several() {
     let told = problems(hcl("service {\n  name = \"a\"\n}\nservice {\n  name = \"b\"\n}"));
-    let remedy = "name each of them services, which may stand any number of times";
-    assert_eq!(told, [format!("4 service stands here and on line 1, and Consul takes one: {remedy}")]);
+    let remedy = "name each of them services, which may appear any number of times";
+    assert_eq!(told, [format!("4 service appears here and on line 1, and Consul takes one: {remedy}")]);
     let told = problems(hcl("services {\n  check { ttl = \"1s\" }\n  check { ttl = \"2s\" }\n}"));
-    assert!(told[0].starts_with("3 services[0].check stands here and on line 2"), "{told:?}");
-    assert!(told[0].ends_with("name each of them checks, which may stand any number of times"), "{told:?}");
+    assert!(told[0].starts_with("3 services[0].check appears here and on line 2"), "{told:?}");
+    assert!(told[0].ends_with("name each of them checks, which may appear any number of times"), "{told:?}");
 }
 
 #[test]

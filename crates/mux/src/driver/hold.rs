@@ -14,7 +14,7 @@ pub(super) async fn hold(row: &'static Row, mut io: Stream, limit: Duration, ent
         return Reason::Retired;
     }
     metrics::counter!(metric::RPC_ROUTE_UNSERVED.name, "route" => row.label).increment(1);
-    tracing::debug!(peer = %entry.peer(), route = row.label, "this route is not served yet");
+    tracing::debug!(peer = %entry.peer(), route = row.label, "this route is not served");
     let mut unserved = Unserved::new(row.then);
     let handshake = unserved.is_handshake();
     let wait = async {

@@ -398,12 +398,12 @@ where
         let after = if unread && entry.stream.held() + bytes.len() > 0 {
             entry.stream.hold(bytes);
             entry.uncredited = entry.uncredited.saturating_add(credit);
-            After::PutOff
+            After::BlockedOnPeer
         } else {
             let waits = entry.stream.pending().is_some();
             let after = entry.stream.serve(&mut self.turn, &mut self.session, key, bytes, now, cx);
             // Buffered bytes are not credited to the window, so the window limits the memory that a stream can occupy.
-            if waits || matches!(after, After::PutOff | After::Postponed) {
+            if waits || matches!(after, After::BlockedOnPeer | After::LargePending) {
                 entry.uncredited = entry.uncredited.saturating_add(credit);
             } else {
                 let used = std::mem::take(&mut entry.uncredited).saturating_add(credit);
@@ -416,7 +416,7 @@ where
             entry.last_data_ms = self.millis(now);
         }
         // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
-        if after == After::PutOff && (self.is_behind() || connection_turn_is_over()) && !entry.blocked_on_peer {
+        if after == After::BlockedOnPeer && (self.is_behind() || connection_turn_is_over()) && !entry.blocked_on_peer {
             entry.blocked_on_peer = true;
             self.forget_closed_streams();
             self.blocked_on_peer.push_back(key);
@@ -433,8 +433,8 @@ where
         }
         match after {
             After::Close => self.close(key),
-            After::Postponed => self.queue_large(key),
-            After::Wait | After::PutOff | After::Pending(_) => {}
+            After::LargePending => self.queue_large(key),
+            After::Wait | After::BlockedOnPeer | After::Pending(_) => {}
         }
         self.after_answer(key, now);
         self.refuse_unfinished(now);

@@ -206,7 +206,7 @@ impl Stream {
         match after {
             After::Close => self.close(),
             After::Pending(number) => self.pending = Some(number),
-            After::Wait | After::PutOff | After::Postponed => {}
+            After::Wait | After::BlockedOnPeer | After::LargePending => {}
         }
         if after != After::Close {
             if let Some(mut large) = large {
@@ -225,7 +225,7 @@ impl Stream {
                 self.held = held;
             }
         }
-        self.put_off = matches!(after, After::PutOff | After::Postponed);
+        self.put_off = matches!(after, After::BlockedOnPeer | After::LargePending);
         // The read timeout does not run for a request that the server put off.
         let timed = self.intake.is_partial(self.held.len()) && !self.put_off;
         self.since = if timed { self.since.or(Some(now)) } else { None };

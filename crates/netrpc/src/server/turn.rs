@@ -68,9 +68,9 @@ pub(super) enum After {
     /// More bytes are needed.
     Wait,
     /// More calls are there, and wait until the peer reads what was written to it, or for the next turn.
-    PutOff,
+    BlockedOnPeer,
     /// The next call may have a large answer, and there is no room for one, or this turn's share is used up.
-    Postponed,
+    LargePending,
     /// The call with this number is pending.
     Pending(u64),
     /// The stream is closed: nothing more is read or answered.
@@ -131,7 +131,7 @@ where
         loop {
             // A short request may have a long answer, so the output is checked before each call of a read.
             if *at < data.len() && (!sink.takes_more(stream) || connection_turn_is_over()) {
-                return After::PutOff;
+                return After::BlockedOnPeer;
             }
             match intake.next(data, at, self.server.registry.methods()) {
                 Step::Wait => return After::Wait,
@@ -152,7 +152,7 @@ where
                     if self.large_answers.is_large(method) && !sink.takes_large(self.large_answers.in_turn()) {
                         *at -= body.len();
                         intake.postpone(method, seq, timeout, body.len());
-                        return After::Postponed;
+                        return After::LargePending;
                     }
                     self.served += 1;
                     let Some(row) = self.server.registry.methods().row(method) else { return After::Close };

@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn each_server_has_a_row_that_says_which_calls_it_gets() {
         let left_out = RoutedServerView { is_left_out: true, failures: 3, latency_us: None, ..server("b.dc2", 1) };
-        let failed = RoutedServerView { remark: Some("gossip says that it failed".into()), ..server("c.dc2", 2) };
+        let failed = RoutedServerView { remark: Some("gossip reports that it failed".into()), ..server("c.dc2", 2) };
         let stranger = RoutedServerView {
             name: "x".into(),
             area: "wan".into(),
@@ -98,7 +98,7 @@ mod tests {
 DC   Area  #  Server  Address        Latency  Calls  Choice
 dc2  wan   1  a.dc2   10.0.0.1:8300  1.2 ms   0      writes and reads
 dc2  wan   2  b.dc2   10.0.0.1:8300  -        0      left out after 3 failures
-dc2  wan   3  c.dc2   10.0.0.1:8300  1.2 ms   0      reads; gossip says that it failed
+dc2  wan   3  c.dc2   10.0.0.1:8300  1.2 ms   0      reads; gossip reports that it failed
      wan      x                                      never: it is not a server"
         );
     }

@@ -74,7 +74,7 @@ fn a_connection_is_seen_filtered_and_ended() {
     command.env("PROCONSUL_ADMIN", server.admin()).env("PROCONSUL_ADMIN_TOKEN", server.token());
     let killed = command.args(kill.split(' ')).output().expect("the binary runs");
     assert_eq!(code(&killed), Some(0), "{}", err(&killed));
-    assert_eq!(out(&killed), format!("ended connection {id}\n"));
+    assert_eq!(out(&killed), format!("closed connection {id}\n"));
     let ended = waits.wait_with_output().expect("it ends");
     assert_eq!(code(&ended), Some(4), "{}", err(&ended));
     let again = ask(&server, &format!("{kill} --token {}", server.token()));

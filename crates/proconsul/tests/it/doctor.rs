@@ -139,14 +139,14 @@ fn what_is_wrong_with_the_servers_certificate_is_named() {
                 make("wild", Want { names: &["*.consul"], ..SERVER }),
                 &usual,
                 "server-wildcard",
-                "stands for one label",
+                "covers one label",
             ),
             case(
                 "CN only",
                 make("cn", Want { name: "server.dc1.consul", names: &[], ..SERVER }),
                 &usual,
                 "server-no-names",
-                "its CN, server.dc1.consul, is not looked at",
+                "its CN, server.dc1.consul, is ignored",
             ),
             case(
                 "for clients only",

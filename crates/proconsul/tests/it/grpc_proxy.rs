@@ -269,9 +269,9 @@ fn servers_are_tried_in_order_and_the_one_that_answered_is_kept() {
     let answers = plain("third ").to_string();
     let proxy = Proxy::start(&[&free, &first_asked, &answers, &refuses]);
     assert_eq!(proxy.says("a"), "third a end");
-    let told = proxy.logged("passed over");
+    let told = proxy.logged("skipped a server");
     assert!(told.contains(&free) && told.contains("connecting"), "{told}");
-    let told = proxy.logged("passed over");
+    let told = proxy.logged("skipped a server");
     assert!(told.contains(&first_asked) && told.contains("refused the route (byte 8, in clear)"), "{told}");
     for _ in 0..3 {
         assert_eq!(proxy.says("b"), "third b end");

@@ -208,7 +208,7 @@ fn a_flag_that_the_method_does_not_have_is_an_error_that_names_those_it_has() {
         ("KVS.Apply", &["--stale"][..], &["--stale", "no AllowStale", "--dc, --token"][..]),
         ("Status.Ping", &["--token", "s3cret"], &["--token", "no such option"]),
         ("Status.Leader", &["--index", "1"], &["--index", "does not honour", "--dc, --token"]),
-        ("Status.Leader", &["--watch"], &["--watch", "never waits"]),
+        ("Status.Leader", &["--watch"], &["--watch", "not a blocking query"]),
         ("KVS.Get", &["--wait", "3s"], &["--index", "--watch"]),
     ] {
         let output = run(&[&["rpc", "call", method], flags].concat());

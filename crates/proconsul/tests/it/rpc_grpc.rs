@@ -145,13 +145,13 @@ fn what_goes_wrong_has_a_name_and_an_exit_code() {
     for (method, flags, told) in [
         (WATCH, &["-d", r#"{"wam": true}"#][..], "wam"),
         (WATCH, &["-d", "{} {}"], "takes one request"),
-        (WATCH, &["--stale"], "--stale is for methods of net/rpc"),
+        (WATCH, &["--stale"], "--stale is for net/rpc methods"),
         (WATCH, &["--view"], "--view is for subscribe.StateChangeSubscription.Subscribe"),
-        ("KVS.Get", &["--view"], "--view is for methods of gRPC"),
+        ("KVS.Get", &["--view"], "--view is for gRPC methods"),
         (SUBSCRIBE, &["--view", "-d", r#"{"Topic": "ServiceHealth", "Index": 7}"#], "leave out Index"),
         (SUBSCRIBE, &["--view", "-d", r#"{"Topic": "ServiceHealth", "WildcardSubject": true}"#], "about one service"),
         (SUBSCRIBE, &["--view"], "no view of this Topic"),
-        ("KVS.Get", &["--metadata", "a=b"], "--metadata is for methods of gRPC"),
+        ("KVS.Get", &["--metadata", "a=b"], "--metadata is for gRPC methods"),
         (WATCH, &["--metadata", "a"], "NAME=VALUE"),
     ] {
         let output = call(method, flags);

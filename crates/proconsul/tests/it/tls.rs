@@ -145,7 +145,7 @@ fn a_server_with_certificates_is_called_in_tls_by_byte_and_by_name() {
         assert_eq!(out(&output).trim(), format!("\"{}\"", server.address));
     }
     for (flags, expected, words) in [
-        ("", 4, "say --tls"),
+        ("", 4, "pass --tls"),
         ("--tls --ca-file consul-agent-ca.pem", 4, "CertificateRequired"),
         (&format!("--tls --dc dc2 {WITH_CERTIFICATE}"), 4, "server.dc2.consul"),
         (&format!("--tls --tls-server-name other {WITH_CERTIFICATE}"), 4, "other"),

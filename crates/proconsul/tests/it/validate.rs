@@ -48,7 +48,7 @@ fn every_problem_of_every_file_is_told_with_its_place() {
         "Config validation failed: 5 problems",
         "\na.hcl:1: node_nmae is not a key of Consul's; did you mean node_name?",
         "\na.hcl:4: ports.server is -2",
-        "\nb.json:2: tls.grpc.verify_outgoing cannot stand here",
+        "\nb.json:2: tls.grpc.verify_outgoing is not allowed here",
         "\nc.hcl:1:5: This `{` is not closed. Write the `}` that ends it",
         "\ngone.hcl: cannot read it",
     ] {

@@ -73,7 +73,7 @@ fn remark(list: &ServerList, listed: &Listed) -> Option<String> {
     let same_id = others().find(|other| !other.server.id.is_empty() && other.server.id == listed.server.id);
     let mut remarks = Vec::new();
     if listed.has_failed {
-        remarks.push("gossip says that it failed".to_owned());
+        remarks.push("gossip reports that it failed".to_owned());
     }
     if let Some(other) = same_address {
         remarks.push(format!("{} has the same address", other.server.name));

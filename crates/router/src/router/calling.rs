@@ -36,7 +36,7 @@ impl Inner {
             if plan.time_left(began, now()).is_some_and(|left| left <= pause) {
                 return Err(RouteError::Call { server, attempts: made, cause });
             }
-            tracing::debug!(%server, %cause, ?pause, "a call is made again");
+            tracing::debug!(%server, %cause, ?pause, "retrying a call");
             if !pause.is_zero() {
                 sleep(pause).await;
             }

@@ -40,7 +40,7 @@ pub struct ClusterConfig {
 /// Way in which a server without data becomes part of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// It founds a cluster of one.
+    /// It bootstraps a cluster of one.
     Alone,
     /// It founds a cluster when it knows this many servers, itself included, unless one of them has a cluster.
     Expect(u32),

@@ -59,7 +59,7 @@ impl NodeIdentity {
             None if Uuid::try_parse(&stored).is_ok() => stored.clone(),
             None if stored.is_empty() && !has_log => Uuid::new_v4().to_string(),
             None => {
-                let remedy = "it holds no node id: write the one that `proconsul operator raft list-peers` shows into it, or set node_id";
+                let remedy = "it holds no node id: write the id that `proconsul operator raft list-peers` shows into it, or set node_id";
                 return Err(named(io::Error::new(io::ErrorKind::InvalidData, remedy)));
             }
         };

@@ -108,7 +108,7 @@ impl Cluster {
         if !differing.is_empty() {
             tracing::error!(
                 servers = ?differing, index, checksums = ?sums,
-                "stores differ at the same index: save a stale snapshot of each server, then replace the one that differs"
+                "state stores differ at the same index: save a stale snapshot of each server, then replace the server that differs"
             );
         }
         Some(differing.into_iter().map(str::to_owned).collect())

@@ -49,7 +49,7 @@ impl AskedPools {
         if !wan {
             return Ok(&self.pools.lan);
         }
-        self.pools.wan.as_ref().ok_or_else(|| "this server has no pool between datacenters (ports.serf_wan)".to_owned())
+        self.pools.wan.as_ref().ok_or_else(|| "this server has no WAN pool (ports.serf_wan)".to_owned())
     }
 
     /// Members of a pool by name.

@@ -66,7 +66,7 @@ pub struct PoolConfig {
     pub gossip_nodes: usize,
     /// `probe_interval`: time between two probes.
     pub probe_interval: Duration,
-    /// `probe_timeout`: time for the answer to a direct probe.
+    /// `probe_timeout`: timeout of a direct probe.
     pub probe_timeout: Duration,
     /// `suspicion_mult`: factor of the time after which a suspected member counts as failed.
     pub suspicion_mult: u32,

@@ -30,7 +30,7 @@ pub(super) async fn run(lan: Pool, wan: Pool, datacenter: String) {
                 continue;
             }
             match wan.join(std::slice::from_ref(&address), true).await {
-                Ok(_) => tracing::debug!(address, "a server of this datacenter is in the pool of all now"),
+                Ok(_) => tracing::debug!(address, "a server of this datacenter joined the WAN pool"),
                 Err(error) => tracing::debug!(address, %error, "a server of this datacenter was not reached"),
             }
         }

@@ -35,7 +35,7 @@ impl KeyringFile {
         let is_missing = |given: &[u8]| !keyring.keys().iter().any(|key| key.reveal() == given);
         if given.is_some_and(is_missing) {
             let path = self.path.display();
-            tracing::warn!(%path, "the keyring lacks the key of `encrypt`, and counts: use `proconsul keyring` to change keys");
+            tracing::warn!(%path, "the keyring lacks the key of `encrypt`, and takes precedence: use `proconsul keyring` to change keys");
         }
         Ok(keyring)
     }

@@ -121,7 +121,7 @@ impl Feed {
     ) -> Result<Subscription, Refused> {
         let subject = Subject::of(request)?;
         let mut subscription = self.subscribe(&subject, request.index)?;
-        self.state.lock().tokens.add(token.as_ref(), rights.version(), subscription.ender());
+        self.state.lock().tokens.add(token.as_ref(), rights.version(), subscription.cancel_handle());
         // The token is resolved again now that the subscription is registered: a change of its permissions since the first
         // resolution could not have closed the subscription.
         let rights = authorizers.watching(token.as_ref(), &self.store.snapshot(), &mut WatchSet::off());
@@ -144,7 +144,7 @@ impl Feed {
         self.watch(subject, &at);
         self.pending.lock().finish();
         if state.closed {
-            events.ender().end(End::Stopped);
+            events.cancel_handle().end(End::Stopped);
         }
         drop(state);
         wakes.wake();

@@ -224,11 +224,11 @@ impl SessionClock {
         match outcome {
             Ok(_) => {
                 state.failures.remove(&id);
-                tracing::debug!(session = %id, "the session was not renewed, and has ended");
+                tracing::debug!(session = %id, "the session's TTL expired, and it was invalidated");
             }
             Err(fault) => {
                 let retry = state.schedule_retry(id.clone(), Instant::now());
-                tracing::error!(session = %id, %fault, ?retry, "a session that was not renewed could not be ended");
+                tracing::error!(session = %id, %fault, ?retry, "a session whose TTL expired could not be invalidated");
                 self.changed(&state, true);
             }
         }

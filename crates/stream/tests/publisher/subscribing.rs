@@ -169,7 +169,7 @@ fn an_ender_ends_its_own_subscription_only() {
     let now = Instant::now();
     let (mut publisher, _kept) = busy(now);
     let (mut one, mut other) = (subscribe(&mut publisher, 16, now, 0), subscribe(&mut publisher, 16, now, 0));
-    let ender = one.ender();
+    let ender = one.cancel_handle();
     assert!(ender.is_open());
     ender.clone().end(End::RightsChanged);
     ender.end(End::Reset);
@@ -181,7 +181,7 @@ fn an_ender_ends_its_own_subscription_only() {
     ender.end(End::Reset);
     assert_eq!(read(&mut next), "", "it has the place in memory that the ended one had");
 
-    let ender = next.ender();
+    let ender = next.cancel_handle();
     drop((next, other, publisher));
     assert!(!ender.is_open());
     ender.end(End::Reset);
@@ -192,7 +192,7 @@ fn a_subject_whose_subscriptions_ended_keeps_nothing_for_them() {
     let now = Instant::now();
     let mut publisher = Publisher::new(Limits::default());
     let ended = subscribe(&mut publisher, 0, now, 10);
-    ended.ender().end(End::RightsChanged);
+    ended.cancel_handle().end(End::RightsChanged);
     assert!(!publisher.has_subscribers(&"web"));
     assert_eq!(publisher.counts().bytes, 0);
 

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_stream::{End, Ender, Limits, Publisher, Subscription, Wakes};
+use proconsul_stream::{End, CancelHandle, Limits, Publisher, Subscription, Wakes};
 
 use crate::common::{Change, Counter, change, poll, read, subscribe};
 
@@ -78,7 +78,7 @@ fn the_task_that_polled_last_is_woken() {
     assert_eq!((first.count(), last.count()), (0, 1));
 }
 
-type Ending = fn(&mut Publisher<&'static str, Change>, Ender);
+type Ending = fn(&mut Publisher<&'static str, Change>, CancelHandle);
 
 #[test]
 fn an_end_wakes_the_task() {
@@ -91,7 +91,7 @@ fn an_end_wakes_the_task() {
         let task = Arc::new(Counter::default());
         let mut publisher = Publisher::new(Limits::default());
         let subscription = waiting(&mut publisher, &Waker::from(Arc::clone(&task)));
-        end(&mut publisher, subscription.ender());
+        end(&mut publisher, subscription.cancel_handle());
         assert_eq!(task.count(), 1);
     }
 }
@@ -113,7 +113,7 @@ fn a_task_may_read_while_it_is_woken() {
         let mut publisher = Publisher::new(Limits::default());
         let task = Arc::new(Owner(Mutex::new(None)));
         let subscription = waiting(&mut publisher, &Waker::from(Arc::clone(&task)));
-        let ender = subscription.ender();
+        let ender = subscription.cancel_handle();
         *task.0.lock().unwrap() = Some(subscription);
         publisher.publish(&"web", change(11));
         ender.end(End::Reset);

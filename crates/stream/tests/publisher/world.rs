@@ -164,7 +164,7 @@ impl World {
                 self.start_over(at, client);
             }
             Step::Leave { .. } => drop(self.subscribers.swap_remove(at)),
-            _ => self.subscribers[at].subscription.ender().end(End::RightsChanged),
+            _ => self.subscribers[at].subscription.cancel_handle().end(End::RightsChanged),
         }
     }
 

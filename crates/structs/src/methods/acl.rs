@@ -10,9 +10,9 @@ methods! { "ACL" {
     BootstrapTokens(AclInitialTokenBootstrapRequest) -> AclToken;
     /// Makes a token for a proof of identity.
     Login(AclLoginRequest) -> AclToken;
-    /// Removes the token that asks, which a login made.
+    /// Deletes the caller's token, which a login created.
     Logout(AclLogoutRequest) -> bool;
-    /// Decides questions about the rights of the token that asks.
+    /// Checks the permissions of the caller's token.
     Authorize(RemoteAclAuthorizationRequest) -> Vec<AclAuthorizationResponse>;
     /// Reads the progress of the copies of the primary datacenter's records.
     ReplicationStatus(DcSpecificRequest) -> AclReplicationStatus;
@@ -34,7 +34,7 @@ methods! { "ACL" {
     PolicyList(AclPolicyListRequest) -> AclPolicyListResponse;
     /// Reads several policies, for replication.
     PolicyBatchRead(AclPolicyBatchGetRequest) -> AclPolicyBatchResponse;
-    /// Reads those of several policies that the asking token is linked to.
+    /// Reads the requested policies that the caller's token is linked to.
     PolicyResolve(AclPolicyBatchGetRequest) -> AclPolicyBatchResponse;
     /// Stores a policy.
     PolicySet(AclPolicySetRequest) -> AclPolicy;
@@ -46,7 +46,7 @@ methods! { "ACL" {
     RoleList(AclRoleListRequest) -> AclRoleListResponse;
     /// Reads several roles, for replication.
     RoleBatchRead(AclRoleBatchGetRequest) -> AclRoleBatchResponse;
-    /// Reads those of several roles that the asking token is linked to.
+    /// Reads the requested roles that the caller's token is linked to.
     RoleResolve(AclRoleBatchGetRequest) -> AclRoleBatchResponse;
     /// Stores a role.
     RoleSet(AclRoleSetRequest) -> AclRole;

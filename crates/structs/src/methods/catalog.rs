@@ -33,7 +33,7 @@ methods! { "Catalog" {
     NodeServiceList(NodeSpecificRequest) -> IndexedNodeServiceList;
     /// Lists the services behind a gateway.
     GatewayServices(ServiceSpecificRequest) -> IndexedGatewayServices;
-    /// Tells the address by which the mesh reaches a service; empty when it has none.
+    /// Returns the virtual IP of a service; empty when it has none.
     VirtualIPForService(ServiceSpecificRequest) -> GoStr;
     /// Lists known datacenters, nearest first.
     ListDatacenters(DatacentersRequest) -> Vec<GoStr>;

@@ -10,7 +10,7 @@ use crate::{
 };
 
 methods! { "ConfigEntry" {
-    /// Stores one entry. The reply tells whether a conditional change took place.
+    /// Stores one entry. The reply shows whether a CAS succeeded.
     Apply(ConfigEntryRequest) -> bool;
     /// Removes one entry.
     Delete(ConfigEntryRequest) -> ConfigEntryDeleteResponse;
@@ -20,6 +20,6 @@ methods! { "ConfigEntry" {
     List(ConfigEntryQuery) -> IndexedConfigEntries;
     /// Reads all entries of some kinds.
     ListAll(ConfigEntryListAllRequest) -> IndexedGenericConfigEntries;
-    /// Merges all that entries say about one service's proxies.
+    /// Merges the config entries that apply to one service's proxies.
     ResolveServiceConfig(ServiceConfigRequest) -> ServiceConfigResponse;
 } }

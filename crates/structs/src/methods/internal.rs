@@ -42,7 +42,7 @@ methods! { "Internal" {
     ExportedServicesForPeer(ServiceDumpRequest) -> IndexedServiceList;
     /// Lists what was imported from peered clusters.
     PeeredUpstreams(PartitionSpecificRequest) -> IndexedPeeredServiceList;
-    /// Gives a service virtual addresses by hand.
+    /// Assigns manual virtual IPs to a service.
     AssignManualServiceVIPs(AssignServiceManualVipsRequest) -> AssignServiceManualVipsResponse;
     /// Sends an event to every agent of a datacenter.
     EventFire(EventFireRequest) -> EventFireResponse;

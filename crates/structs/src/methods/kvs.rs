@@ -4,7 +4,7 @@ use super::methods;
 use crate::kvs::{IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KvsRequest};
 
 methods! { "KVS" {
-    /// Changes one key, or all below a prefix. The reply tells whether a conditional change took place.
+    /// Changes one key, or all below a prefix. The reply shows whether a CAS succeeded.
     Apply(KvsRequest) -> bool;
     /// Reads one key.
     Get(KeyRequest) -> IndexedDirEntries;

@@ -19,9 +19,9 @@ methods! { "Operator" {
     RaftRemovePeerByID(RaftRemovePeerRequest) -> Empty;
     /// Reads the autopilot's configuration.
     AutopilotGetConfiguration(DcSpecificRequest) -> AutopilotConfig;
-    /// Changes the autopilot's configuration. The reply tells whether a conditional change took place.
+    /// Changes the autopilot's configuration. The reply shows whether a CAS succeeded.
     AutopilotSetConfiguration(AutopilotSetConfigRequest) -> bool;
-    /// Tells all that the autopilot knows of the servers.
+    /// Returns autopilot's state of all servers.
     AutopilotState(DcSpecificRequest) -> State;
     /// Reads the health of the servers.
     ServerHealth(DcSpecificRequest) -> AutopilotHealthReply;

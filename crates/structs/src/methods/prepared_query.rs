@@ -18,10 +18,10 @@ methods! { "PreparedQuery" {
     Get(PreparedQuerySpecificRequest) -> IndexedPreparedQueries;
     /// Lists all queries.
     List(DcSpecificRequest) -> IndexedPreparedQueries;
-    /// Asks a query, here and then elsewhere, until there is an instance.
+    /// Executes a prepared query, with failover until there is an instance.
     Execute(PreparedQueryExecuteRequest) -> PreparedQueryExecuteResponse;
-    /// Asks a query that another datacenter sends along.
+    /// Executes a prepared query that another datacenter has forwarded.
     ExecuteRemote(PreparedQueryExecuteRemoteRequest) -> PreparedQueryExecuteResponse;
-    /// Reads a query with everything filled in, without asking it.
+    /// Renders a prepared query without executing it.
     Explain(PreparedQueryExecuteRequest) -> PreparedQueryExplainResponse;
 } }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 methods! { "Session" {
-    /// Makes a session, or ends one. The reply is its id.
+    /// Creates or destroys a session. The reply is its id.
     Apply(SessionRequest) -> GoStr;
     /// Reads one session.
     Get(SessionSpecificRequest) -> IndexedSessions;

@@ -9,7 +9,7 @@ use crate::{
 };
 
 methods! { "Status" {
-    /// Answers at once; proves that the server lives.
+    /// Responds at once; proves that the server is alive.
     Ping(EmptyReadRequest) -> Empty;
     /// Address of the leader's server port, empty when there is none.
     Leader(DcSpecificRequest) -> GoStr;

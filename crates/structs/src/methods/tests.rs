@@ -108,7 +108,7 @@ fn a_marker_stands_for_the_row_of_its_name() {
 
 #[test]
 fn what_a_method_is_for_is_the_first_line_of_its_marker() {
-    assert_eq!(meaning(status::Ping::INDEX), "Answers at once; proves that the server lives.");
+    assert_eq!(meaning(status::Ping::INDEX), "Responds at once; proves that the server is alive.");
     assert_eq!(meaning(kvs::Get::INDEX), "Reads one key.");
     assert_eq!(meaning(METHOD_COUNT as u16), "");
 }

@@ -161,7 +161,7 @@ pub enum CreateError {
     #[error("x509: provided PrivateKey doesn't match parent's PublicKey; give the key that was saved beside this CA")]
     NotTheCasKey,
     /// The name is not valid in a certificate.
-    #[error("{0:?} cannot stand in a certificate")]
+    #[error("{0:?} is not allowed in a certificate")]
     Name(String),
     /// The end of the validity is beyond the last possible date.
     #[error("{0} days from now is no date")]

@@ -16,7 +16,7 @@ impl Membership {
         let (mut looks, mut warnings) = (self.looks(), Warnings::default());
         while !self.parts.config.read_replica && !self.parts.raft.has_state() {
             let Err(obstacle) = self.found(expected).await else { return };
-            warnings.set([format!("no cluster is founded yet: {obstacle}")]);
+            warnings.set([format!("the cluster is not bootstrapped yet: {obstacle}")]);
             looks.next().await;
         }
     }
@@ -34,7 +34,7 @@ impl Membership {
                 format!("{name} may have one, and does not answer; start it, or force it to leave: {error}")
             })?;
         }
-        tracing::info!(servers = founders.len(), "the expected servers are there; founding a cluster");
+        tracing::info!(servers = founders.len(), "found the expected servers; bootstrapping the cluster");
         let server = |Member { id, address, read_replica, .. }| Server { id, address, voter: !read_replica };
         match self.parts.raft.bootstrap(Configuration { servers: founders.into_iter().map(server).collect() }).await {
             // Another founder may have been quicker.

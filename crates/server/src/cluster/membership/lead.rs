@@ -57,7 +57,7 @@ impl Membership {
             Step::Add(new @ Member { id, name, address, .. }) => {
                 self.check_unattached(new, seen).await.map_err(|why| format!("server {name} is not added: {why}"))?;
                 self.change(id, add(id, address, false)).await?;
-                tracing::info!(name, id, address, "a server was added, without a vote");
+                tracing::info!(name, id, address, "a server was added as a non-voter");
             }
             Step::Move(Member { id, name, address, .. }) => {
                 self.change(id, add(id, address, false)).await?;
@@ -65,7 +65,7 @@ impl Membership {
             }
             Step::Promote(peer) => {
                 self.change(&peer.id, add(&peer.id, &peer.address, true)).await?;
-                tracing::info!(id = peer.id, address = peer.address, "a server got a vote");
+                tracing::info!(id = peer.id, address = peer.address, "a server was promoted to voter");
             }
             Step::Remove(peer, reason) => {
                 self.change(&peer.id, Change::Remove(peer.id.clone())).await?;
@@ -96,7 +96,7 @@ impl Membership {
             return Ok(());
         }
         Err(format!(
-            "it is in another cluster, led by {leader}; stop the servers of the cluster that was founded by mistake"
+            "it is in another cluster, led by {leader}; stop the servers of the cluster that was bootstrapped by mistake"
         ))
     }
 

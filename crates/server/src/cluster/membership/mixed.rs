@@ -94,7 +94,7 @@ impl Membership {
             (!items.is_empty()).then(|| format!("{reason}: {}", items.join("; ")))
         };
         [
-            ("it lacks duties that the cluster uses", missing),
+            ("it lacks leader tasks that the cluster uses", missing),
             ("it is compatible with an older Consul than these servers run", newer),
         ]
         .into_iter()

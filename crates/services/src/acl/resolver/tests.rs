@@ -279,10 +279,10 @@ async fn a_subscription_ends_when_the_primary_deletes_its_token() {
     };
     let subscription = world.context.feed.serve(&request, &*world.resolver).unwrap();
     sleep(2 * world.resolver.wait_max).await;
-    assert!(subscription.ender().is_open());
+    assert!(subscription.cancel_handle().is_open());
     revoke(&world.other.store);
     sleep(AFTER_TTL).await;
-    assert!(!subscription.ender().is_open());
+    assert!(!subscription.cancel_handle().is_open());
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_proto::pbsubscribe::{Event, event::Payload};
-use proconsul_stream::{End, Ender, Message};
+use proconsul_stream::{End, CancelHandle, Message};
 use proconsul_structs::Token;
 use prost::Message as _;
 
@@ -55,8 +55,14 @@ impl Subscription {
     }
 
     /// Returns a handle that ends this subscription from elsewhere.
-    pub fn ender(&self) -> Ender {
-        self.events.ender()
+    pub fn cancel_handle(&self) -> CancelHandle {
+        self.events.cancel_handle()
+    }
+
+    /// Former name of [`cancel_handle`](Self::cancel_handle).
+    #[deprecated(note = "renamed to `cancel_handle`")]
+    pub fn ender(&self) -> CancelHandle {
+        self.events.cancel_handle()
     }
 
     /// Permissions of the subscriber.
@@ -106,7 +112,7 @@ impl Subscription {
 
     /// Waits until there are messages in `rest`.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
-        if !self.rest.is_empty() && !self.ender().is_open() {
+        if !self.rest.is_empty() && !self.cancel_handle().is_open() {
             self.rest.clear();
         }
         while self.rest.is_empty() {
@@ -114,7 +120,7 @@ impl Subscription {
                 Message::NewSnapshotToFollow => mark(0, Payload::NewSnapshotToFollow(true)),
                 Message::EndOfSnapshot { index } => mark(index, Payload::EndOfSnapshot(true)),
                 Message::Batch(batch) => {
-                    let visible = batch.framed_for(&self.rights).inspect_err(|_| self.ender().end(End::Reset))?;
+                    let visible = batch.framed_for(&self.rights).inspect_err(|_| self.cancel_handle().end(End::Reset))?;
                     visible.unwrap_or_default()
                 }
             };

@@ -6,7 +6,7 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Record, Tables, WatchSet, acl::ANONYMOUS_SECRET};
-use proconsul_stream::{End, Ender};
+use proconsul_stream::{End, CancelHandle};
 use proconsul_structs::{
     List, Token,
     acl::{AclLink, AclPolicy, AclRole},
@@ -19,13 +19,13 @@ const PRUNED_MIN: usize = 64;
 #[derive(Default)]
 pub(super) struct Tokens {
     /// With the version of the permissions at their start.
-    open: Vec<(Token, Option<u64>, Ender)>,
+    open: Vec<(Token, Option<u64>, CancelHandle)>,
     /// Length at which ended subscriptions are dropped next.
     prune_at: usize,
 }
 
 impl Tokens {
-    pub(super) fn add(&mut self, token: Option<&Token>, version: Option<u64>, ender: Ender) {
+    pub(super) fn add(&mut self, token: Option<&Token>, version: Option<u64>, ender: CancelHandle) {
         if self.open.len() >= self.prune_at.max(PRUNED_MIN) {
             self.prune();
         }

@@ -71,7 +71,7 @@ fn a_snapshot_of_many_events_comes_in_messages_that_clients_accept() {
 
     let mut withdrawn = feed.subscribe(&all, 0).expect("there is room");
     assert!(matches!(withdrawn.poll_encoded(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(_))));
-    withdrawn.ender().end(End::RightsChanged);
+    withdrawn.cancel_handle().end(End::RightsChanged);
     assert_eq!(messages(&mut withdrawn), [Err(Ended::Ended(End::RightsChanged))], "the rest is not sent");
 }
 

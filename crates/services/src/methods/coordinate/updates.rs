@@ -64,7 +64,7 @@ impl CoordinateUpdates {
         loop {
             ticks.tick().await;
             if let Err(fault) = self.flush(&*log).await {
-                tracing::warn!(%fault, "failed to write coordinates; nodes will say again where they are");
+                tracing::warn!(%fault, "failed to write coordinates; nodes will send them again");
             }
         }
     }

@@ -230,7 +230,7 @@ func (s *subscriptions) turn(unread *int) error {
 		return err
 	case *http2.HeadersFrame:
 		if f.StreamEnded() {
-			return errors.New("the server ended a subscription")
+			return errors.New("the server closed a subscription")
 		}
 	case *http2.RSTStreamFrame, *http2.GoAwayFrame:
 		return errors.New("the server ended it: " + f.Header().String())
