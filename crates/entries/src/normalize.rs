@@ -1,9 +1,9 @@
 //! Stored form of an entry: defaults, letter case, order, hash.
 use std::sync::Arc;
 
-use proconsul_structs::folded;
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_state::entry_rules::{self, upper_case};
+use proconsul_structs::folded;
 use proconsul_structs::{
     List, Shared,
     config_entry::{
@@ -111,7 +111,6 @@ fn fill_defaults(entry: &mut ConfigEntry) -> Verdict {
 fn edit<T: Clone>(shared: &mut Shared<T>) -> &mut T {
     Arc::make_mut(&mut shared.0)
 }
-
 
 /// Part of the opaque settings of proxies that servers read.
 #[derive(Default, Wire)]

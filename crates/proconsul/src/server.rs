@@ -2,10 +2,7 @@
 mod announce; // addresses and examples, printed after the start
 mod reload; // SIGHUP
 
-use std::{
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use proconsul_server::{Config, Server, Setup, StopReason};
@@ -81,7 +78,6 @@ fn raise_file_limit() {
         tracing::warn!(%error, limit = limit.current, "the limit of open files cannot be raised; set it with ulimit -n");
     }
 }
-
 
 async fn serve(
     config: Config,

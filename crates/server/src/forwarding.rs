@@ -222,12 +222,7 @@ impl Forwarder {
         let left = info.deadline.map(|deadline| deadline.saturating_duration_since(std::time::Instant::now()));
         let own = lifetime(info.method, body, &self.options);
         let waits = waits_for_news(info.method, body);
-        ForwardedCall {
-            info,
-            waits,
-            body: Bytes::copy_from_slice(call.body),
-            timeout: left.into_iter().chain(own).min(),
-        }
+        ForwardedCall { info, waits, body: call.body_to_keep(), timeout: left.into_iter().chain(own).min() }
     }
 }
 
@@ -249,7 +244,7 @@ impl Forward {
             // This server may lose leadership before the request is applied, so the request is kept for the next leader.
             (Attempt::Pending(attempt), Some(forwarder)) => {
                 let (forwarder, methods) = (Arc::clone(forwarder), Arc::clone(&self.methods));
-                let (info, body) = (call.info, Bytes::copy_from_slice(call.body));
+                let (info, body) = (call.info, call.body_to_keep());
                 HandlerFuture::pending(async move {
                     Ok(match attempt.await {
                         Err(Failure::Forward(target)) => {

@@ -2,12 +2,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, OptionFuture, join};
-use proconsul_types::backoff::RetryBackoff;
 use proconsul_services::{
     Services,
     connect::{self, AgentTls, Serial, ServerLeaf, StoredCa},
 };
 use proconsul_tls::{Tls, create::Pair};
+use proconsul_types::backoff::RetryBackoff;
 use tokio::time::timeout;
 
 use crate::gossip::CatalogOrigin;

@@ -1,8 +1,8 @@
 //! Cluster that data belongs to.
 
 use crate::fold::same;
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
+use proconsul_structs::folded;
 
 /// Cluster that data belongs to: this one, or the peered one that it was imported from. It is a part of every key of the catalog,
 /// so that two clusters may have nodes and services of one name. Letter case does not count, as for other names.
@@ -57,4 +57,3 @@ impl PeeredName {
         PeeredName { peer: peer.folded(), name: folded(name) }
     }
 }
-

@@ -13,8 +13,8 @@ pub use changes::{Change, Changes};
 pub use index::{WatchIndex, WatchKey};
 
 use crate::peer::{Peer, PeeredName};
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
+use proconsul_structs::folded;
 use std::collections::BTreeSet;
 
 /// Watches of a set that are searched one by one for a duplicate.

@@ -5,8 +5,8 @@ use proconsul_server::Server;
 use rustls::{
     ConnectionTrafficSecrets, ContentType, ProtocolVersion, SupportedCipherSuite,
     crypto::{
-        cipher::{MessageEncrypter, OutboundChunks, OutboundPlainMessage},
         aws_lc_rs,
+        cipher::{MessageEncrypter, OutboundChunks, OutboundPlainMessage},
     },
 };
 use serde_json::json;

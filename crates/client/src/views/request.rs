@@ -1,8 +1,8 @@
 //! Requests of subscriptions.
-pub(super) use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbsubscribe::{NamedSubject, SubscribeRequest, Topic, subscribe_request::Subject};
 use proconsul_structs::Token;
+pub(super) use proconsul_structs::folded;
 
 /// A subscription to one name, of a peered cluster or ours, or to all subjects of a topic.
 pub(super) fn subscription(
@@ -30,4 +30,3 @@ pub(super) fn subscription(
 fn text(text: &GoStr) -> String {
     text.to_str_lossy().into_owned()
 }
-

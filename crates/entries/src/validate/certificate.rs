@@ -1,7 +1,7 @@
 //! `inline-certificate`: a certificate for DNS names, and the key that belongs to it.
+use proconsul_ca::PrivateKey;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::InlineCertificate;
-use proconsul_ca::PrivateKey;
 use x509_parser::{
     der_parser::parse_der,
     prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate},

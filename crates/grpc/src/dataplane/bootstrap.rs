@@ -1,5 +1,4 @@
 //! Bootstrap parameters of one proxy's Envoy.
-use proconsul_types::is_uuid;
 use proconsul_convert::Mirror;
 use proconsul_proto_public::pbdataplane::{
     GetEnvoyBootstrapParamsRequest, GetEnvoyBootstrapParamsResponse, get_envoy_bootstrap_params_request::NodeSpec,
@@ -7,6 +6,7 @@ use proconsul_proto_public::pbdataplane::{
 use proconsul_services::{Access, Context, Rights, central::in_service};
 use proconsul_state::{Peer, Snapshot, WatchSet};
 use proconsul_structs::service::ServiceKind;
+use proconsul_types::is_uuid;
 use tonic::Status;
 
 use super::access_logs;
@@ -65,5 +65,3 @@ fn node(snapshot: &Snapshot, request: &GetEnvoyBootstrapParamsRequest) -> Result
     let node = node.ok_or_else(|| Status::not_found("node not found"))?;
     Ok(node.node.to_str_lossy().into_owned())
 }
-
-

@@ -4,8 +4,8 @@
 //! repeated from the read on.
 use std::{future::Future, time::Duration};
 
-use proconsul_types::backoff::RetryBackoff;
 use super::backend::StorageError;
+use proconsul_types::backoff::RetryBackoff;
 use tonic::Status;
 
 /// Attempts, the first included.

@@ -15,9 +15,9 @@ use std::{
     iter::successors,
 };
 
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind as Kind};
+use proconsul_structs::folded;
 
 /// Kinds of the entries from which chains are compiled.
 pub(super) const KINDS: [Kind; 5] =

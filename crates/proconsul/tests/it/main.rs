@@ -15,8 +15,8 @@ mod descriptors; // servers that run out of file descriptors
 mod doctor; // proconsul doctor
 mod grpc_proxy; // proconsul grpc-proxy
 mod limits; // rate limits
+mod manual; // the commands of the README and of the manual
 mod peer; // faulty servers
-mod readme; // the commands of the README
 mod released; // commands, keys and data of released versions
 mod rpc; // proconsul rpc over net/rpc
 mod rpc_grpc; // proconsul rpc over gRPC

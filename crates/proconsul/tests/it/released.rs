@@ -1,6 +1,6 @@
 //! Commands, flags, configuration keys and data of released versions, which later ones must accept (`docs/compatibility.md`).
 //! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
-use std::{fs, path::PathBuf, process::Command};
+use std::{collections::HashMap, fs, path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["346c00b"];
+const RELEASES: &[&str] = &["346c00b", "8473260"];
 
 /// Archives in `tests/released/data`, one for each format of the data directory.
 const DATA_DIRECTORIES: &[&str] = &["format-1.tar.gz"];
@@ -34,8 +34,17 @@ fn lines(release: &str, file: &str) -> Vec<String> {
 /// Each line is a command with one of its flags. With `--help` behind it, the command line is read and nothing runs.
 #[test]
 fn every_released_command_and_flag_is_taken() {
+    let mut helps = HashMap::new();
     for release in RELEASES {
         for line in lines(release, "commands.txt") {
+            // The parser writes the help, so a flag that it lists is taken. Only hidden aliases need a process each.
+            let (command, flag) = line.rsplit_once(' ').unwrap_or(("", &line));
+            let ask: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
+            let help = helps.entry(command.to_owned()).or_insert_with(|| out(&run(&ask)));
+            let mut options = help.lines().filter(|row| row.starts_with("  -") || row.starts_with("      -"));
+            if options.any(|row| row.trim_start().split([' ', ',', '[']).next() == Some(flag)) {
+                continue;
+            }
             let words: Vec<&str> = line.split(' ').chain(["--help"]).collect();
             let output = run(&words);
             let text = err(&output);

@@ -2,9 +2,9 @@
 use std::{future::Future, time::Duration};
 
 use metrics::Gauge;
-use proconsul_types::backoff::RetryBackoff;
 use proconsul_netrpc::Fault;
 use proconsul_structs::query::QueryOptions;
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_types::metric::Metric;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -39,7 +39,8 @@ impl Replication {
         Round: Future<Output = Result<u64, Fault>>,
     {
         let gauges = Gauges { status: metrics::gauge!(self.status.name), index: metrics::gauge!(self.index.name) };
-        let (mut pace, mut reached, mut backoff) = (Pace::of_rounds(), 0, RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX));
+        let (mut pace, mut reached, mut backoff) =
+            (Pace::of_rounds(), 0, RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX));
         tracing::info!(what = self.what, "replication from the primary datacenter starts");
         loop {
             pace.wait().await;
@@ -48,7 +49,7 @@ impl Replication {
                     gauges.status.set(1.0);
                     gauges.index.set(index as f64);
                     reached = index;
-backoff.reset();
+                    backoff.reset();
                 }
                 Err(fault) => {
                     gauges.status.set(0.0);

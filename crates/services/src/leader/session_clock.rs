@@ -10,10 +10,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use deadlines::Deadlines;
 use metrics::{Gauge, Histogram};
 use parking_lot::Mutex;
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Applied, Change, Entry, Follower, LockDelay, Outcome, Snapshot, Store, WatchSet};
+use proconsul_structs::folded;
 use proconsul_structs::{
     GoDuration,
     session::{Session, SessionOp, SessionRequest},
@@ -297,7 +297,6 @@ fn ttl_of(session: &Session) -> Result<Option<Duration>, String> {
     }
     GoDuration::parse_as_go(&session.ttl).map(GoDuration::positive)
 }
-
 
 fn destroy(id: GoStr) -> Entry {
     let session = Session { id, ..Session::default() };

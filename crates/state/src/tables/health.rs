@@ -29,10 +29,10 @@ use super::kinds::index_word;
 use super::services::Instance;
 use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
 use proconsul_structs::conditions::has_tags;
+use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -192,4 +192,3 @@ impl Tables {
         }
     }
 }
-

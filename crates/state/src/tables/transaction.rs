@@ -73,4 +73,3 @@ impl Transaction<'_> {
         self.tables.indexes.touch(peer, |own| own.passed_over = index);
     }
 }
-

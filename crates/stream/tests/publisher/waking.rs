@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_stream::{End, CancelHandle, Limits, Publisher, Subscription, Wakes};
+use proconsul_stream::{CancelHandle, End, Limits, Publisher, Subscription, Wakes};
 
 use crate::common::{Change, Counter, change, poll, read, subscribe};
 

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_proto::pbsubscribe::{Event, event::Payload};
-use proconsul_stream::{End, CancelHandle, Message};
+use proconsul_stream::{CancelHandle, End, Message};
 use proconsul_structs::Token;
 use prost::Message as _;
 
@@ -120,7 +120,8 @@ impl Subscription {
                 Message::NewSnapshotToFollow => mark(0, Payload::NewSnapshotToFollow(true)),
                 Message::EndOfSnapshot { index } => mark(index, Payload::EndOfSnapshot(true)),
                 Message::Batch(batch) => {
-                    let visible = batch.framed_for(&self.rights).inspect_err(|_| self.cancel_handle().end(End::Reset))?;
+                    let visible =
+                        batch.framed_for(&self.rights).inspect_err(|_| self.cancel_handle().end(End::Reset))?;
                     visible.unwrap_or_default()
                 }
             };

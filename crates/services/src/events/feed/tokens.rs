@@ -6,7 +6,7 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Record, Tables, WatchSet, acl::ANONYMOUS_SECRET};
-use proconsul_stream::{End, CancelHandle};
+use proconsul_stream::{CancelHandle, End};
 use proconsul_structs::{
     List, Token,
     acl::{AclLink, AclPolicy, AclRole},

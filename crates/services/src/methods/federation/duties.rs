@@ -5,7 +5,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use proconsul_types::backoff::RetryBackoff;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Peer, Tables, WatchSet, same_instances};
@@ -16,6 +15,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::ServiceKind,
 };
+use proconsul_types::backoff::RetryBackoff;
 use proconsul_types::metric;
 use tokio::time::{sleep, timeout};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use proconsul_structs::folded;
 use proconsul_msgpack::GoStr;
+use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 
