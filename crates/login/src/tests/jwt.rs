@@ -86,6 +86,23 @@ async fn mapped_claims_are_selected_as_they_are_and_interpolated_in_lower_case()
 }
 
 #[tokio::test]
+async fn many_pointers_to_one_claim_cannot_multiply_it_without_limit() {
+    let issuer = Issuer::new();
+    // A pointer may spell `~` as `~0`, so this name has 512 pointers.
+    let name = "~x".repeat(9);
+    let token = issuer.sign(&json!({ "iat": NOW, &name: "v".repeat(60_000) }));
+    let spelling = |bits: u32| (0..9).map(|at| if bits >> at & 1 == 0 { "~x" } else { "~0x" }).collect::<String>();
+    for (pointers, is_accepted) in [(200, true), (300, false)] {
+        let mapping = |bits| (format!("/{}", spelling(bits)), json!(format!("name{bits}")));
+        let mappings: serde_json::Map<_, _> = (0..pointers).map(mapping).collect();
+        let config = json!({ "JWTValidationPubKeys": issuer.0.public_key_pem(), "ClaimMappings": mappings });
+        let error = login(&configured("jwt", &config).unwrap(), &token).await.err().map(|error| error.to_string());
+        assert_eq!(error.is_none(), is_accepted, "{error:?}");
+        assert!(error.is_none_or(|text| text.contains("map fewer claims")));
+    }
+}
+
+#[tokio::test]
 async fn published_keys_rotate_and_outlast_a_failing_issuer() {
     let (old, new, service) = (Issuer::new(), Issuer::new(), StandIn::start(None).await);
     let [by_old, by_new] = [&old, &new].map(|issuer| issuer.sign(&json!({ "iat": NOW })));

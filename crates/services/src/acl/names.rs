@@ -3,9 +3,10 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 pub(crate) use proconsul_state::acl::is_identity_name;
 pub(super) use proconsul_state::entry_rules::quoted;
+pub(crate) use proconsul_types::is_uuid;
 use uuid::Uuid;
 
-use crate::{call::faults::require, methods::catalog::register::check_uuid};
+use crate::call::faults::require;
 
 /// Start of the ids of built-in records.
 pub(super) const RESERVED_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
@@ -17,11 +18,6 @@ const ROLE_NAME_BYTES_MAX: usize = 256;
 /// Draws an id or a secret from the operating system's generator. With 122 random bits it needs no check against stored ones.
 pub(crate) fn new_id() -> GoStr {
     Uuid::new_v4().to_string().into()
-}
-
-/// True for a UUID with its hyphens.
-pub(crate) fn is_uuid(id: &[u8]) -> bool {
-    check_uuid(id).is_ok()
 }
 
 /// True for a valid name of a role.

@@ -269,3 +269,10 @@ async fn a_text_that_repeats_much_is_cut() {
     let (_, text) = refused(world.read(id(kind(&huge, "v1", "A"), "a"))).await;
     assert!(text.len() <= STATUS_TEXT_BYTES_MAX);
 }
+
+#[tokio::test]
+async fn data_above_two_mebibytes_is_rejected() {
+    let resource = Resource { data: Some(artist_data(&"n".repeat(2 << 20))), ..an_artist("a") };
+    let expected = invalid("resource.data is larger than 2097152 bytes (DATA_BYTES_MAX)");
+    assert_eq!(refused(World::new().write(resource)).await, expected);
+}

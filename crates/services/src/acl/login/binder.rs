@@ -163,3 +163,34 @@ fn templated(rule: &AclBindingRule, identity: &impl Scope) -> Result<AclTemplate
         .map_err(|error| format!("templated policy failed validation: {error}"))?;
     Ok(AclTemplatedPolicy { template_id: template.id.into(), template_name, template_variables, datacenters: None })
 }
+
+#[cfg(test)]
+mod tests {
+    use proconsul_state::{Entry, Store};
+    use proconsul_structs::acl::{AclAuthMethod, AclAuthMethodBatchSetRequest, AclBindingRuleBatchSetRequest};
+
+    use super::*;
+
+    fn rule(id: &str, method: &str, selector_bytes: usize) -> AclBindingRule {
+        let selector = "x".repeat(selector_bytes).into();
+        AclBindingRule { id: id.into(), auth_method: method.into(), selector, ..Default::default() }
+    }
+
+    #[test]
+    fn the_rules_of_an_auth_method_cannot_grow_beyond_their_limit() {
+        const FIRST: &str = "0a000000-0000-0000-0000-000000000001";
+        const SECOND: &str = "0a000000-0000-0000-0000-000000000002";
+        let (store, most) = (Store::new(), METHOD_RULES_BYTES_MAX - RULE_BYTES);
+        let method = AclAuthMethod { name: "full".into(), r#type: "jwt".into(), ..Default::default() };
+        let methods = AclAuthMethodBatchSetRequest { auth_methods: Some(vec![method.into()]) };
+        let rules = AclBindingRuleBatchSetRequest { binding_rules: Some(vec![rule(FIRST, "full", most).into()]) };
+        store.apply_all([(1, &Entry::AclAuthMethodSet(methods.into())), (2, &Entry::AclBindingRuleSet(rules.into()))]);
+        let is_accepted = |rule| check_size(&store.snapshot(), &rule).is_ok();
+        assert!(!is_accepted(rule(SECOND, "full", 0)));
+        assert!(!is_accepted(rule(FIRST, "full", most + 1)));
+        assert!(is_accepted(rule(FIRST, "full", most)));
+        assert!(is_accepted(rule(SECOND, "other", most)));
+        let bind_name = "n".repeat(BIND_NAME_BYTES_MAX + 1).into();
+        assert!(!is_accepted(AclBindingRule { bind_name, ..rule(SECOND, "other", 0) }));
+    }
+}

@@ -292,7 +292,42 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use proconsul_netrpc::Fault;
+    use proconsul_state::Snapshot;
+
+    use super::{super::erased::Evaluated, *};
+
+    struct Failing;
+
+    impl ErasedQuery for Failing {
+        fn evaluate(&self, _: &[u8], _: &Snapshot, _: &mut WatchSet) -> Result<Evaluated, Fault> {
+            Err(Fault::answer("not evaluated"))
+        }
+    }
+
+    #[test]
+    fn large_requests_share_a_limit_that_small_ones_ignore() {
+        let mut state = State { large_request_bytes: PARKED_LARGE_BYTES_MAX - 3000, ..State::default() };
+        let large = [7; 2000];
+        assert!(state.has_room_for(&large));
+        let entry = Entry {
+            method: 0,
+            body: large.into(),
+            past: 1,
+            also: 0,
+            watches: Watched::Many([].into()),
+            waiters: Waiters::NONE,
+            generation: 0,
+            content: None,
+            cost: Cost::Cheap,
+            flags: Flags::default(),
+        };
+        let key = state.insert(entry, Arc::new(Failing));
+        assert!(!state.has_room_for(&large));
+        assert!(state.has_room_for(&large[..SMALL_REQUEST_BYTES_MAX]));
+        state.remove(key);
+        assert!(state.has_room_for(&large));
+    }
 
     /// A hundred thousand entries may wait, each with one waiter.
     #[test]

@@ -168,6 +168,12 @@ fn a_change_that_makes_any_chain_too_large_is_refused_before_the_log() {
     assert_eq!(world.tables.check_chain_limits(&failing_over(10), false), Ok(()));
     let error = world.tables.check_chain_limits(&failing_over(700), false).unwrap_err();
     assert!(error.as_str().starts_with("discovery chain \"far\" has too many targets"));
+    let mut many = world.clone();
+    for at in 0..60 {
+        many.done(&upsert(splits(&format!("far{at}"), &["near"])));
+    }
+    let error = many.tables.check_chain_limits(&failing_over(200), false).unwrap_err();
+    assert!(error.as_str().starts_with("this change affects discovery chains with too many targets"), "{error}");
     let world = holding([all_http(), splits("far", &["near"]), splits("near", &[&long]), failing_over(700)]);
     assert!(world.tables.check_chain_limits(&splits("other", &["far"]), false).is_err());
     assert_eq!(world.tables.check_chain_limits(&all_http(), true), Ok(()));
