@@ -11,9 +11,12 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body::Frame;
+use proconsul_budget::move_to_pool;
 use proconsul_grpc_server::Handler;
 use proconsul_netrpc::Fault;
-use proconsul_proto::pbsubscribe::{SubscribeRequest, state_change_subscription_server::StateChangeSubscriptionServer};
+use proconsul_proto::pbsubscribe::{
+    SubscribeRequest, state_change_subscription_server::StateChangeSubscriptionServer, subscribe_request::Subject,
+};
 use proconsul_services::{
     Context,
     call::Consistency,
@@ -96,6 +99,10 @@ impl Subscribe {
         // Another server may have to be asked for the token first.
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
         let rights = self.context.rights(token.as_ref()).await.map_err(|fault| options::unknown(&fault))?;
+        if matches!(request.subject, Some(Subject::WildcardSubject(true))) {
+            // The snapshot of a whole topic grows with the state store, and building it cannot be interrupted.
+            move_to_pool().await;
+        }
         let subscription =
             self.context.feed.serve_resolved(&request, token, &rights, &*self.context.authorizers).map_err(refused)?;
         Ok(Events { service: self.clone(), subscription, has_ended: false })

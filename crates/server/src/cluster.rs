@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pools: Arc<Pools>,
     /// ACLs are on.
     acls: bool,
-    /// Way of the pool's events to the leader tasks.
+    /// Channel for the pool's events to the leader tasks.
     to_duties: Mutex<Option<mpsc::Sender<Event>>>,
 }
 

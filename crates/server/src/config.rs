@@ -46,7 +46,7 @@ pub struct Config {
     pub rpc_handshake_timeout: Duration,
     /// `limits.rpc_max_conns_per_client`; 0: no limit.
     pub rpc_max_conns_per_client: usize,
-    /// `limits.rpc_client_timeout`: time limit of a call to another server that does not wait for changes; 0: no limit.
+    /// `limits.rpc_client_timeout`: time limit of a call to another server that is not a blocking query; 0: no limit.
     pub rpc_client_timeout: Duration,
     /// `performance.rpc_hold_timeout`: time for which a call is held while there is no leader, and made again where that is safe.
     pub rpc_hold_timeout: Duration,

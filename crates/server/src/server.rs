@@ -84,7 +84,7 @@ pub struct Server {
     health: Health,
     /// Task that keeps `health` up to date; `None`: it never changes.
     reporting: Option<JoinHandle<()>>,
-    /// Tasks that do the leader tasks, evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
+    /// Tasks that run the leader tasks, and that evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
     supervisor: Supervisor,
 }

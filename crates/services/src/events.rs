@@ -26,7 +26,7 @@ use std::iter;
 use proconsul_state::{Comparison, Tables, WatchSet};
 use proconsul_stream::Snapshot;
 
-/// Number of events of a snapshot that are encoded and forwarded together, where each is a message of its own.
+/// Number of events of a snapshot that are encoded and sent together, where each is a message of its own.
 const TOGETHER_MAX: usize = 64;
 
 /// Reads the state of a subject, as a new subscriber receives it. The index is at least that of the state's last change.

@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Does the leader tasks in each term that this server leads, until the future is dropped.
+    /// Runs the leader tasks in each term that this server leads, until the future is dropped.
     pub(super) async fn lead(self: &Arc<Self>, duties: &LeaderTasks) {
         let (mut views, is_leader) = (self.raft().watch(), metrics::gauge!(metric::SERVER_IS_LEADER.name));
         loop {

@@ -1,4 +1,4 @@
-//! Methods and leader tasks of tokens, policies and roles, in one table each.
+//! Methods and leader tasks of tokens, policies and roles.
 //!
 //! Source: Consul 1.21.4, `agent/consul/acl_endpoint.go`; golden groups `acl` and `acl-off`.
 use std::{collections::HashSet, sync::Arc};

@@ -44,7 +44,7 @@ impl<M: Servable> Endpoint<M> {
         })
     }
 
-    /// Errors of the routing hook come before those of the arguments.
+    /// Errors of the routing hook take precedence over a bad argument.
     #[cold]
     fn bad_argument(&self, check: impl Fn(&M::Request) -> Option<Fault>, mut request: M::Request) -> Option<Fault> {
         self.route(&mut request).ok().and_then(|_| check(&request))

@@ -34,7 +34,7 @@ struct State {
 #[derive(Default)]
 struct Signal {
     changed: Notify,
-    /// The wait has no sense any more.
+    /// The read must reply with the current state instead of waiting again.
     has_ended: AtomicBool,
 }
 

@@ -73,7 +73,7 @@ impl Services {
         Self::new(context.clone(), Features::default())
     }
 
-    /// Work of the leader, in the order in which Consul starts it.
+    /// Returns the leader tasks of ACLs and of the service mesh, in the order in which Consul starts them.
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
         let mut duties = acl::records::duties(self);
         duties.push(crate::methods::config_entry::duty(self));

@@ -181,7 +181,8 @@ impl Feed {
         state.publisher.reset_all(End::Stopped);
     }
 
-    /// Ends the subscriptions whose permissions have another version now. The store does not tell that of tokens that it lacks.
+    /// Closes the subscriptions whose token's permissions have changed. This is for tokens that are cached from the primary datacenter:
+    /// they are not in the state store, so no log entry reports their changes.
     pub(crate) fn review(&self, authorizers: &dyn Authorizers) {
         let (at, tokens) = (self.store.snapshot(), self.state.lock().tokens.distinct());
         let version = |token: Token| {

@@ -1,4 +1,4 @@
-//! Leader's leader task that binds routes to API gateways.
+//! Leader task that binds routes to API gateways.
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},

@@ -81,7 +81,7 @@ impl Membership {
     /// Describes the reasons why a Consul server is the better leader of this cluster.
     ///
     /// A newer Consul server is one, whichever features are in use. It decodes fields that this server keeps without validating them,
-    /// and it stops at an entry that it cannot decode. Its leader also has leader tasks that this server does not know of.
+    /// and it stops at an entry that it cannot decode. Its leader also runs tasks that this server does not know of.
     fn shortcomings(&self) -> Vec<String> {
         let primary = &self.parts.config.primary_datacenter;
         let is_secondary = !primary.is_empty() && *primary != self.parts.datacenter;

@@ -117,7 +117,7 @@ impl Pending {
         self.settle();
     }
 
-    /// Sets the watches of a subject, which are those of its state in `at`: the last state taken. True if it had others.
+    /// Sets the watches of a subject, as collected from `at`, the snapshot that was taken last. True if they differ from its old watches.
     pub(super) fn watch(&mut self, subject: &Subject, found: &WatchSet, at: &Arc<Snapshot>) -> bool {
         let number = match self.numbers.get(subject) {
             Some(number) => *number,

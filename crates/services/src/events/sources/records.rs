@@ -79,7 +79,7 @@ fn prefix(of: &Selection) -> GoStr {
 }
 
 impl Source for Keys {
-    /// The index is that of all keys. That of a list goes back when tombstones are reaped.
+    /// Uses the index of the whole key table, because the index of a prefix goes back when tombstones are reaped.
     fn read(&self, tables: &Tables, of: &Selection) -> Found {
         let prefix = prefix(of);
         let (_, mut entries) = tables.kv_list(&prefix, &mut WatchSet::off());

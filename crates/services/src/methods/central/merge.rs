@@ -110,7 +110,7 @@ fn merge_proxy(proxy: &mut ConnectProxyConfig, central: &ServiceConfig) {
     }
 }
 
-/// Copies an extension without its version constraints, which are not forwarded.
+/// Copies an extension without its version constraints, which are not handed to proxies.
 fn extension(extension: &EnvoyExtension) -> EnvoyExtension {
     EnvoyExtension {
         name: extension.name.clone(),

@@ -1,4 +1,4 @@
-//! Leader tasks of a leader: it reports its datacenter's mesh gateways, and prunes or replicates the states of the others.
+//! Leader tasks: the leader reports its datacenter's mesh gateways, and prunes or replicates the states of the others.
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
