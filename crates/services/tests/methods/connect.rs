@@ -1,4 +1,5 @@
 //! ConnectCA.
+#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
 mod leaves; // names, rights and limits of signing
 mod rotation; // configuration, rotation and pruning
 mod secondary; // intermediates from a primary datacenter

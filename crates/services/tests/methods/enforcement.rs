@@ -1,4 +1,5 @@
 //! Lists, cached answers and parked queries under real policies.
+#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
 use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_services::Features;
 use proconsul_state::Entry;

@@ -1,4 +1,5 @@
 //! Peerings between clusters of our servers, over TLS.
+#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
 use proconsul_client::{
     Transport,
     grpc::{GrpcChannel, GrpcOptions},
