@@ -18,6 +18,9 @@ use crate::value::{Own, Selectable, Value};
 /// Steps for visiting one value: a field, an entry of a map, or an element of a list.
 const VISIT_STEPS: usize = 2;
 
+/// Steps for starting a substring search, however short the text is.
+const SEARCH_STEPS: usize = 12;
+
 /// Steps for parsing one byte of an expression.
 const PARSE_STEPS: usize = 128;
 
@@ -347,6 +350,7 @@ fn equal<S: 'static>(literal: &Literal, value: Value<'_, S>) -> Option<bool> {
 
 fn contains(text: &str, part: &[u8], evaluation: &mut Evaluation) -> Result<bool, Exhausted> {
     if let Ok(part) = std::str::from_utf8(part) {
+        evaluation.count(SEARCH_STEPS);
         evaluation.count_bytes(text.len());
         return Ok(text.contains(part));
     }
