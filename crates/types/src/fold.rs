@@ -30,13 +30,27 @@ pub fn fold(name: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// True if two names are equal, letter case aside.
+///
+/// The cost depends on the shorter name, so a huge name in a request is not folded again for every row that it is compared with.
 pub fn same(left: &[u8], right: &[u8]) -> bool {
-    left == right || fold(left) == fold(right)
+    left == right || (may_have_equal_letters(left, right) && fold(left) == fold(right))
+}
+
+/// Folding keeps the number of letters, and a letter has one to four bytes.
+fn may_have_equal_letters(left: &[u8], right: &[u8]) -> bool {
+    left.len() / 4 <= right.len() && right.len() / 4 <= left.len()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lengths_rule_out_only_names_that_cannot_be_equal() {
+        let kelvins = "\u{212a}".repeat(100);
+        assert!(same(kelvins.as_bytes(), &[b'k'; 100]) && same(&[b'K'; 100], kelvins.as_bytes()));
+        assert!(!may_have_equal_letters(b"v1", &[b'v'; 100]) && !may_have_equal_letters(&[b'v'; 100], b"v1"));
+    }
 
     #[test]
     fn case_is_folded_and_stray_bytes_are_kept() {
