@@ -13,9 +13,12 @@ use std::{
     },
 };
 
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 
-use crate::{meter::spent, pool::Places};
+use crate::{
+    meter::{Interruptible, spent},
+    pool::{self, Places, Ran},
+};
 
 /// Units of work after which a connection starts no further call until the other connections have had their turn.
 pub const CONNECTION_TURN_UNITS: u64 = 8 * 1024;
@@ -196,16 +199,34 @@ impl Share {
         (&self.costly[usize::from(method / 64) % COSTLY_WORDS], 1 << (method % 64))
     }
 
-    /// Waits until the connection may queue more work for this lane.
-    pub(crate) async fn admit(&self, lane: usize, is_read: bool) -> Option<OwnedSemaphorePermit> {
+    /// Runs `work` in a lane of the pool, once the connection may queue more work for that lane.
+    ///
+    /// A task of its own waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
+    /// polled only when that future gets a place. If the caller held a place meanwhile, a few such calls would block a lane for good.
+    pub(crate) async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        lane: usize,
+        is_read: bool,
+        interruptible: Interruptible,
+        mut work: impl FnOnce() -> T + Send + 'static,
+    ) -> Ran<T> {
         loop {
-            let place = self.places.take(lane).await;
-            if !is_read || !*self.holds_reads.borrow() {
-                return place;
+            if is_read && *self.holds_reads.borrow() {
+                let _sender_lives = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);
             }
-            // A held read gives its place back, because writes go on.
-            drop(place);
-            let _sender_lives = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);
+            let share = Arc::clone(self);
+            let attempt = pool::in_own_task(async move {
+                let _place = share.places.take(lane).await;
+                if is_read && *share.holds_reads.borrow() {
+                    // A held read gives its place back, because writes go on.
+                    return Err(work);
+                }
+                Ok(pool::run(lane, interruptible, work).await)
+            });
+            match attempt.await {
+                Ok(ran) => return ran,
+                Err(held) => work = held,
+            }
         }
     }
 }

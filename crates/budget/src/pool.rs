@@ -17,7 +17,7 @@ use std::{
 
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    task::spawn_blocking,
+    task::{AbortHandle, JoinError, JoinHandle, spawn_blocking},
 };
 
 use crate::meter::{Interruptible, Limit, Metered, metered};
@@ -125,8 +125,28 @@ pub(crate) async fn run<T: Send + 'static>(
             }
         }
     });
-    match running.await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(ran) => ran,
+    joined(running).await
+}
+
+/// Runs a future in a task, so that it makes progress while the caller is not polled. Dropping the caller cancels it.
+pub(crate) async fn in_own_task<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
+    struct AbortOnDrop(AbortHandle);
+
+    impl Drop for AbortOnDrop {
+        fn drop(&mut self) {
+            self.0.abort();
+        }
+    }
+
+    let task = tokio::spawn(future);
+    let _abort = AbortOnDrop(task.abort_handle());
+    joined(task).await
+}
+
+/// Returns the output of a task, or continues its panic.
+async fn joined<T>(task: JoinHandle<T>) -> T {
+    match task.await.map_err(JoinError::try_into_panic) {
+        Ok(output) => output,
         Err(Ok(panic)) => resume_unwind(panic),
         // The runtime shuts down, and drops this future.
         Err(Err(_)) => std::future::pending().await,

@@ -14,7 +14,7 @@ use crate::{
     BYTES_PER_UNIT,
     connection::{Share, end_connection_turn, was_costly},
     meter::{Interruptible, Limit, Metered, TURN, is_on_pool, metered, spend},
-    pool::{self, Ran},
+    pool::Ran,
 };
 
 /// Size of a request from which on it is decoded on the pool.
@@ -175,10 +175,7 @@ impl Work {
                 let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
                 (future, polled)
             };
-            let place = share.admit(lane, self.is_read).await;
-            let ran = pool::run(lane, interruptible, poll).await;
-            drop(place);
-            let ((pending, polled), took) = match ran {
+            let ((pending, polled), took) = match share.run(lane, self.is_read, interruptible, poll).await {
                 Ran::Done(polled, took) => (polled, took),
                 Ran::Needs(lane) => return Err(lane),
             };
@@ -218,8 +215,7 @@ impl Wake for Woken {
 /// The step has panicked.
 pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
     // A step cannot be interrupted, so it leaves the first lane to the reads that can.
-    let _place = Share::current().admit(1, false).await;
-    match pool::run(1, Interruptible::Nowhere, step).await {
+    match Share::current().run(1, false, Interruptible::Nowhere, step).await {
         Ran::Done(value, _) => value,
         // Work that is interruptible nowhere has no other outcome.
         Ran::Needs(_) => std::future::pending().await,

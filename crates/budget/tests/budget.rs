@@ -203,3 +203,15 @@ async fn large_requests_are_bounded_for_each_connection() {
     drop(all);
     assert!(serve(&mut account, async { Reservation::new(1) }).await.is_some());
 }
+
+#[tokio::test]
+async fn calls_on_the_pool_that_make_costly_calls_do_not_block_their_lane() {
+    let on_pool = || Work::write(0, LARGE_REQUEST_BYTES);
+    let nested = move || call(on_pool(), spending(0));
+    let callers: Vec<_> =
+        (0..4 * LANE_WIDTH_MAX).map(|_| tokio::spawn(on_pool().complete(Box::pin(nested())))).collect();
+    for caller in callers {
+        let finished = tokio::time::timeout(Duration::from_secs(60), caller).await;
+        assert!(finished.expect("the lane is blocked").unwrap());
+    }
+}
