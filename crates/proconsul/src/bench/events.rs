@@ -300,7 +300,7 @@ mod tests {
         let received = |bytes: Vec<u8>| Subscriptions::new(2, "/a.B/C", b"").receive(&mut BytesMut::from(&bytes[..]));
         let mut trailers = Vec::new();
         frame(&mut trailers, HEADERS, END_STREAM | END_HEADERS, 1, &[]);
-        for (bytes, text) in [(trailers, "ended"), (settings(1), "allows 1 "), (b"HTTP/1.1 400".to_vec(), "a frame")] {
+        for (bytes, text) in [(trailers, "closed"), (settings(1), "allows 1 "), (b"HTTP/1.1 400".to_vec(), "a frame")] {
             let error = received(bytes).expect_err(text).to_string();
             assert!(error.contains(text), "{error}");
         }
