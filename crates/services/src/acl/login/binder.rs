@@ -181,7 +181,8 @@ mod tests {
         const FIRST: &str = "0a000000-0000-0000-0000-000000000001";
         const SECOND: &str = "0a000000-0000-0000-0000-000000000002";
         let (store, most) = (Store::new(), METHOD_RULES_BYTES_MAX - RULE_BYTES);
-        let method = AclAuthMethod { name: "full".into(), ..Default::default() };
+        let method =
+            AclAuthMethod { name: "full".into(), method_type: GoStr::from("jwt").into(), ..Default::default() };
         let methods = AclAuthMethodBatchSetRequest { auth_methods: Some(vec![method.into()]) };
         let rules = AclBindingRuleBatchSetRequest { binding_rules: Some(vec![rule(FIRST, "full", most).into()]) };
         store.apply_all([(1, &Entry::AclAuthMethodSet(methods.into())), (2, &Entry::AclBindingRuleSet(rules.into()))]);
