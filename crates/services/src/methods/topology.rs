@@ -25,6 +25,9 @@ use crate::{
     methods::{catalog::filtered, intention::in_mesh},
 };
 
+/// Longest service name of a request. It is copied into the keys of dozens of lookups.
+const TOPOLOGY_NAME_BYTES_MAX: usize = 1024 * 1024;
+
 pub(crate) fn register(methods: &mut Methods) {
     let context = &methods.context();
     let default_allow = methods.services().features.intentions_allow_by_default();
@@ -42,7 +45,11 @@ where
 }
 
 fn check_named(request: &ServiceSpecificRequest) -> Result<(), Fault> {
-    if request.service_name.is_empty() { Err(Fault::answer("Must provide a service name")) } else { Ok(()) }
+    match request.service_name.len() {
+        0 => Err(Fault::answer("Must provide a service name")),
+        1..=TOPOLOGY_NAME_BYTES_MAX => Ok(()),
+        _ => Err(Fault::answer(format!("the service name is longer than {TOPOLOGY_NAME_BYTES_MAX} bytes"))),
+    }
 }
 
 /// Reads of one answer, with the greatest of their indexes.
@@ -128,5 +135,22 @@ impl<M: Method<Request = ServiceSpecificRequest, Reply = IndexedServiceList> + '
 
     fn fingerprint(&self, reply: &IndexedServiceList) -> Option<u64> {
         fingerprint_of(&reply.services)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_neither_empty_nor_above_the_limit() {
+        let is_accepted = |bytes| {
+            let service_name = "n".repeat(bytes).into();
+            check_named(&ServiceSpecificRequest { service_name, ..Default::default() }).is_ok()
+        };
+        assert_eq!(
+            [0, 1, TOPOLOGY_NAME_BYTES_MAX, TOPOLOGY_NAME_BYTES_MAX + 1].map(is_accepted),
+            [false, true, true, false]
+        );
     }
 }
