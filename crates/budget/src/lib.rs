@@ -25,8 +25,11 @@ pub use {
     },
     meter::{TURN, give_up_turn, is_on_pool, repeatable, spent, within},
     pool::{LANE_TIMES, LANE_WIDTH_MAX},
-    work::{LARGE_REQUEST_BYTES, Work, move_to_pool, poll_move_to_pool, run_on_pool},
+    work::{Work, move_to_pool, poll_move_to_pool, run_on_pool},
 };
+
+/// Size of a request from which on it is decoded on the pool.
+pub const LARGE_REQUEST_BYTES: usize = 32 * 1024;
 
 /// Bytes that count as one unit of work when they are copied or searched.
 pub const BYTES_PER_UNIT: usize = 128;

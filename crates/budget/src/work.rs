@@ -11,14 +11,11 @@ use std::{
 use tokio::sync::Notify;
 
 use crate::{
-    BYTES_PER_UNIT,
+    BYTES_PER_UNIT, LARGE_REQUEST_BYTES,
     connection::{Share, end_connection_turn, was_costly},
     meter::{Interruptible, Limit, Metered, TURN, is_on_pool, metered, spend},
     pool::Ran,
 };
-
-/// Size of a request from which on it is decoded on the pool.
-pub const LARGE_REQUEST_BYTES: usize = 32 * 1024;
 
 /// Size of a request from which on it skips the first lane. A write cannot be interrupted, so it would hold up that lane.
 const HUGE_REQUEST_BYTES: usize = 1024 * 1024;
