@@ -70,7 +70,7 @@ impl Origin {
         Self { peer, deadline: None }
     }
 
-    /// A task of this process. It has no permissions beyond those of the request's token.
+    /// A task of this process. It has only the permissions of the request's token.
     pub fn local() -> Self {
         Self::client(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
     }

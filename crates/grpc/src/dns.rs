@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, async_trait};
 use self::lookups::{Client, Lookups};
 use crate::options;
 
-/// Decodes DNS queries and encodes their responses. The permissions are those of the caller's token, or else of `acl.tokens.dns`.
+/// Decodes DNS queries and encodes their responses. Lookups use the caller's token, or else `acl.tokens.dns`.
 #[derive(Clone)]
 pub(crate) struct Dns {
     services: Arc<Services>,

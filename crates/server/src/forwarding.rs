@@ -57,7 +57,7 @@ pub(crate) enum SendError {
     UnknownDatacenter,
     /// No connection or stream could be opened, so the other server has not seen the call.
     NotSent(Fault),
-    /// The other server's error, or that of a connection that broke during the call.
+    /// The other server's error, or the error of a connection that broke during the call.
     Failed(Fault),
 }
 

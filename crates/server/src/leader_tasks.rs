@@ -21,10 +21,10 @@ pub(crate) struct LeaderTasks {
 }
 
 impl LeaderTasks {
-    /// Starts every leader task; they end with the set. `events`: those of the datacenter's pool. `cluster`: `None` in `--dev`.
+    /// Starts every leader task; dropping the set cancels them. `events` come from the LAN pool. `cluster` is `None` in `--dev`.
     pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
         let Context { store, log, session_clock, coordinates, .. } = &*self.services.context;
-        // Those of ACLs and the mesh come first. The leader tasks that this server lacks are in `duties::LACKING`.
+        // The tasks for ACLs and the mesh come first. The leader tasks that this server lacks are in `duties::LACKING`.
         let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
             ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
             ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),

@@ -39,7 +39,7 @@ pub(crate) fn table(
     methods
 }
 
-/// Returns the rows that have a handler: those of type bytes 0 and 4, then those of byte 7.
+/// Returns the rows that have a handler: first the methods of type bytes 0 and 4, then the methods of byte 7.
 pub(crate) fn served(methods: &Arc<Methods>) -> Vec<&'static MethodRow> {
     let on = |listener| registry(methods, listener).served().filter(|row| row.listener == listener).collect::<Vec<_>>();
     [on(Listener::Rpc), on(Listener::Insecure)].concat()

@@ -1,7 +1,7 @@
 //! The catalog as the DNS responder sees it: every lookup is a call of a [`Backend`].
 //!
 //! The responder is a plain function that cannot wait. Most lookups are stale reads of this datacenter, which a server's backend finishes
-//! in the first poll. A lookup that has to wait, such as one of another datacenter, fails for now. Its call is then awaited, and the
+//! in the first poll. A lookup that has to wait, such as a lookup in another datacenter, fails in that run. Its call is awaited, and the
 //! responder runs again and finds the result.
 use std::{
     any::Any,
@@ -26,7 +26,7 @@ use proconsul_structs::{
     service::ServiceNode,
 };
 
-/// Maximum number of lookups that one response waits for: the lookup of the name in question, and those of the names that it aliases.
+/// Maximum number of lookups that one response waits for: one for the queried name, and one for each CNAME target.
 const DEFERRED_MAX: usize = 16;
 
 /// Sender of a DNS query.

@@ -211,8 +211,8 @@ impl Feed {
                 self.pending.lock().forget(subject);
                 continue;
             }
-            // `index` is that of the last entry that matched the subject's old watches. If the subject now watches other records, such as
-            // the node of a new instance, a later entry may have changed those unnoticed. The batch then gets the newest index.
+            // `index` belongs to the last entry that matched the subject's old watches. If the subject now watches other records, such as
+            // the node of a new instance, a later entry may have changed these records unnoticed. The batch then gets the newest index.
             let depends_on_more = self.watch(subject, &work.newest);
             let index = if depends_on_more { work.newest.index } else { *index };
             match diff(&compared, subject, index) {

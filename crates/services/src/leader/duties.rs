@@ -1,4 +1,4 @@
-//! Tasks of a Consul leader that this server lacks, and the signs by which a store shows that its cluster uses them.
+//! Consul's leader tasks that this server lacks, and the records in the state store which show that a cluster uses them.
 //!
 //! Source: Consul 1.21.4, `agent/consul/leader*.go`; for later versions, their release notes.
 use proconsul_state::{Tables, WatchSet};

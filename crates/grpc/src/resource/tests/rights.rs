@@ -83,7 +83,7 @@ async fn a_list_leaves_out_what_may_not_be_read() {
     assert_eq!(tombstones, denied("'operator:read'"));
 }
 
-/// Permissions to write one service, and those of an operator.
+/// Permission to write one service, and an operator's permissions.
 struct Owner(GoStr);
 
 impl Authorizer for Owner {

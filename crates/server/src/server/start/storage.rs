@@ -34,7 +34,7 @@ pub(super) struct Replica {
 }
 
 impl Storage {
-    /// Reads the data directory of `cluster`. Without one, the state is `restore` or that of a new datacenter, in memory.
+    /// Reads the data directory of `cluster`. Without a data directory, the state is in memory, and starts new or from `restore`.
     pub(super) async fn open(
         basis: &Basis,
         cluster: Option<&ClusterConfig>,
