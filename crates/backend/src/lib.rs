@@ -1,4 +1,5 @@
 #![doc = include_str!("../README.md")]
+mod shared; // a backend as a trait object
 mod watch; // repeats a blocking query
 
 use std::{
@@ -10,6 +11,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};
 use proconsul_types::WireText;
 use serde::{Serialize, de::DeserializeOwned};
+pub use shared::{EncodedBackend, EncodedCall, EncodedReply, SharedBackend};
 pub use watch::Watch;
 
 /// Runs RPC methods for the listeners and tasks of one process.

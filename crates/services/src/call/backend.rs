@@ -4,7 +4,7 @@ use std::{convert::identity, sync::Arc, time::Instant};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_backend::{Backend, CallError, Callable, Origin};
+use proconsul_backend::{Backend, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply, Origin};
 use proconsul_budget::Work;
 use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
 use proconsul_structs::RpcInfo;
@@ -51,6 +51,51 @@ impl Backend for ServerBackend {
     }
 }
 
+impl EncodedBackend for ServerBackend {
+    fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
+        let info = call_info(call.method, call.method_index, call.origin);
+        Box::pin(async move {
+            // Boxed, so that a parked query does not keep the state of the steps before it.
+            let answer = Box::pin(answer_encoded(&self.0, info, call.body)).await?;
+            Ok(reply_bytes(answer).await.map_err(Failure::from)?)
+        })
+    }
+}
+
+/// Tries an encoded call on this server within its budget, and forwards it if it must be.
+async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, body: Bytes) -> Result<Answer, Failure> {
+    let mut work = work_of(info.method, info.method_index, body.len());
+    let handled = match work.begin(|| attempt_and_encode(methods, info, &body)) {
+        Some(Attempt::Ready(result)) => result,
+        begun => {
+            let begun = begun.map(|attempt| attempt.outcome().boxed());
+            let start = || {
+                let (methods, body) = (Arc::clone(methods), body.clone());
+                async move { attempt_and_encode(&methods, info, &body).outcome().await }.boxed()
+            };
+            work.complete_or_restart(begun, start).await
+        }
+    };
+    match handled {
+        Err(Failure::Forward(target)) => methods.services().calls.forward(target, methods, info, &body).outcome().await,
+        handled => handled,
+    }
+}
+
+/// Encoding a large reply is part of the call's work, so it happens within the budget.
+fn attempt_and_encode(methods: &Methods, info: CallInfo, body: &[u8]) -> Attempt<Answer> {
+    methods.attempt(Call { info, body }).map(|answer| match answer? {
+        Answer::Now(Reply::Value(value)) => Ok(Answer::Now(Reply::Encoded(encoded(&*value)?))),
+        answer => Ok(answer),
+    })
+}
+
+fn work_of(row: &MethodRow, index: u16, request_bytes: usize) -> Work {
+    let is_read =
+        row.operation != Operation::Write && row.raft.is_empty() && row.forwarded_as != Some(Operation::Write);
+    if is_read { Work::read(index, request_bytes) } else { Work::write(index, request_bytes) }
+}
+
 /// Tries a call on this server, and forwards it if it must be. Without `methods`, the connected [`Entrance`](crate::Entrance) does both.
 pub(super) async fn call<M: Callable>(
     calls: &OwnCalls,
@@ -80,10 +125,7 @@ async fn attempt_within_budget<M: Callable>(
     info: CallInfo,
     request: &Arc<M::Request>,
 ) -> Result<Response<M::Reply>, Failure> {
-    let row = M::ROW;
-    let is_read =
-        row.operation != Operation::Write && row.raft.is_empty() && row.forwarded_as != Some(Operation::Write);
-    let mut work = if is_read { Work::read } else { Work::write }(M::INDEX, 0);
+    let mut work = work_of(M::ROW, M::INDEX, 0);
     let begun = match work.begin(|| attempt::<M>(methods, info, request)) {
         Some(Attempt::Ready(result)) => return result,
         Some(Attempt::Pending(future)) => Some(future),
