@@ -1,1 +1,18 @@
 #![doc = include_str!("../README.md")]
+
+pub mod host; // what the agent needs from its process
+
+mod agent; // the handle of a running agent
+mod definition; // definitions of services and checks
+mod settings; // the agent's settings
+
+pub mod authorize; // decides whether an intention allows a connection
+pub mod checks; // runs health checks
+pub mod events; // user events
+pub mod leaves; // leaf certificates and their renewal
+pub mod watches; // the `watches` of the configuration
+
+pub use agent::{Agent, LoadError};
+pub use definition::CheckDefinition;
+pub use host::Host;
+pub use settings::Settings;

@@ -1,0 +1,82 @@
+//! Settings of the agent. The defaults are Consul's.
+
+use std::{collections::BTreeMap, ops::RangeInclusive, path::PathBuf, time::Duration};
+
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{node::Locality, service::ServiceDefinition};
+
+use crate::CheckDefinition;
+
+/// Settings of an [`Agent`](crate::Agent). [`Agent::reload`](crate::Agent::reload) applies `services`, `checks`, `node_meta` and
+/// `discard_check_output`; the other fields take effect at start.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// `data_dir`. With `None`, registrations are kept in memory only.
+    pub data_dir: Option<PathBuf>,
+    /// `service` and `services` of the configuration files.
+    pub services: Vec<ServiceDefinition>,
+    /// `check` and `checks` of the configuration files.
+    pub checks: Vec<CheckDefinition>,
+    /// `enable_script_checks`: allows script and Docker checks from the HTTP API and from configuration files.
+    pub enable_script_checks: bool,
+    /// `enable_local_script_checks`: allows script and Docker checks from configuration files only.
+    pub enable_local_script_checks: bool,
+    /// `check_output_max_size`, in bytes.
+    pub check_output_max_size: usize,
+    /// `check_update_interval`: how long a change of a check's output alone is deferred. Zero syncs it at once.
+    pub check_update_interval: Duration,
+    /// `discard_check_output`.
+    pub discard_check_output: bool,
+    /// `check_deregister_interval_min`: the lower limit of `deregister_critical_service_after`.
+    pub check_deregister_interval_min: Duration,
+    /// `check_reap_interval`: time between two searches for services that have been critical for too long.
+    pub check_reap_interval: Duration,
+    /// `ports.sidecar_min_port` to `ports.sidecar_max_port`. A range that starts below 1 disables the allocation.
+    pub sidecar_ports: RangeInclusive<i64>,
+    /// `ports.expose_min_port` to `ports.expose_max_port`.
+    pub expose_ports: RangeInclusive<i64>,
+    /// `enable_central_service_config`.
+    pub enable_central_service_config: bool,
+    /// `node_meta`, without the keys that the agent adds.
+    pub node_meta: BTreeMap<GoStr, GoStr>,
+    /// `tagged_addresses`. The agent adds `lan`, `wan` and their `_ipv4` or `_ipv6` forms where they are missing.
+    pub tagged_addresses: BTreeMap<GoStr, GoStr>,
+    /// `locality` of the node.
+    pub locality: Option<Locality>,
+    /// `ae_interval`: time between two full syncs with the catalog in a cluster of up to 128 nodes.
+    pub anti_entropy_interval: Duration,
+    /// `disable_coordinates`.
+    pub disable_coordinates: bool,
+    /// `sync_coordinate_interval_min`: the shortest time between two updates of the node's network coordinate.
+    pub sync_coordinate_interval_min: Duration,
+    /// `sync_coordinate_rate_target`: coordinate updates per second of the whole cluster.
+    pub sync_coordinate_rate_target: f64,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            data_dir: None,
+            services: Vec::new(),
+            checks: Vec::new(),
+            enable_script_checks: false,
+            enable_local_script_checks: false,
+            check_output_max_size: 4096,
+            check_update_interval: Duration::from_secs(5 * 60),
+            discard_check_output: false,
+            check_deregister_interval_min: Duration::from_secs(60),
+            check_reap_interval: Duration::from_secs(30),
+            sidecar_ports: 21000..=21255,
+            expose_ports: 21500..=21755,
+            enable_central_service_config: true,
+            node_meta: BTreeMap::new(),
+            tagged_addresses: BTreeMap::new(),
+            locality: None,
+            anti_entropy_interval: Duration::from_secs(60),
+            disable_coordinates: false,
+            sync_coordinate_interval_min: Duration::from_secs(15),
+            sync_coordinate_rate_target: 64.0,
+        }
+    }
+}
