@@ -1,0 +1,17 @@
+//! JSON as Consul's HTTP API writes and reads it, which is Go's `encoding/json` with the rules of Consul's structures.
+//!
+//! | to | use |
+//! |---|---|
+//! | answer with a field of an encoded reply, without decoding it | [`Document::reply`], [`query_meta`] |
+//! | answer with one of Consul's structures | [`Document::typed`] |
+//! | answer with a type that derives `serde::Serialize`, or with a `serde_json::Value` | [`Document::plain`], [`raw`] |
+//! | read a body into one of Consul's structures, or into a type that derives `Wire` | [`decode`], [`decode_over`] |
+//! | read a body of any form | [`parse`] |
+//!
+//! Both directions convert between JSON and msgpack by [`proconsul_msgpack::Shape`], so there is no code per structure. What JSON has
+//! beyond the shape (names, `omitempty`, aliases, durations as text) is in one table, by the name of the structure in Rust.
+mod body; // entry points for request bodies
+mod document; // entry points for responses
+
+pub use body::{BodyError, Mode, decode, decode_over, parse};
+pub use document::{Document, EncodeError, Style, query_meta, raw};
