@@ -6,8 +6,10 @@ mod methods; // calls by method, for the admin listener
 mod recent; // samples of the last minute
 mod recorder; // the recorder, which gives out handles
 mod series; // counters, gauges and histograms
+mod settings; // settings of metrics and of the log
 
 pub use recorder::MemoryRecorder;
+pub use settings::{Console, LogSettings, MetricsSettings};
 
 /// Error of [`install`]: a process can have only one global recorder.
 #[derive(Debug, thiserror::Error)]
