@@ -11,8 +11,10 @@ pub enum Style {
     /// No white space, and no final newline.
     #[default]
     Compact,
-    /// Indented by four spaces, with a final newline: the form for `?pretty` and for dev mode.
+    /// Indented by four spaces, with a final newline: the form for `?pretty`.
     Pretty,
+    /// Indented by four spaces, without a final newline: the form of dev mode without `?pretty`.
+    Indented,
 }
 
 /// A value has no JSON form. The text is Go's where Go fails too, as for NaN.
