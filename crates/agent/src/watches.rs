@@ -1,0 +1,11 @@
+//! Watches: blocking queries of the HTTP API whose changes are handed to a command or an HTTP endpoint.
+//!
+//! [`Watch::parse`] reads an entry of `watches`. [`Watches`] runs those of the configuration. A program that has its own handler
+//! parses a [`WatchQuery`] and follows it with a [`Follower`]. Both reach the API through [`WatchApi`].
+mod follow; // repeats the query of a watch, and detects changes
+mod run; // runs the watches of the configuration
+mod settings; // parses and validates a watch
+
+pub use follow::{ApiFuture, ApiRequest, ApiResponse, Change, Follower, WatchApi};
+pub use run::Watches;
+pub use settings::{Handler, HttpHandler, Watch, WatchError, WatchParams, WatchQuery, WatchType};
