@@ -7,10 +7,10 @@ use std::sync::{
 use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::check::HealthCheck;
-use proconsul_tls::Tls;
 use tokio::sync::watch;
 
 use super::{CheckKind, CheckSpec, Status};
+use crate::Host;
 
 /// The local state, as runners see it. Runners call it from their own tasks, never from within a method of [`Runners`] or
 /// [`Runner`], so the caller of those methods may hold the lock that the sink takes. They hold the sink until they are dropped:
@@ -78,14 +78,11 @@ pub enum StartError {
 pub struct Runners {}
 
 impl Runners {
-    /// `backend` and `datacenter` serve alias checks of other nodes. `agent_tls` is the TLS of the process if
-    /// `enable_agent_tls_for_checks` is set; checks follow its reloads.
-    pub fn new(_backend: SharedBackend, _datacenter: GoStr, _agent_tls: Option<Tls>) -> Self {
+    /// `backend` serves alias checks of other nodes. `host` supplies the datacenter and, with `enable_agent_tls_for_checks`, the
+    /// certificates; checks follow their reloads.
+    pub fn new(_backend: SharedBackend, _host: Arc<dyn Host>) -> Self {
         Self {}
     }
-
-    /// Applies a reloaded `enable_agent_tls_for_checks`, to running checks too.
-    pub fn set_agent_tls(&self, _agent_tls: Option<Tls>) {}
 
     /// Returns the error that [`Runners::start`] would return, so that a registration can be refused before it changes anything.
     ///
