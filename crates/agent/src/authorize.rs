@@ -1,0 +1,1 @@
+//! Decides whether an intention allows a connection.

@@ -1,0 +1,1 @@
+//! Leaf certificates and their renewal.
