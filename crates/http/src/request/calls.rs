@@ -1,0 +1,173 @@
+//! Calls of net/rpc methods on behalf of a request, and the headers that describe their replies.
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue};
+use proconsul_backend::{Callable, EncodedBackend, EncodedCall};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    GoDuration, HasQueryMeta, HasQueryOptions,
+    query::{QueryBackend, QueryMeta, QueryOptions},
+};
+use serde::de::DeserializeOwned;
+
+use super::Request;
+use crate::error::{Error, Result};
+
+/// Duration of a hash-based blocking query without `?wait`, and the longest one.
+const HASH_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+
+impl Request {
+    /// Calls a method. No header is set.
+    pub(crate) fn call<M: Callable>(&self, args: M::Request) -> impl Future<Output = Result<M::Reply>> + Send {
+        let reply = self.call_encoded::<M>(&args);
+        async move { decode_reply(&reply.await?) }
+    }
+
+    /// Calls a method and returns its reply in msgpack. No header is set. The future holds only the encoded arguments.
+    pub(crate) fn call_encoded<'a, M: Callable>(
+        &'a self,
+        args: &M::Request,
+    ) -> impl Future<Output = Result<Bytes>> + Send + use<'a, M> {
+        let reply = EncodedCall::new::<M>(self.origin(), args).map(|call| self.backend().call_encoded(call));
+        async move { Ok(reply?.await?) }
+    }
+
+    /// Calls a query and sets the [headers](Request::set_meta) of its reply. After an error they have their zero values, as on most of
+    /// Consul's routes; where Consul sends none, use [`Request::call`] and [`Request::set_meta`].
+    pub(crate) fn read<M>(&self, args: M::Request) -> impl Future<Output = Result<M::Reply>> + Send
+    where
+        M: Callable<Reply: HasQueryMeta>,
+    {
+        let reply = self.call::<M>(args);
+        async move {
+            let reply = reply.await;
+            self.set_meta(reply.as_ref().map_or(&QueryMeta::default(), HasQueryMeta::meta));
+            reply
+        }
+    }
+
+    /// As [`Request::read`], for the discovery routes. It honours `?cached`, repeats the query at the leader if the reply is staler than
+    /// `?max_stale` allows, and sets `X-Consul-Effective-Consistency`. A route that ignores `?cached` clears `use_cache` first.
+    pub(crate) async fn discover<M>(&self, mut args: M::Request) -> Result<M::Reply>
+    where
+        M: Callable<Request: HasQueryOptions, Reply: HasQueryMeta>,
+    {
+        let mut level = consistency_level(args.options());
+        self.use_cache(args.options_mut());
+        loop {
+            let reply = self.call_encoded::<M>(&args).await.and_then(|reply| decode_reply::<M::Reply>(&reply));
+            let mut reply = reply.inspect_err(|_| self.set_meta(&QueryMeta::default()))?;
+            if retry_at_leader(args.options_mut(), reply.meta()) {
+                level = consistency_level(args.options());
+                continue;
+            }
+            reply.meta_mut().consistency_level = level;
+            self.set_meta(reply.meta());
+            return Ok(reply);
+        }
+    }
+
+    /// Honours `?cached`, if the options have it: sets `X-Cache` and `Age`, and lets this server's own state store respond.
+    pub(crate) fn use_cache(&self, options: &mut QueryOptions) {
+        if !options.use_cache {
+            return;
+        }
+        let is_identifying = |name: &GoStr| !["index", "wait", "pretty"].iter().any(|other| name == other);
+        let params: Vec<_> = self.params.iter().filter(|(name, _)| is_identifying(name)).collect();
+        let was_known = self.state.cached_queries.insert((&self.path, params, &options.token));
+        let is_hit = was_known && !options.must_revalidate && options.min_query_index == 0;
+        self.set_header("x-cache", if is_hit { "HIT" } else { "MISS" });
+        if is_hit {
+            self.set_header("age", "0");
+        }
+        options.allow_stale = true;
+    }
+
+    /// Sets `X-Consul-Index`, `X-Consul-KnownLeader`, `X-Consul-LastContact` and `X-Consul-Query-Backend`, and where they apply
+    /// `X-Consul-Effective-Consistency` and `X-Consul-Results-Filtered-By-ACLs`.
+    pub(crate) fn set_meta(&self, meta: &QueryMeta) {
+        const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+        const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
+        const QUERY_BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
+        self.set_index(meta.index);
+        self.set_header_value(KNOWN_LEADER, HeaderValue::from_static(if meta.known_leader { "true" } else { "false" }));
+        let last_contact = match meta.last_contact.0 / 1_000_000 {
+            ..=0 => HeaderValue::from_static("0"),
+            milliseconds => milliseconds.into(),
+        };
+        self.set_header_value(LAST_CONTACT, last_contact);
+        let backend = if meta.backend == QueryBackend::STREAMING { "streaming" } else { "blocking-query" };
+        self.set_header_value(QUERY_BACKEND, HeaderValue::from_static(backend));
+        if !meta.consistency_level.is_empty() {
+            self.set_header("x-consul-effective-consistency", &meta.consistency_level);
+        }
+        self.set_filtered_by_acls(meta.results_filtered_by_acls);
+    }
+
+    /// Sets `X-Consul-Index`. Zero is sent as 1, because a client that sent 0 back would not block.
+    pub(crate) fn set_index(&self, index: u64) {
+        const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+        self.set_header_value(INDEX, index.max(1).into());
+    }
+
+    /// Sets `X-Consul-Results-Filtered-By-ACLs` if results were left out.
+    pub(crate) fn set_filtered_by_acls(&self, is_filtered: bool) {
+        if is_filtered {
+            self.set_header("x-consul-results-filtered-by-acls", "true");
+        }
+    }
+
+    /// Runs a hash-based blocking query, and sets `X-Consul-ContentHash`.
+    ///
+    /// `evaluate` returns a hash and a value. It is repeated after each notification of `changes` for as long as the hash equals `?hash`
+    /// and `?wait` has not passed.
+    pub(crate) async fn block_on_hash<T, F>(
+        &self,
+        mut changes: tokio::sync::watch::Receiver<()>,
+        mut evaluate: impl FnMut() -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<(String, T)>>,
+    {
+        let mut options = QueryOptions::default();
+        self.parse_wait(&mut options)?;
+        let wait = options.max_query_time.positive().map_or(HASH_WAIT_MAX, |wait| wait.min(HASH_WAIT_MAX));
+        // The jitter spreads the clients that began together.
+        let deadline = tokio::time::Instant::now() + wait + (wait / 16).mul_f64(fastrand::f64());
+        loop {
+            changes.mark_unchanged();
+            let (hash, value) = evaluate().await?;
+            let is_known = self.param("hash").is_some_and(|known| *known == *hash);
+            if !is_known || !matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(()))) {
+                self.set_header("x-consul-contenthash", hash);
+                return Ok(value);
+            }
+        }
+    }
+}
+
+/// Decodes a method's reply, or the part of it that `T` has.
+pub(crate) fn decode_reply<T: DeserializeOwned>(reply: &Bytes) -> Result<T> {
+    proconsul_msgpack::from_bytes(reply).map_err(|error| Error::other(error.to_string()))
+}
+
+/// The value of `X-Consul-Effective-Consistency` for a query.
+pub(crate) fn consistency_level(options: &QueryOptions) -> GoStr {
+    GoStr::from_static(match (options.require_consistent, options.allow_stale) {
+        (true, _) => "consistent",
+        (false, true) => "stale",
+        (false, false) => "leader",
+    })
+}
+
+/// Returns true if a reply is staler than the query allows. The options then ask for the leader.
+pub(crate) fn retry_at_leader(options: &mut QueryOptions, meta: &QueryMeta) -> bool {
+    let limit = options.max_stale_duration;
+    let is_too_stale = options.allow_stale && limit > GoDuration::ZERO && limit < meta.last_contact;
+    if is_too_stale {
+        options.allow_stale = false;
+        options.max_stale_duration = GoDuration::ZERO;
+    }
+    is_too_stale
+}

@@ -1,0 +1,4 @@
+//! Routes of the services of this agent, and maintenance modes.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

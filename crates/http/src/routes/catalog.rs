@@ -1,0 +1,4 @@
+//! Routes of nodes and services in the catalog.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

@@ -1,0 +1,4 @@
+//! Routes of network coordinates.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

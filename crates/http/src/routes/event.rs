@@ -1,0 +1,4 @@
+//! Routes of user events.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

@@ -1,0 +1,4 @@
+//! Routes of intentions.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

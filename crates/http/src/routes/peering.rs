@@ -1,0 +1,4 @@
+//! Routes of cluster peering.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

@@ -1,0 +1,4 @@
+//! Routes of prepared queries.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

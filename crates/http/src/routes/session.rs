@@ -1,0 +1,4 @@
+//! Routes of sessions.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

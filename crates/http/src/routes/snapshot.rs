@@ -1,0 +1,4 @@
+//! Routes of snapshots.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

@@ -1,0 +1,4 @@
+//! Routes of the Raft leader and its peers.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];

@@ -1,0 +1,4 @@
+//! Routes of transactions.
+use crate::prelude::*;
+
+pub(super) static ROUTES: &[Route] = &[];
