@@ -102,6 +102,16 @@ metrics! {
         "duration of `ACL.BindingRuleDelete` requests";
     ACL_BINDINGRULE_UPSERT = "acl.bindingrule.upsert", Histogram, Milliseconds, [],
         "duration of `ACL.BindingRuleSet` requests";
+    ACL_BLOCKED_CHECK_DEREGISTRATION = "acl.blocked.check.deregistration", Counter, Count, [],
+        "deregistrations of the node's checks that ACLs denied during anti-entropy";
+    ACL_BLOCKED_CHECK_REGISTRATION = "acl.blocked.check.registration", Counter, Count, [],
+        "registrations of the node's checks that ACLs denied during anti-entropy";
+    ACL_BLOCKED_NODE_REGISTRATION = "acl.blocked.node.registration", Counter, Count, [],
+        "updates of the node that ACLs denied during anti-entropy";
+    ACL_BLOCKED_SERVICE_DEREGISTRATION = "acl.blocked.service.deregistration", Counter, Count, [],
+        "deregistrations of the node's services that ACLs denied during anti-entropy";
+    ACL_BLOCKED_SERVICE_REGISTRATION = "acl.blocked.service.registration", Counter, Count, [],
+        "registrations of the node's services that ACLs denied during anti-entropy";
     ACL_DRY_RUN_DENIED = "acl.dry_run.denied", Counter, Count, ["permission"],
         "accesses that `acl.dry_run` allowed, and that a default policy of `deny` would reject";
     ACL_LOGIN = "acl.login", Histogram, Milliseconds, [],
@@ -128,6 +138,12 @@ metrics! {
         "duration of `ACL.TokenSet` requests";
     AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener"],
         "time until the first certificate in a listener's chain expires; negative once it has expired";
+    API_HTTP = "api.http", Histogram, Milliseconds, ["method", "path"],
+        "duration of HTTP requests";
+    API_HTTP_CONNECTIONS = "api.http.connections", Gauge, Count, [],
+        "open connections of the HTTP API";
+    API_HTTP_REJECTED = "api.http.rejected", Counter, Count, ["limit"],
+        "HTTP connections and requests that reached a limit";
     AUTOPILOT_FAILURE_TOLERANCE = "autopilot.failure_tolerance", Gauge, Count, [],
         "voters that can fail without loss of quorum";
     AUTOPILOT_HEALTHY = "autopilot.healthy", Gauge, Count, [],
@@ -140,10 +156,24 @@ metrics! {
         "duration of `Catalog.Register` requests";
     CATALOG_SERVICE_QUERY = "catalog.service.query", Counter, Count, [],
         "`Catalog.ServiceNodes` requests for a service or an address, excluding rejected requests";
+    CLIENT_RPC = "client.rpc", Counter, Count, [],
+        "calls that the HTTP API and the agent made";
+    CLIENT_RPC_EXCEEDED = "client.rpc.exceeded", Counter, Count, [],
+        "calls of the HTTP API and the agent that a rate limit rejected";
     CONFIG_ENTRY_APPLY = "config_entry.apply", Histogram, Milliseconds, [],
         "duration of `ConfigEntry.Apply` requests";
     CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],
         "duration of `ConfigEntry.Delete` requests";
+    DNS_DOMAIN_QUERY = "dns.domain_query", Histogram, Milliseconds, [],
+        "time to answer a DNS query for a name in Consul's domain";
+    DNS_PTR_QUERY = "dns.ptr_query", Histogram, Milliseconds, [],
+        "time to answer a reverse DNS query from the catalog";
+    DNS_RECURSION_FAILED = "dns.recursion_failed", Counter, Count, [],
+        "DNS queries that no recursor answered";
+    DNS_REJECTED = "dns.rejected", Counter, Count, ["limit"],
+        "DNS queries and connections that reached a limit: `waiting`, `recursions` or `connections`";
+    DNS_STALE_QUERIES = "dns.stale_queries", Counter, Count, [],
+        "DNS lookups that were answered from data more than 5 s old";
     FEDERATION_STATE_APPLY = "federation_state.apply", Histogram, Milliseconds, [],
         "duration of `FederationState.Apply` requests";
     GRPC_SERVER_CONNECTION_COUNT = "grpc.server.connection.count", Counter, Count, ["server_type"],
@@ -162,6 +192,38 @@ metrics! {
         "`Health.ServiceNodes` requests for a service's ingress gateways, excluding rejected requests";
     HEALTH_SERVICE_QUERY = "health.service.query", Counter, Count, [],
         "`Health.ServiceNodes` requests for a service, excluding rejected requests";
+    HOST_CPU_IDLE = "host.cpu.idle", Gauge, Count, ["cpu"],
+        "idle time of a processor";
+    HOST_CPU_IOWAIT = "host.cpu.iowait", Gauge, Count, ["cpu"],
+        "time of a processor in waits for I/O";
+    HOST_CPU_SYSTEM = "host.cpu.system", Gauge, Count, ["cpu"],
+        "time of a processor in the kernel";
+    HOST_CPU_TOTAL = "host.cpu.total", Gauge, Count, ["cpu"],
+        "time of a processor";
+    HOST_CPU_USER = "host.cpu.user", Gauge, Count, ["cpu"],
+        "time of a processor in programs";
+    HOST_DISK_AVAILABLE = "host.disk.available", Gauge, Count, ["path"],
+        "available bytes of the file system of the data directory";
+    HOST_DISK_INODES_PERCENT = "host.disk.inodes_percent", Gauge, Count, ["path"],
+        "percent of used inodes of the file system of the data directory";
+    HOST_DISK_SIZE = "host.disk.size", Gauge, Count, ["path"],
+        "bytes of the file system of the data directory";
+    HOST_DISK_USED = "host.disk.used", Gauge, Count, ["path"],
+        "used bytes of the file system of the data directory";
+    HOST_DISK_USED_PERCENT = "host.disk.used_percent", Gauge, Count, ["path"],
+        "percent of used bytes of the file system of the data directory";
+    HOST_MEMORY_AVAILABLE = "host.memory.available", Gauge, Count, [],
+        "bytes of memory that programs can still get, on the host";
+    HOST_MEMORY_FREE = "host.memory.free", Gauge, Count, [],
+        "bytes of unused memory, on the host";
+    HOST_MEMORY_TOTAL = "host.memory.total", Gauge, Count, [],
+        "bytes of memory, on the host";
+    HOST_MEMORY_USED = "host.memory.used", Gauge, Count, [],
+        "bytes of used memory, on the host";
+    HOST_MEMORY_USED_PERCENT = "host.memory.used_percent", Gauge, Count, [],
+        "percent of the memory that is used, on the host";
+    HOST_UPTIME = "host.uptime", Gauge, Seconds, [],
+        "time since the host started";
     INTENTION_APPLY = "intention.apply", Histogram, Milliseconds, [],
         "duration of `Intention.Apply` requests";
     KVS_APPLY = "kvs.apply", Histogram, Milliseconds, [],
@@ -190,6 +252,10 @@ metrics! {
         "index of the primary datacenter up to which federation states are replicated";
     LEADER_REPLICATION_FEDERATION_STATE_STATUS = "leader.replication.federation-state.status", Gauge, Count, [],
         "1 if the last replication of federation states succeeded, else 0";
+    LEAF_CERTS_ENTRIES_COUNT = "leaf-certs.entries_count", Gauge, Count, [],
+        "leaf certificates in the agent's cache";
+    LEAF_CERTS_EVICT_EXPIRED = "leaf-certs.evict_expired", Counter, Count, [],
+        "leaf certificates dropped from the agent's cache because nobody requested them";
     LOG_DROPPED = "log.dropped", Counter, Count, [],
         "log lines dropped because the log's reader had stalled or exited";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
@@ -210,6 +276,10 @@ metrics! {
         "bytes received in gossip packets";
     MEMBERLIST_UDP_SENT = "memberlist.udp.sent", Counter, Count, ["network"],
         "bytes sent in gossip packets";
+    MEMBERS_CLIENTS = "members.clients", Gauge, Count, ["datacenter"],
+        "client agents that are alive in the LAN pool";
+    MEMBERS_SERVERS = "members.servers", Gauge, Count, ["datacenter"],
+        "servers that are alive in the LAN pool";
     MESH_ACTIVE_ROOT_CA_EXPIRY = "mesh.active-root-ca.expiry", Gauge, Seconds, [],
         "time until the active root certificate expires; reported by the leader";
     MESH_ACTIVE_SIGNING_CA_EXPIRY = "mesh.active-signing-ca.expiry", Gauge, Seconds, [],
@@ -234,6 +304,8 @@ metrics! {
         "time from a command's proposal until it is applied, on the leader";
     RAFT_FSM_APPLY = "raft.fsm.apply", Histogram, Milliseconds, [],
         "time to apply a batch of committed entries";
+    RAFT_FSM_LAST_RESTORE_DURATION = "raft.fsm.lastRestoreDuration", Gauge, Milliseconds, [],
+        "time that the last restore of a snapshot into the state store took";
     RAFT_LAST_INDEX = "raft.last_index", Gauge, Count, [],
         "index of the last entry in the log";
     RAFT_LEADER_LAST_CONTACT = "raft.leader.lastContact", Histogram, Milliseconds, [],
@@ -256,6 +328,10 @@ metrics! {
         "servers whose state store differed from the majority at the last comparison; alert above 0";
     RAFT_STRANGERS_REFUSED = "raft.strangers.refused", Counter, Count, [],
         "requests rejected from a leader that showed no entry and no voter of this cluster";
+    RAFT_THREAD_FSM_SATURATION = "raft.thread.fsm.saturation", Histogram, Count, [],
+        "part of each second, from 0 to 1, in which the thread that applies entries was busy";
+    RAFT_THREAD_MAIN_SATURATION = "raft.thread.main.saturation", Histogram, Count, [],
+        "part of each second, from 0 to 1, in which Raft's thread was busy";
     RAFT_WAL_LOG_APPENDS = "raft.wal.log_appends", Counter, Count, [],
         "batches of entries written to the log, each with one `fdatasync`";
     RAFT_WAL_LOG_ENTRIES_WRITTEN = "raft.wal.log_entries_written", Counter, Count, [],
@@ -296,6 +372,16 @@ metrics! {
         "time from a request's first byte to its response; a blocking query counts when it returns";
     RPC_STREAM_RESET = "rpc.stream.reset", Counter, Count, ["cause"],
         "streams reset so that the rest of their session can continue: `unread` responses, `unfinished` requests";
+    RUNTIME_ALLOC_BYTES = "runtime.alloc_bytes", Gauge, Count, [],
+        "bytes of memory in use";
+    RUNTIME_NUM_GOROUTINES = "runtime.num_goroutines", Gauge, Count, [],
+        "tasks of the runtime";
+    RUNTIME_SYS_BYTES = "runtime.sys_bytes", Gauge, Count, [],
+        "bytes of memory that the process has from the operating system";
+    RUNTIME_TOTAL_GC_PAUSE_NS = "runtime.total_gc_pause_ns", Gauge, Count, [],
+        "always 0, as there is no garbage collector; dashboards read it";
+    RUNTIME_TOTAL_GC_RUNS = "runtime.total_gc_runs", Gauge, Count, [],
+        "always 0, as there is no garbage collector; dashboards read it";
     SERF_EVENTS = "serf.events", Counter, Count, ["network"],
         "user events received, without duplicates";
     SERF_MEMBER_FAILED = "serf.member.failed", Counter, Count, ["network"],
@@ -318,12 +404,24 @@ metrics! {
         "sessions with a TTL; reported by the leader";
     SESSION_TTL_INVALIDATE = "session_ttl.invalidate", Histogram, Milliseconds, [],
         "time from the expiry of a session's TTL until Raft has applied its removal, one sample per attempt";
+    STATE_KV_ENTRIES = "state.kv_entries", Gauge, Count, ["datacenter"],
+        "keys in the KV store";
+    STATE_NODES = "state.nodes", Gauge, Count, ["datacenter"],
+        "nodes in the catalog";
+    STATE_SERVICE_INSTANCES = "state.service_instances", Gauge, Count, ["datacenter"],
+        "service instances in the catalog";
+    STATE_SERVICES = "state.services", Gauge, Count, ["datacenter"],
+        "service names in the catalog";
+    TELEMETRY_DROPPED = "telemetry.dropped", Counter, Count, [],
+        "lines for statsd that were not sent";
     TLS_RELOAD = "tls.reload", Counter, Count, ["outcome"],
         "certificate reloads, by outcome: `swapped`, or `failed`, which is retried until the files are valid";
     TXN_APPLY = "txn.apply", Histogram, Milliseconds, [],
         "duration of `Txn.Apply` requests";
     TXN_READ = "txn.read", Histogram, Milliseconds, [],
         "duration of `Txn.Read` requests";
+    VERSION = "version", Gauge, Count, ["version", "pre_release"],
+        "always 1; the labels have the version of Consul that the server reports";
 }
 
 /// The row of the metric called `name`.

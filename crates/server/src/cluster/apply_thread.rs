@@ -3,13 +3,17 @@ use std::{
     io,
     sync::{
         Arc,
-        mpsc::{SyncSender, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
     thread,
+    time::{Duration, Instant},
 };
 
 use proconsul_raft::{Entry, Image, Output, StateMachine};
 use proconsul_structs::raft::MessageType;
+use proconsul_types::metric;
+
+use super::runtime::{SATURATION_PERIOD, record_saturation};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -25,8 +29,29 @@ pub(super) struct OnApplyThread<M> {
 impl<M> OnApplyThread<M> {
     pub(super) fn start(machine: Arc<M>) -> io::Result<Self> {
         let (jobs, queue) = sync_channel::<Job>(JOBS_MAX);
-        thread::Builder::new().name("apply".into()).spawn(move || queue.into_iter().for_each(|job| job()))?;
+        thread::Builder::new().name("apply".into()).spawn(move || run(&queue))?;
         Ok(Self { machine, jobs })
+    }
+}
+
+/// Runs jobs until their sender is gone, and records the thread's saturation.
+fn run(queue: &Receiver<Job>) {
+    let (mut period_began, mut busy) = (Instant::now(), Duration::ZERO);
+    loop {
+        match queue.recv_timeout(SATURATION_PERIOD) {
+            Ok(job) => {
+                let began = Instant::now();
+                job();
+                busy += began.elapsed();
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        let elapsed = period_began.elapsed();
+        if elapsed >= SATURATION_PERIOD {
+            record_saturation(&metric::RAFT_THREAD_FSM_SATURATION, busy, elapsed);
+            (period_began, busy) = (period_began + elapsed, Duration::ZERO);
+        }
     }
 }
 

@@ -105,12 +105,16 @@ impl StateMachine for StoreMachine {
     fn read(&self, from: &mut dyn io::Read) -> io::Result<Arc<dyn Image>> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, ErrorChain(&error).to_string());
         let (mut restore, mut piece) = (Restore::new(), vec![0; READ_BYTES]);
-        loop {
+        let began = std::time::Instant::now();
+        let snapshot = loop {
             match from.read(&mut piece)? {
-                0 => return Ok(Arc::new(StoreImage(restore.finish().map_err(invalid)?))),
+                0 => break restore.finish().map_err(invalid)?,
                 read => restore.feed(&piece[..read]).map_err(invalid)?,
             }
-        }
+        };
+        metrics::gauge!(proconsul_types::metric::RAFT_FSM_LAST_RESTORE_DURATION.name)
+            .set(began.elapsed().as_secs_f64() * 1000.0);
+        Ok(Arc::new(StoreImage(snapshot)))
     }
 
     fn replace(&self, index: u64, image: Arc<dyn Image>) {

@@ -50,6 +50,7 @@ impl Replicated {
         let failed = |source: io::Error| StartError::Raft { source: source.into() };
         let (lane, accepts) =
             (DedicatedRuntime::start("raft").map_err(failed)?, DedicatedRuntime::start("accept").map_err(failed)?);
+        lane.report_saturation(&metric::RAFT_THREAD_MAIN_SATURATION);
         let (machine, addresses) = (Arc::new(StoreMachine::new(Arc::clone(store))), Arc::default());
         let tcp = TcpConnect::new(datacenter, Some(tls.clone()));
         let transport = Arc::new(Transport { tcp, datacenter: datacenter.into(), addresses: Arc::clone(&addresses) });

@@ -1,10 +1,22 @@
 //! Threads apart from those that answer calls.
-use std::{io, thread};
+use std::{
+    io, thread,
+    time::{Duration, Instant},
+};
 
+use proconsul_types::metric::Metric;
 use tokio::{
     runtime::{Builder, Handle},
     sync::oneshot,
 };
+
+/// Period over which the saturation of a thread is measured.
+pub(super) const SATURATION_PERIOD: Duration = Duration::from_secs(1);
+
+/// Records the part of `elapsed` in which a thread was busy.
+pub(super) fn record_saturation(metric: &Metric, busy: Duration, elapsed: Duration) {
+    metrics::histogram!(metric.name).record(busy.div_duration_f64(elapsed).min(1.0));
+}
 
 /// A runtime with one thread of its own. Its tasks end when this is dropped.
 pub(super) struct DedicatedRuntime {
@@ -18,5 +30,21 @@ impl DedicatedRuntime {
         let (handle, (alive, dropped)) = (runtime.handle().clone(), oneshot::channel());
         thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(dropped))?;
         Ok(Self { handle, _alive: alive })
+    }
+
+    /// Records the thread's saturation for as long as it runs.
+    pub(super) fn report_saturation(&self, metric: &'static Metric) {
+        let runtime = self.handle.metrics();
+        self.handle.spawn(async move {
+            loop {
+                let (began, busy_before) = (Instant::now(), runtime.worker_total_busy_duration(0));
+                tokio::time::sleep(SATURATION_PERIOD).await;
+                record_saturation(
+                    metric,
+                    runtime.worker_total_busy_duration(0).saturating_sub(busy_before),
+                    began.elapsed(),
+                );
+            }
+        });
     }
 }
