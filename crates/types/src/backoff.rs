@@ -9,6 +9,11 @@ pub fn pause_after(failures: u32, first: Duration, max: Duration) -> Duration {
     first.saturating_mul(1 << doublings.min(31)).min(max)
 }
 
+/// Returns the pause that follows `pause`, for a caller that keeps the pause and not the number of failures.
+pub fn doubled(pause: Duration, max: Duration) -> Duration {
+    pause_after(2, pause, max)
+}
+
 /// Backoff of a retry loop, which counts the failures itself. It has no jitter; `proconsul_router::Backoff` adds that for clients.
 ///
 /// ```

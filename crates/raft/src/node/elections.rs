@@ -33,6 +33,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::VoteRequest;
+use proconsul_types::backoff::pause_after;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Node, Peer};
@@ -177,7 +178,7 @@ impl Node {
             }
             // Back off exponentially: a voter writes its vote to disk before it responds, and with slow disks a fixed
             // wait could be too short for any election to finish.
-            let patience = (self.timing.step * (1 << state.elections.min(8))).min(self.timing.timeout * 2);
+            let patience = pause_after(state.elections.min(8) + 1, self.timing.step, self.timing.timeout * 2);
             state.campaign_in(patience, patience);
             state.vote.term
         });

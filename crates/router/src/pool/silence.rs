@@ -64,7 +64,7 @@ impl Silence {
                 };
             }
             self.pinged = None;
-            self.allowed = (self.allowed * 2).min(PING_INTERVAL_MAX);
+            self.allowed = proconsul_types::backoff::doubled(self.allowed, PING_INTERVAL_MAX);
         }
         self.since = self.since.max(last_input);
         let due = self.since + self.allowed;
