@@ -113,7 +113,7 @@ impl<'b> tower_service::Service<Call<'b>> for Dispatch {
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         match self.registry.handler(call.info.method_index) {
             Some(handler) => handler.handle(call),
-            // The method is Consul's but has no handler here yet. The caller gets the error for an unknown method.
+            // The method is in the table, but this registry has no handler for it. The caller gets the error for an unknown method.
             None => {
                 let name = call.info.method.name.as_bytes();
                 HandlerFuture::ready(Err(Fault::closing(Unknown::Method.text(name))))

@@ -167,8 +167,8 @@ where
                 }
                 continue;
             }
-            let put_off = self.stream.is_put_off();
-            let may_go_on = if put_off { self.unsent.len() < OUTPUT_BYTES_STOP_SERVING } else { self.may_read() };
+            let deferred = self.stream.is_deferred();
+            let may_go_on = if deferred { self.unsent.len() < OUTPUT_BYTES_STOP_SERVING } else { self.may_read() };
             if self.stream.is_closed() || !may_go_on {
                 break;
             }
@@ -178,7 +178,7 @@ where
             }
             let mut sink =
                 Output { bytes: &mut buffers.output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
-            if put_off {
+            if deferred {
                 self.stream.serve(&mut self.turn, &mut sink, (), &[], now, cx);
                 continue;
             }
@@ -196,7 +196,7 @@ where
             self.stream.serve(&mut self.turn, &mut sink, (), chunk, now, cx);
             spend_on_buffering(held, self.stream.held());
         }
-        let idle = self.stream.pending().is_none() && self.stream.since().is_none() && !self.stream.is_put_off();
+        let idle = self.stream.pending().is_none() && self.stream.since().is_none() && !self.stream.is_deferred();
         if self.turn.connection.stopping() == Stop::Drain && idle {
             self.stream.close();
         }

@@ -28,7 +28,7 @@ pub(super) struct Stream {
     /// Number of the pending call.
     pending: Option<u64>,
     /// Complete requests are held, and wait until the peer reads what was written to it.
-    put_off: bool,
+    deferred: bool,
     /// The peer will send no more.
     ended: bool,
 }
@@ -77,8 +77,8 @@ impl Stream {
     }
 
     /// Returns true if held requests wait until the peer reads what was written to it.
-    pub(super) fn is_put_off(&self) -> bool {
-        self.put_off
+    pub(super) fn is_deferred(&self) -> bool {
+        self.deferred
     }
 
     /// Returns true once nothing more is read or answered.
@@ -89,7 +89,7 @@ impl Stream {
     /// Ends reading and answering, and frees the held bytes.
     pub(super) fn close(&mut self) {
         self.intake.closed();
-        (self.held, self.since, self.pending, self.put_off) = (Vec::new(), None, None, false);
+        (self.held, self.since, self.pending, self.deferred) = (Vec::new(), None, None, false);
     }
 
     /// Keeps bytes without parsing them.
@@ -140,7 +140,7 @@ impl Stream {
             errors: self.errors,
             current: self.pending.and_then(|number| calls.describe(number, start, now)),
             receiving: self.since.is_some(),
-            put_off: self.put_off,
+            put_off: self.deferred,
         }
     }
 
@@ -225,9 +225,9 @@ impl Stream {
                 self.held = held;
             }
         }
-        self.put_off = matches!(after, After::BlockedOnPeer | After::LargePending);
+        self.deferred = matches!(after, After::BlockedOnPeer | After::LargePending);
         // The read timeout does not run for a request that the server put off.
-        let timed = self.intake.is_partial(self.held.len()) && !self.put_off;
+        let timed = self.intake.is_partial(self.held.len()) && !self.deferred;
         self.since = if timed { self.since.or(Some(now)) } else { None };
         after
     }
