@@ -16,7 +16,7 @@ use prost::Message;
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::{
-    Cluster, OtherDatacenters,
+    Cluster, OtherDatacenters, UnknownDatacenter,
     other_datacenters::{unary_reply, unary_request},
 };
 
@@ -113,10 +113,10 @@ impl Acl {
             _ => return Ok(None),
         };
         let Ok(answer) = answer.await;
-        match unary_reply(answer).await {
-            Err(status) if status.message() == WireText::NO_PATH_TO_DATACENTER.as_str() => Err(unknown_datacenter()),
-            reply => reply.map(Some),
+        if answer.extensions().get::<UnknownDatacenter>().is_some() {
+            return Err(unknown_datacenter());
         }
+        unary_reply(answer).await.map(Some)
     }
 }
 

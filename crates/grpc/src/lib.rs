@@ -28,7 +28,7 @@ mod test_server; // server for tests
 
 pub use cluster::{Cluster, LeaderChannel};
 pub use health::{Health, LEADER, READY};
-pub use other_datacenters::OtherDatacenters;
+pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};
 pub use peers::{PeerNetwork, PeeringDuty};
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use proconsul_grpc_server::ALSO;

@@ -18,6 +18,11 @@ pub trait OtherDatacenters: Send + Sync + 'static {
     fn call(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>;
 }
 
+/// Extension of a response that [`OtherDatacenters`] made itself, because it knows no server of the datacenter.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct UnknownDatacenter;
+
 /// Body of a request with one message.
 pub(crate) fn one_message<M: Message + Default + 'static>(message: M) -> Body {
     let encoder = ProstCodec::<M, M>::default().encoder();

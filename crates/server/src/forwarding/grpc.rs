@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use parking_lot::Mutex;
 use proconsul_client::grpc::{AnyServer, GrpcChannel, GrpcOptions};
-use proconsul_grpc::OtherDatacenters;
+use proconsul_grpc::{OtherDatacenters, UnknownDatacenter};
 use proconsul_router::Router;
 use proconsul_types::WireText;
 use tonic::{Status, body::Body};
@@ -42,8 +42,9 @@ impl GrpcDatacenters {
 impl OtherDatacenters for GrpcDatacenters {
     fn call(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
         let Some(mut channel) = self.channel(datacenter) else {
-            let status = Status::unknown(WireText::NO_PATH_TO_DATACENTER.to_string());
-            return Box::pin(async move { Ok(status.into_http()) });
+            let mut response = Status::unknown(WireText::NO_PATH_TO_DATACENTER.to_string()).into_http();
+            response.extensions_mut().insert(UnknownDatacenter::default());
+            return Box::pin(async move { Ok(response) });
         };
         Box::pin(async move {
             let answered = channel.call(request).await;

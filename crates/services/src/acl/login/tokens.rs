@@ -4,10 +4,12 @@ use std::{sync::Arc, time::SystemTime};
 use proconsul_login::Identity;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{WatchSet, entry_rules::quoted};
+use proconsul_state::{Tables, WatchSet, entry_rules::quoted};
 use proconsul_structs::{
     Map, Token,
-    acl::{AclAuthMethod, AclLoginParams, AclLoginRequest, AclLogoutRequest, AclToken, TokenLocality},
+    acl::{
+        AclAuthMethod, AclLoginParams, AclLoginRequest, AclLogoutRequest, AclPolicy, AclRole, AclToken, TokenLocality,
+    },
     methods::acl::Logout,
 };
 use proconsul_types::WireText;
@@ -15,12 +17,9 @@ use proconsul_types::WireText;
 use super::{admit, auth_methods, binder};
 use crate::{
     Failure, Rights, Services,
-    acl::{gate, token_writer, token_writer::Origin},
+    acl::{gate, stored::Stored, token_writer, token_writer::Origin},
     call::Route,
 };
-
-/// End of the store's refusal of a token whose roles and policies were all deleted during the login.
-const UNPRIVILEGED: &str = "Token has no privileges";
 
 /// Step at which a login failed.
 #[derive(Debug, thiserror::Error)]
@@ -92,11 +91,21 @@ pub async fn log_in(services: &Services, login: &AclLoginParams) -> Result<AclTo
     if let Some(name) = name {
         token.set_name(&name).map_err(|error| LoginError::NotCreated(Fault::unencodable(&error)))?;
     }
-    token_writer::create(services, token, Origin::Login).await.map_err(|failure| match failure {
+    token_writer::create(services, token.clone(), Origin::Login).await.map_err(|failure| match failure {
         Failure::Forward(_) => LoginError::NotLeader,
-        Failure::Refused(fault) if fault.text.ends_with(UNPRIVILEGED.as_bytes()) => LoginError::Unbound,
+        // The state store refuses a token whose policies and roles were all deleted after the binding rules ran.
+        Failure::Refused(_) if !has_privileges(&services.context.store.snapshot(), &token) => LoginError::Unbound,
         Failure::Refused(fault) => LoginError::NotCreated(fault),
     })
+}
+
+/// True if the token has an identity, a templated policy, or a link to a policy or role that exists.
+fn has_privileges(at: &Tables, token: &AclToken) -> bool {
+    token.policies.iter().flatten().any(|link| matches!(AclPolicy::by_id(at, &link.id), Ok(Some(_))))
+        || token.roles.iter().flatten().any(|link| matches!(AclRole::by_id(at, &link.id), Ok(Some(_))))
+        || token.service_identities.iter().flatten().next().is_some()
+        || token.node_identities.iter().flatten().next().is_some()
+        || token.templated_policies.iter().flatten().next().is_some()
 }
 
 /// Deletes a token that a login has made. Its secret is all the authority that this needs.
