@@ -76,6 +76,8 @@ pub(crate) struct Node {
     applying: Arc<AsyncMutex<HeldBack>>,
     /// The state before the first entry.
     empty: Arc<dyn Image>,
+    /// Snapshot threshold and interval in effect. They start as those of `options`.
+    pub(crate) snapshot_policy: Mutex<(u64, std::time::Duration)>,
     /// Time of the last warning about a stranger.
     stranger_logged: Mutex<Option<Instant>>,
     /// Held from the decision on a new term or leader until the engine has it.

@@ -163,6 +163,11 @@ impl Raft {
         self.0.state().reluctant = reluctant;
     }
 
+    /// Replaces the options `snapshot_threshold` and `snapshot_interval`. The wait that is under way keeps its length.
+    pub fn set_snapshot_policy(&self, threshold: u64, interval: Duration) {
+        *self.0.snapshot_policy.lock() = (threshold, interval);
+    }
+
     /// Takes a snapshot now, and begins to compact the log. Returns the snapshot's last entry.
     ///
     /// # Errors

@@ -124,7 +124,9 @@ pub async fn serve<H: Serve>(
         backoff.reset();
         let is_server = lane.is_some_and(|reserve| reserve.is_server(peer.ip()));
         let has_room = !reserve.is_some_and(|reserve| reserve.is_touched_by(&tcp));
-        let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), dispatcher.settings.max_conns_per_client));
+        let reloaded = dispatcher.registry.server_port_limit.lock().filter(|_| dispatcher.settings.only.is_none());
+        let limit = reloaded.unwrap_or(dispatcher.settings.max_conns_per_client);
+        let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), limit));
         let slot = slot.flatten();
         let calls = lane.filter(|_| slot.is_some()).map(|reserve| &reserve.calls);
         let of_reserve =

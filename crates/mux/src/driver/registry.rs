@@ -23,6 +23,8 @@ pub struct Registry {
     pub(super) reserve: Option<Reserve>,
     live: Mutex<HashMap<u64, Arc<Entry>>>,
     next: AtomicU64,
+    /// Limit of connections for each client of the server port, if it has changed since the start.
+    pub(super) server_port_limit: Mutex<Option<usize>>,
     /// Number of connections accepted for each row, in the order of [`rows`].
     accepted: [AtomicU64; ROW_COUNT],
     left: [AtomicU64; ROW_COUNT],
@@ -53,6 +55,7 @@ impl Default for Registry {
             reserve: None,
             live: Mutex::default(),
             next: AtomicU64::new(1),
+            server_port_limit: Mutex::default(),
             accepted: [const { AtomicU64::new(0) }; ROW_COUNT],
             left: [const { AtomicU64::new(0) }; ROW_COUNT],
             past: Mutex::default(),
@@ -62,6 +65,11 @@ impl Default for Registry {
 }
 
 impl Registry {
+    /// Replaces `max_conns_per_client` of the server port, for new connections; 0: no limit.
+    pub fn set_server_port_limit(&self, max_conns_per_client: usize) {
+        *self.server_port_limit.lock() = Some(max_conns_per_client);
+    }
+
     /// Creates an empty registry.
     pub fn new() -> Arc<Self> {
         Arc::default()

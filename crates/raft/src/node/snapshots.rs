@@ -18,15 +18,16 @@ use crate::{
 impl Node {
     /// Takes a snapshot whenever enough entries have come since the last one. Servers do so at different times.
     pub(super) async fn run_snapshots(self: Arc<Self>) {
-        let interval = self.options.snapshot_interval;
         loop {
+            let (_, interval) = *self.snapshot_policy.lock();
             let jitter = self.state().jitter(interval);
             sleep(interval.saturating_add(jitter)).await;
             let new = {
                 let state = self.state();
                 state.applied.index - state.snapshot_position().index
             };
-            if new >= self.options.snapshot_threshold.max(1)
+            let (threshold, _) = *self.snapshot_policy.lock();
+            if new >= threshold.max(1)
                 && let Err(error) = self.save_snapshot().await
             {
                 tracing::error!(%error, "no snapshot was taken; the log grows until one is");

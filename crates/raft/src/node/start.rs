@@ -120,6 +120,7 @@ impl Node {
         state.inherit_lease(lease);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let node = Arc::new(Self {
+            snapshot_policy: Mutex::new((options.snapshot_threshold, options.snapshot_interval)),
             options,
             timing,
             view: watch::Sender::new(View::default()),
