@@ -33,6 +33,8 @@ mod verify; // certificate verifiers for rustls
 #[cfg(feature = "tokio")]
 pub mod watch; // reloads when files change
 
+#[doc(hidden)]
+pub use pool::has_name;
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use resumed::still_good;
 pub use {

@@ -79,9 +79,15 @@ fn merged(
     };
     let (index, central) = resolve(at, &request, watches);
     let mut proxy = proxy.clone();
-    merge_proxy(&mut proxy, &central);
-    merge_upstreams(&mut proxy, &central);
+    into_proxy(&mut proxy, &central);
     Some((index, proxy))
+}
+
+/// Merges resolved central settings into the configuration of a proxy or a gateway.
+#[doc(hidden)]
+pub fn into_proxy(proxy: &mut ConnectProxyConfig, central: &ServiceConfig) {
+    merge_proxy(proxy, central);
+    merge_upstreams(proxy, central);
 }
 
 fn is_service(upstream: &Upstream) -> bool {
