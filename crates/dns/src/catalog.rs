@@ -97,4 +97,9 @@ pub trait Catalog {
     fn prepared_query(&self, _: &QueryLookup) -> Result<Option<PreparedQueryExecuteResponse>, LookupError> {
         Ok(None)
     }
+
+    /// The records of a name outside Consul's domains, which a node or service has as its address.
+    fn external(&self, _name: &str) -> Vec<crate::ExternalRecord> {
+        Vec::new()
+    }
 }

@@ -58,13 +58,23 @@ impl Request {
     }
 }
 
-struct Reader<'a> {
-    message: &'a [u8],
-    at: usize,
+/// A record as it stands in a message.
+pub(crate) struct RawRecord<'a> {
+    pub(crate) name: String,
+    pub(crate) record_type: u16,
+    pub(crate) class: u16,
+    pub(crate) ttl: u32,
+    pub(crate) data: &'a [u8],
 }
 
-impl Reader<'_> {
-    fn is_at_end(&self) -> bool {
+/// Position in a message.
+pub(crate) struct Reader<'a> {
+    pub(crate) message: &'a [u8],
+    pub(crate) at: usize,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.at >= self.message.len()
     }
 
@@ -78,7 +88,7 @@ impl Reader<'_> {
         self.take(Unreadable::UINT16).map(u16::from_be_bytes)
     }
 
-    fn header(&mut self) -> Result<[u16; 6], Unreadable> {
+    pub(crate) fn header(&mut self) -> Result<[u16; 6], Unreadable> {
         let mut words = [0; 6];
         for word in &mut words {
             *word = self.uint16()?;
@@ -87,7 +97,7 @@ impl Reader<'_> {
     }
 
     /// Reads a question. It may end after its name or its type, and its class may be cut.
-    fn question(&mut self) -> Result<Question, Unreadable> {
+    pub(crate) fn question(&mut self) -> Result<Question, Unreadable> {
         let mut question = Question { name: self.name()?, record_type: 0, class: 0 };
         if !self.is_at_end() {
             question.record_type = self.uint16()?;
@@ -107,21 +117,26 @@ impl Reader<'_> {
             if self.is_at_end() {
                 break;
             }
-            self.name()?;
-            let (number, class) = (self.uint16()?, self.uint16()?);
-            self.take::<4>(Unreadable::UINT32)?;
-            let len = usize::from(self.uint16()?);
-            let data = self.message.get(self.at..self.at + len).ok_or(Unreadable::RECORD)?;
-            self.at += len;
-            if number == record_type::OPT {
-                options(Edns::read(class, data)?);
+            let record = self.record()?;
+            if record.record_type == record_type::OPT {
+                options(Edns::read(record.class, record.data)?);
             }
         }
         Ok(())
     }
 
+    pub(crate) fn record(&mut self) -> Result<RawRecord<'a>, Unreadable> {
+        let name = self.name()?;
+        let (record_type, class) = (self.uint16()?, self.uint16()?);
+        let ttl = u32::from_be_bytes(self.take(Unreadable::UINT32)?);
+        let len = usize::from(self.uint16()?);
+        let data = self.message.get(self.at..self.at + len).ok_or(Unreadable::RECORD)?;
+        self.at += len;
+        Ok(RawRecord { name, record_type, class, ttl, data })
+    }
+
     /// Reads a name. It may point anywhere in the message, but only [`POINTERS_MAX`] times.
-    fn name(&mut self) -> Result<String, Unreadable> {
+    pub(crate) fn name(&mut self) -> Result<String, Unreadable> {
         let mut name = String::new();
         let (mut left, mut pointers) = (NAME_BYTES_MAX, 0);
         let mut at = self.at;

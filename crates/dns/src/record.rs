@@ -36,6 +36,7 @@ pub mod record_type {
 #[repr(u16)]
 pub(crate) enum Code {
     Success = 0,
+    FormatError = 1,
     ServerFailure = 2,
     NoSuchName = 3,
     NotImplemented = 4,
@@ -49,7 +50,9 @@ pub(crate) mod bits {
     pub(crate) const AUTHORITATIVE: u16 = 1 << 10;
     pub(crate) const TRUNCATED: u16 = 1 << 9;
     pub(crate) const RECURSION_DESIRED: u16 = 1 << 8;
+    pub(crate) const RECURSION_AVAILABLE: u16 = 1 << 7;
     pub(crate) const CHECKING_DISABLED: u16 = 1 << 4;
+    pub(crate) const CODE: u16 = 0xF;
 }
 
 /// Data of a record.
@@ -137,6 +140,6 @@ impl Message {
     }
 
     pub(crate) fn set_code(&mut self, code: Code) {
-        self.bits = (self.bits & !0xF) | code as u16;
+        self.bits = (self.bits & !bits::CODE) | code as u16;
     }
 }

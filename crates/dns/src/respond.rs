@@ -32,6 +32,16 @@ pub struct Moment {
     pub seed: u64,
 }
 
+/// Result of [`respond_or_recurse`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Response {
+    /// The response; see [`respond`].
+    Message(Vec<u8>),
+    /// A recursor must answer: the name is outside Consul's domains, or is the reverse name of an unknown address.
+    Recurse,
+}
+
 /// Answers a request. A name outside of the settings' domains and `arpa.` is refused: there is no recursion.
 ///
 /// The answer is empty if it has no wire form, for example where a node's name is too long for a label: Consul's gRPC
@@ -43,6 +53,34 @@ pub fn respond<C: Catalog>(
     request: &Request,
     now: Moment,
 ) -> Vec<u8> {
+    write(&answer(settings, catalog, transport, request, now).1).unwrap_or_default()
+}
+
+/// Does the same as [`respond`], for a server that has recursors.
+pub fn respond_or_recurse<C: Catalog>(
+    settings: &Settings,
+    catalog: &C,
+    transport: Transport,
+    request: &Request,
+    now: Moment,
+) -> Response {
+    let (zone, mut response) = answer(settings, catalog, transport, request, now);
+    match zone {
+        None if request.question.is_some() => return Response::Recurse,
+        Some(Zone::Reverse) if response.answer.is_empty() => return Response::Recurse,
+        None => {}
+        Some(_) => response.bits |= bits::RECURSION_AVAILABLE,
+    }
+    Response::Message(write(&response).unwrap_or_default())
+}
+
+fn answer<C: Catalog>(
+    settings: &Settings,
+    catalog: &C,
+    transport: Transport,
+    request: &Request,
+    now: Moment,
+) -> (Option<Zone>, Message) {
     let mut responder = Responder {
         settings,
         catalog,
@@ -54,7 +92,8 @@ pub fn respond<C: Catalog>(
         is_specific: false,
     };
     let mut response = reply(request, !settings.disable_compression);
-    match zone_of(settings, request) {
+    let zone = zone_of(settings, request);
+    match zone {
         Some(Zone::Reverse) => responder.reverse(request, &mut response),
         Some(Zone::Own) => {
             responder.own(request, &mut response);
@@ -67,7 +106,7 @@ pub fn respond<C: Catalog>(
             response.compress = false;
         }
     }
-    write(&response).unwrap_or_default()
+    (zone, response)
 }
 
 /// Zone that a name is in.
@@ -95,7 +134,7 @@ fn zone_of(settings: &Settings, request: &Request) -> Option<Zone> {
 }
 
 /// Makes an answer without records.
-fn reply(request: &Request, compress: bool) -> Message {
+pub(crate) fn reply(request: &Request, compress: bool) -> Message {
     let opcode = request.bits & bits::OPCODE;
     let repeated = if opcode == 0 { bits::RECURSION_DESIRED | bits::CHECKING_DISABLED } else { 0 };
     Message {
@@ -197,12 +236,15 @@ impl<C: Catalog> Responder<'_, C> {
 
     /// Adds options to the answer if the request has any.
     fn add_options(&self, request: &Request, response: &mut Message) {
-        if let Some(edns) = &request.edns {
-            let subnet = edns.subnet.as_ref().map(|subnet| subnet.answered(self.is_specific));
-            let data = Data::Opt { udp_size: edns.udp_size, subnet };
-            response.additional.push(Record { name: ".".into(), ttl: 0, data });
-        }
+        response.additional.extend(options(request, self.is_specific));
     }
+}
+
+/// Returns the options of a response; `None` if the request has none. `is_specific`: the response holds only for the client's network.
+pub(crate) fn options(request: &Request, is_specific: bool) -> Option<Record> {
+    let edns = request.edns.as_ref()?;
+    let subnet = edns.subnet.as_ref().map(|subnet| subnet.answered(is_specific));
+    Some(Record { name: ".".into(), ttl: 0, data: Data::Opt { udp_size: edns.udp_size, subnet } })
 }
 
 #[cfg(test)]

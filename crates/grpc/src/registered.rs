@@ -1,6 +1,7 @@
 //! Registration of every service on its surfaces. Source: Consul 1.21, setup of a server's gRPC interfaces.
 use std::sync::Arc;
 
+use proconsul_dns::driver::Answerer;
 use proconsul_layers::{RequestLimits, SlowCalls};
 use proconsul_proto::{
     pbconfigentry::config_entry_service_server::ConfigEntryServiceServer,
@@ -15,7 +16,7 @@ use proconsul_proto_public::{
     pbresource::resource_service_server::ResourceServiceServer,
     pbserverdiscovery::server_discovery_service_server::ServerDiscoveryServiceServer,
 };
-use proconsul_services::{Consensus, Context, Features, ReadWaiters, Services, SoleServer};
+use proconsul_services::{Consensus, Context, Features, ReadWaiters, ServerBackend, Services, SoleServer};
 use proconsul_types::{
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
@@ -79,6 +80,7 @@ pub struct Surfaces {
     pub reaper: Reaper,
     /// Task of the leader that replicates with peered clusters.
     pub peering: PeeringDuty,
+    dns: Arc<Answerer<ServerBackend>>,
     resource_watches: Arc<Watches>,
     read_waiters: Arc<ReadWaiters>,
 }
@@ -147,7 +149,8 @@ impl Surfaces {
         let resource_watches = Arc::new(Watches::default());
         let resources = Resources::new(&deps.context, Arc::clone(&resource_watches)).in_cluster(cluster.clone());
         let resources = ResourceServiceServer::new(resources);
-        let dns = DnsServiceServer::new(Dns::new(services, &deps.dns));
+        let dns = Dns::new(services, &deps.dns);
+        let (answerer, dns) = (Arc::clone(&dns.answerer), DnsServiceServer::new(dns));
         let read_waiters = Arc::new(ReadWaiters::default());
         deps.context.store.follow(&read_waiters);
         let connect_ca = ConnectCaServiceServer::new(ConnectCa::new(services, &read_waiters));
@@ -186,9 +189,16 @@ impl Surfaces {
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),
             peering: PeeringDuty::new(&peers),
+            dns: answerer,
             resource_watches,
             read_waiters,
         })
+    }
+
+    /// Answerer of the DNS service, which the DNS ports share.
+    #[doc(hidden)]
+    pub fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
+        &self.dns
     }
 
     /// Ends the streams that have no end of their own and answers the waiting reads, as the server stops.

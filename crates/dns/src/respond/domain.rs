@@ -123,11 +123,12 @@ impl<C: Catalog> Responder<'_, C> {
         }
     }
 
-    /// Returns the records of another name: none if it is outside of Consul's domain, as there is no recursion.
+    /// Returns the records of another name. A name outside Consul's domains is resolved by the recursors, if there are any.
     pub(super) fn resolve(&mut self, name: &str, depth: u8) -> Vec<Record> {
-        let lower = name.to_lowercase();
-        let is_ours = !self.before_domain(&lower).is_empty();
-        let Some(depth) = depth.checked_sub(1).filter(|_| is_ours) else { return Vec::new() };
+        if self.before_domain(&name.to_lowercase()).is_empty() {
+            return self.catalog.external(name).into_iter().map(|external| external.0).collect();
+        }
+        let Some(depth) = depth.checked_sub(1) else { return Vec::new() };
         let key = (name.to_owned(), depth);
         if let Some(records) = self.resolved.get(&key) {
             return records.clone();

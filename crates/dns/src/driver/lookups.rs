@@ -3,20 +3,13 @@
 //! The responder is a plain function that cannot wait. Most lookups are stale reads of this datacenter, which a server's backend finishes
 //! in the first poll. A lookup that has to wait, such as a lookup in another datacenter, fails in that run. Its call is awaited, and the
 //! responder runs again and finds the result.
-use std::{
-    any::Any,
-    cell::Cell,
-    collections::HashMap,
-    net::{Ipv4Addr, SocketAddr},
-};
+use std::{any::Any, cell::Cell, collections::HashMap, net::Ipv4Addr, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use proconsul_backend::{Backend, CallError, Callable, Origin};
 use proconsul_budget::{TURN, move_to_pool, within};
-use proconsul_dns::{Catalog, LookupError, NodeLookup, QueryLookup, ServiceLookup};
-use proconsul_services::QUERY_NOT_FOUND;
 use proconsul_structs::{
-    Shared, Token,
+    HasQueryMeta, HasQueryOptions, Shared,
     catalog::{HealthFilterType, NodeSpecificRequest, ServiceSpecificRequest},
     health::CheckServiceNode,
     methods::{catalog, health, prepared_query},
@@ -25,17 +18,19 @@ use proconsul_structs::{
     query::{DcSpecificRequest, QueryOptions, QuerySource},
     service::ServiceNode,
 };
+use proconsul_types::metric;
+
+use super::{Client, answerer::Configured, recursors::Recursors, wan};
+use crate::{Catalog, ExternalRecord, LookupError, NodeLookup, QueryLookup, ServiceLookup};
 
 /// Maximum number of lookups that one response waits for: one for the queried name, and one for each CNAME target.
 const DEFERRED_MAX: usize = 16;
 
-/// Sender of a DNS query.
-pub(super) struct Client {
-    pub(super) token: Token,
-    pub(super) address: Option<SocketAddr>,
-    /// The node that received the query.
-    pub(super) agent: QuerySource,
-}
+/// Age of the data above which a lookup counts in `dns.stale_queries`.
+const STALE_AGE: Duration = Duration::from_secs(5);
+
+/// End of the error of a prepared query that does not exist. The query may run on another server, which has only this text to say so.
+const QUERY_NOT_FOUND: &[u8] = b"Query not found";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Lookup {
@@ -45,6 +40,7 @@ enum Lookup {
     VirtualIp { service: String, peer: String },
     Nodes,
     InstancesAt(String),
+    External(String),
 }
 
 /// Reply of the method that a lookup calls.
@@ -53,6 +49,10 @@ type AnyReply = Result<Box<dyn Any + Send>, CallError>;
 /// Lookups for one DNS query.
 pub(super) struct Lookups<'a, B> {
     backend: &'a B,
+    configured: &'a Configured,
+    recursors: &'a Recursors,
+    /// The node that received the query.
+    agent: &'a QuerySource,
     client: &'a Client,
     /// Results of the lookups that had to wait.
     awaited: HashMap<Lookup, AnyReply>,
@@ -61,12 +61,18 @@ pub(super) struct Lookups<'a, B> {
 }
 
 impl<'a, B: Backend> Lookups<'a, B> {
-    pub(super) fn new(backend: &'a B, client: &'a Client) -> Self {
-        Self { backend, client, awaited: HashMap::new(), pending: Cell::new(None) }
+    pub(super) fn new(
+        backend: &'a B,
+        configured: &'a Configured,
+        recursors: &'a Recursors,
+        agent: &'a QuerySource,
+        client: &'a Client,
+    ) -> Self {
+        Self { backend, configured, recursors, agent, client, awaited: HashMap::new(), pending: Cell::new(None) }
     }
 
     /// Runs the responder until none of its lookups has to wait, and returns its last response.
-    pub(super) async fn complete(mut self, respond: impl Fn(&Self) -> Vec<u8>) -> Vec<u8> {
+    pub(super) async fn complete<T>(mut self, respond: impl Fn(&Self) -> T) -> T {
         let mut response = match within(TURN, || respond(&self)) {
             Some(response) => response,
             None => {
@@ -82,12 +88,12 @@ impl<'a, B: Backend> Lookups<'a, B> {
         response
     }
 
-    /// Returns the result of a call, or `None` if it has to wait.
-    fn call<M: Callable<Reply: Clone>>(
+    /// Returns the result of a lookup, or `None` if it has to wait. `start` is called at most once for a lookup that waits.
+    fn result_of<T: Clone + Send + 'static>(
         &self,
         lookup: Lookup,
-        request: M::Request,
-    ) -> Option<Result<M::Reply, CallError>> {
+        start: impl FnOnce() -> BoxFuture<'a, Result<T, CallError>>,
+    ) -> Option<Result<T, CallError>> {
         if let Some(result) = self.awaited.get(&lookup) {
             return result.as_ref().map(|reply| reply.downcast_ref().cloned()).map_err(Clone::clone).transpose();
         }
@@ -95,8 +101,7 @@ impl<'a, B: Backend> Lookups<'a, B> {
             self.pending.set(Some(earlier));
             return None;
         }
-        let origin = self.client.address.map_or_else(Origin::local, Origin::client);
-        let mut call = self.backend.call::<M>(origin, request).boxed();
+        let mut call = start();
         // A prepared query shuffles its instances, so its result is always recorded: every run of the responder must see the same order.
         if !matches!(lookup, Lookup::Query(_))
             && let Some(result) = (&mut call).now_or_never()
@@ -107,12 +112,48 @@ impl<'a, B: Backend> Lookups<'a, B> {
         None
     }
 
-    fn read<M: Callable<Reply: Clone>>(&self, lookup: Lookup, request: M::Request) -> Result<M::Reply, LookupError> {
+    /// Calls a method. A reply that is older than the settings allow is fetched again, from the leader.
+    fn call<M>(&self, lookup: Lookup, mut request: M::Request) -> Option<Result<M::Reply, CallError>>
+    where
+        M: Callable<Request: HasQueryOptions, Reply: Clone + HasQueryMeta>,
+    {
+        let (backend, origin, staleness_max) = (self.backend, self.origin(), self.configured.listener.staleness_max());
+        let call = async move {
+            let reply = backend.call::<M>(origin, request.clone()).await?;
+            let age = Duration::from_nanos(reply.meta().last_contact.0.try_into().unwrap_or(0));
+            if staleness_max.is_some_and(|max| age > max) {
+                request.options_mut().allow_stale = false;
+                return Box::pin(backend.call::<M>(origin, request)).await;
+            }
+            if age > STALE_AGE {
+                metrics::counter!(metric::DNS_STALE_QUERIES.name).increment(1);
+            }
+            Ok(reply)
+        };
+        self.result_of(lookup, || call.boxed())
+    }
+
+    fn read<M>(&self, lookup: Lookup, request: M::Request) -> Result<M::Reply, LookupError>
+    where
+        M: Callable<Request: HasQueryOptions, Reply: Clone + HasQueryMeta>,
+    {
         self.call::<M>(lookup, request).ok_or(LookupError::Failed)?.map_err(|error| lookup_error(&error))
     }
 
+    fn origin(&self) -> Origin {
+        self.client.address.map_or_else(Origin::local, Origin::client)
+    }
+
+    /// True if addresses in this datacenter are replaced by WAN addresses.
+    fn translates(&self, datacenter: &[u8]) -> bool {
+        self.configured.listener.translate_wan_addrs
+            && !datacenter.is_empty()
+            && datacenter != self.configured.answers.datacenter.as_bytes()
+    }
+
     fn options(&self) -> QueryOptions {
-        QueryOptions { token: self.client.token.clone(), allow_stale: true, ..QueryOptions::default() }
+        let allow_stale = self.configured.listener.staleness_max().is_some();
+        QueryOptions { token: self.client.token.clone(), allow_stale, ..QueryOptions::default() }
     }
 
     fn service_request(&self) -> ServiceSpecificRequest {
@@ -137,7 +178,12 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
             ingress: lookup.ingress,
             ..self.service_request()
         };
-        Ok(self.read::<health::ServiceNodes>(Lookup::Service(lookup.clone()), request)?.nodes.unwrap_or_default())
+        let reply = self.read::<health::ServiceNodes>(Lookup::Service(lookup.clone()), request)?;
+        let mut instances = reply.nodes.unwrap_or_default();
+        if self.translates(lookup.datacenter.as_bytes()) {
+            instances.iter_mut().for_each(wan::translate_instance);
+        }
+        Ok(instances)
     }
 
     fn prepared_query(&self, lookup: &QueryLookup) -> Result<Option<PreparedQueryExecuteResponse>, LookupError> {
@@ -147,14 +193,19 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
             datacenter: lookup.datacenter.as_str().into(),
             query_id_or_name: lookup.query.as_str().into(),
             source: QuerySource { ip, ..QuerySource::default() },
-            agent: self.client.agent.clone(),
+            agent: self.agent.clone(),
             query_options: self.options(),
             ..PreparedQueryExecuteRequest::default()
         };
         match self.call::<prepared_query::Execute>(Lookup::Query(lookup.clone()), request).ok_or(LookupError::Failed)? {
-            // The query may have run on another server, which has only this text to say so.
-            Err(CallError::Failed(text)) if text.ends_with(QUERY_NOT_FOUND.as_bytes()) => Ok(None),
-            result => result.map(Some).map_err(|error| lookup_error(&error)),
+            Ok(mut reply) => {
+                if self.translates(&reply.datacenter) {
+                    reply.nodes.iter_mut().flatten().for_each(wan::translate_instance);
+                }
+                Ok(Some(reply))
+            }
+            Err(CallError::Failed(text)) if text.ends_with(QUERY_NOT_FOUND) => Ok(None),
+            Err(error) => Err(lookup_error(&error)),
         }
     }
 
@@ -167,15 +218,21 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
             ..NodeSpecificRequest::default()
         };
         let reply = self.read::<catalog::NodeServices>(Lookup::Node(lookup.clone()), request)?;
-        Ok(reply.node_services.and_then(|found| found.node))
+        let mut node = reply.node_services.and_then(|found| found.node);
+        if self.translates(lookup.datacenter.as_bytes()) {
+            node.iter_mut().for_each(wan::translate_node);
+        }
+        Ok(node)
     }
 
     fn virtual_address(&self, service: &str, peer: &str) -> Result<Option<Ipv4Addr>, LookupError> {
         let request =
             ServiceSpecificRequest { service_name: service.into(), peer_name: peer.into(), ..self.service_request() };
         let lookup = Lookup::VirtualIp { service: service.to_owned(), peer: peer.to_owned() };
+        let call = || self.backend.call::<catalog::VirtualIPForService>(self.origin(), request).boxed();
+        let reply = self.result_of(lookup, call).ok_or(LookupError::Failed)?.map_err(|error| lookup_error(&error))?;
         // The reply is empty for a service without a virtual IP.
-        Ok(self.read::<catalog::VirtualIPForService>(lookup, request)?.to_str_lossy().parse().ok())
+        Ok(reply.to_str_lossy().parse().ok())
     }
 
     fn nodes(&self) -> Result<Vec<Shared<Node>>, LookupError> {
@@ -187,6 +244,16 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
         let request = ServiceSpecificRequest { service_address: address.into(), ..self.service_request() };
         let reply = self.read::<catalog::ServiceNodes>(Lookup::InstancesAt(address.to_owned()), request)?;
         Ok(reply.service_nodes.unwrap_or_default())
+    }
+
+    fn external(&self, name: &str) -> Vec<ExternalRecord> {
+        let (recursors, settings, name) = (self.recursors, &self.configured.listener, name.to_owned());
+        if settings.recursors.is_empty() {
+            return Vec::new();
+        }
+        let lookup = Lookup::External(name.clone());
+        let resolve = || async move { Ok(recursors.resolve(settings, &name).await) }.boxed();
+        self.result_of(lookup, resolve).and_then(Result::ok).unwrap_or_default()
     }
 }
 

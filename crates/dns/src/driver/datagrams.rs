@@ -1,0 +1,134 @@
+//! A UDP socket that responds from the address to which the query was sent.
+//!
+//! On a socket that is bound to 0.0.0.0 or `::`, the kernel would choose the source address by the route to the client. On a host with
+//! several addresses, such as a container bridge beside the LAN, that can be another address, and the client drops the response.
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+use tokio::net::UdpSocket;
+
+/// Both ends of a datagram.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ends {
+    pub(super) client: SocketAddr,
+    /// Destination of the query; `None`: the socket has only one address.
+    local: Option<IpAddr>,
+}
+
+#[derive(Debug)]
+pub(super) struct Datagrams {
+    socket: UdpSocket,
+    reports_destination: bool,
+}
+
+impl Datagrams {
+    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+        let address = socket.local_addr()?;
+        let reports_destination = address.ip().is_unspecified() && packet_info::enable(&socket, address)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket: UdpSocket::from_std(socket)?, reports_destination })
+    }
+
+    pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
+        if self.reports_destination {
+            return packet_info::receive(&self.socket, buffer).await;
+        }
+        let (len, client) = self.socket.recv_from(buffer).await?;
+        Ok((len, Ends { client, local: None }))
+    }
+
+    pub(super) async fn send(&self, message: &[u8], ends: Ends) -> io::Result<usize> {
+        match ends.local {
+            Some(local) => packet_info::send(&self.socket, message, ends.client, local).await,
+            None => self.socket.send_to(message, ends.client).await,
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod packet_info {
+    use std::{
+        io::{self, IoSlice, IoSliceMut},
+        net::{IpAddr, Ipv4Addr, SocketAddr},
+        os::fd::AsRawFd,
+    };
+
+    use nix::{
+        libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo},
+        sys::socket::{
+            ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
+        },
+    };
+    use tokio::{io::Interest, net::UdpSocket};
+
+    use super::Ends;
+
+    pub(super) fn enable(socket: &std::net::UdpSocket, address: SocketAddr) -> io::Result<bool> {
+        match address {
+            SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4PacketInfo, &true)?,
+            SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvPacketInfo, &true)?,
+        }
+        Ok(true)
+    }
+
+    pub(super) async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
+        let mut control = nix::cmsg_space!(in6_pktinfo);
+        let receive = || {
+            let mut parts = [IoSliceMut::new(buffer)];
+            let got =
+                recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty())?;
+            let client = got.address.and_then(|from| {
+                let v4 = from.as_sockaddr_in().map(|from| SocketAddr::V4((*from).into()));
+                v4.or_else(|| from.as_sockaddr_in6().map(|from| SocketAddr::V6((*from).into())))
+            });
+            let local = got.cmsgs()?.find_map(|message| match message {
+                ControlMessageOwned::Ipv4PacketInfo(info) => {
+                    Some(IpAddr::from(Ipv4Addr::from_bits(u32::from_be(info.ipi_spec_dst.s_addr))))
+                }
+                ControlMessageOwned::Ipv6PacketInfo(info) => Some(IpAddr::from(info.ipi6_addr.s6_addr)),
+                _ => None,
+            });
+            Ok((got.bytes, Ends { client: client.ok_or(io::ErrorKind::InvalidData)?, local }))
+        };
+        socket.async_io(Interest::READABLE, receive).await
+    }
+
+    pub(super) async fn send(socket: &UdpSocket, message: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
+        let send_with = |source: ControlMessage<'_>| {
+            let (parts, to) = ([IoSlice::new(message)], SockaddrStorage::from(to));
+            Ok(sendmsg(socket.as_raw_fd(), &parts, &[source], MsgFlags::empty(), Some(&to))?)
+        };
+        let send = || match from {
+            IpAddr::V4(from) => send_with(ControlMessage::Ipv4PacketInfo(&in_pktinfo {
+                ipi_ifindex: 0,
+                ipi_spec_dst: in_addr { s_addr: from.to_bits().to_be() },
+                ipi_addr: in_addr { s_addr: 0 },
+            })),
+            IpAddr::V6(from) => send_with(ControlMessage::Ipv6PacketInfo(&in6_pktinfo {
+                ipi6_addr: in6_addr { s6_addr: from.octets() },
+                ipi6_ifindex: 0,
+            })),
+        };
+        socket.async_io(Interest::WRITABLE, send).await
+    }
+}
+
+/// Elsewhere the kernel chooses the source address.
+#[cfg(not(target_os = "linux"))]
+mod packet_info {
+    use super::{Ends, IpAddr, SocketAddr, UdpSocket, io};
+
+    pub(super) fn enable(_: &std::net::UdpSocket, _: SocketAddr) -> io::Result<bool> {
+        Ok(false)
+    }
+
+    pub(super) async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
+        socket.recv_from(buffer).await.map(|(len, client)| (len, Ends { client, local: None }))
+    }
+
+    pub(super) async fn send(socket: &UdpSocket, message: &[u8], to: SocketAddr, _: IpAddr) -> io::Result<usize> {
+        socket.send_to(message, to).await
+    }
+}
