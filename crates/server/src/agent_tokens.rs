@@ -15,11 +15,12 @@ use proconsul_services::{
 };
 use proconsul_structs::Token;
 use proconsul_types::WireText;
+use tokio::sync::watch;
 
 /// Secrets by their keys in `acl.tokens`: the content of the file.
 type Persisted = BTreeMap<String, String>;
 
-/// Token for services in an agent's configuration files. A server of ours has none, and only persists it.
+/// Token for services in an agent's configuration files. The server keeps it for its agent.
 const REGISTRATION: &str = "config_file_service_registration";
 
 /// Setter of a server's tokens. Its methods block on the disk.
@@ -27,11 +28,30 @@ pub(crate) struct AgentTokens {
     services: Arc<Services>,
     /// Orders changes, so that the file and the tokens in use agree.
     changing: Mutex<()>,
+    /// The token [`REGISTRATION`], if it was set at run time or is persisted.
+    registration: Mutex<Option<Token>>,
+    changes: watch::Sender<()>,
 }
 
 impl AgentTokens {
     pub(crate) fn new(services: &Arc<Services>) -> Arc<Self> {
-        Arc::new(Self { services: Arc::clone(services), changing: Mutex::new(()) })
+        Arc::new(Self {
+            services: Arc::clone(services),
+            changing: Mutex::new(()),
+            // An unreadable file has failed the start already.
+            registration: Mutex::new(persisted_registration(&services.features.acl).unwrap_or_default()),
+            changes: watch::Sender::new(()),
+        })
+    }
+
+    /// Returns the token for services in configuration files, if it was set at run time or is persisted.
+    pub(crate) fn registration(&self) -> Option<Token> {
+        self.registration.lock().clone()
+    }
+
+    /// Subscribes to changes of any token.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
     }
 
     /// Sets one token, after it is on disk if tokens are persisted.
@@ -49,9 +69,13 @@ impl AgentTokens {
         }
         let file = file(settings);
         if let Some(path) = &file {
-            persist(path, &kind, secret).map_err(|error| format!("the token is not set: {error}"))?;
+            persist(path, &kind, secret.clone()).map_err(|error| format!("the token is not set: {error}"))?;
         }
         self.services.acl.set_tokens(tokens);
+        if kind == REGISTRATION {
+            *self.registration.lock() = Some(Token::new(secret));
+        }
+        self.changes.send_replace(());
         tracing::info!(kind, persisted = file.is_some(), "an ACL token of this server is set");
         Ok(AgentTokenSet { persisted: file.is_some() })
     }
@@ -59,7 +83,11 @@ impl AgentTokens {
     /// Replaces all tokens by the configured and the persisted ones.
     pub(crate) fn reload(&self, configured: AclTokens) -> io::Result<()> {
         let _changing = self.changing.lock();
-        self.services.acl.set_tokens(with_persisted(&self.services.features.acl, configured)?);
+        let settings = &self.services.features.acl;
+        let (tokens, registration) = (with_persisted(settings, configured)?, persisted_registration(settings)?);
+        self.services.acl.set_tokens(tokens);
+        *self.registration.lock() = registration;
+        self.changes.send_replace(());
         Ok(())
     }
 }
@@ -75,6 +103,11 @@ pub(crate) fn with_persisted(settings: &AclSettings, mut tokens: AclTokens) -> i
         *token = Token::new(secret);
     }
     Ok(tokens)
+}
+
+fn persisted_registration(settings: &AclSettings) -> io::Result<Option<Token>> {
+    let Some(path) = file(settings) else { return Ok(None) };
+    Ok(read(&path)?.remove(REGISTRATION).map(Token::new))
 }
 
 fn field<'t>(tokens: &'t mut AclTokens, kind: &str) -> Option<&'t mut Token> {

@@ -29,7 +29,10 @@ use proconsul_services::members::Here;
 use proconsul_state::Store;
 use proconsul_structs::catalog::RegisterRequest;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::{mpsc, watch},
+    time::sleep,
+};
 
 pub use self::{
     config::{Bootstrap, ClusterConfig, MixedRole},
@@ -107,7 +110,12 @@ impl Cluster {
     }
 
     /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.
-    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: LeaderTasks, own: RegisterRequest) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        events: mpsc::Receiver<Event>,
+        duties: LeaderTasks,
+        own: watch::Receiver<RegisterRequest>,
+    ) {
         tokio::join!(
             self.follow_pool(events),
             Box::pin(Arc::clone(&self.membership).run()),

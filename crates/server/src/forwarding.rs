@@ -113,8 +113,8 @@ pub(crate) struct Forwarder {
     pub(crate) acl: Option<Arc<Resolver>>,
     /// Datacenter of this server.
     pub(crate) datacenter: GoStr,
-    /// Time limits of calls, and the time for which one waits for a leader.
-    pub(crate) options: Options,
+    /// Time limits of calls, and the time for which one waits for a leader. A reload changes them.
+    pub(crate) options: parking_lot::RwLock<Options>,
 }
 
 /// The innermost net/rpc service: it tries a call on this server, and forwards it if it must be.
@@ -169,7 +169,8 @@ impl Forwarder {
 
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
     async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
-        let (mut retries, began) = (Retries::new(&self.options, 1), Instant::now());
+        let options = self.options.read().clone();
+        let (mut retries, began) = (Retries::new(&options, 1), Instant::now());
         let datacenter = self.datacenter.to_str_lossy();
         loop {
             let leader = self.leader();
@@ -189,7 +190,7 @@ impl Forwarder {
                 }
                 Err(unknown) => (Advice::TryLater, unknown.clone()),
             };
-            let Next::Again { after, .. } = retries.failed(advice, began.elapsed(), (self.options.random)()) else {
+            let Next::Again { after, .. } = retries.failed(advice, began.elapsed(), (options.random)()) else {
                 return Err(failure);
             };
             tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
@@ -220,7 +221,7 @@ impl Forwarder {
     fn forwarded(&self, call: Call<'_>) -> ForwardedCall {
         let Call { info, body } = call;
         let left = info.deadline.map(|deadline| deadline.saturating_duration_since(std::time::Instant::now()));
-        let own = lifetime(info.method, body, &self.options);
+        let own = lifetime(info.method, body, &self.options.read());
         let waits = waits_for_news(info.method, body);
         ForwardedCall { info, waits, body: call.body_to_keep(), timeout: left.into_iter().chain(own).min() }
     }

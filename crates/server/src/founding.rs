@@ -78,19 +78,25 @@ pub(crate) fn registrations(own_node: &OwnNode<'_>) -> [Entry; 3] {
 /// Registration of the node with the facts that only its agent knows.
 pub(crate) fn by_agent(own_node: &OwnNode<'_>) -> RegisterRequest {
     let OwnNode { node, id, meta, datacenter, bound, advertise, .. } = *own_node;
-    let texts = |pairs: &BTreeMap<String, String>| -> BTreeMap<GoStr, GoStr> {
-        pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
-    };
-    let mut node_meta = texts(meta);
-    node_meta.insert("consul-network-segment".into(), GoStr::EMPTY);
-    node_meta.insert("consul-version".into(), CONSUL_VERSION.into());
     RegisterRequest {
         datacenter: datacenter.into(),
         id: id.into(),
         node: node.into(),
         address: advertise.lan(bound.ip()).to_string().into(),
         tagged_addresses: Some(texts(&advertise.tagged_addresses(bound.ip()))),
-        node_meta: Some(node_meta),
+        node_meta: Some(node_meta(meta)),
         ..RegisterRequest::default()
     }
+}
+
+/// Metadata of the node: `node_meta`, and the keys that every agent adds.
+pub(crate) fn node_meta(configured: &BTreeMap<String, String>) -> BTreeMap<GoStr, GoStr> {
+    let mut meta = texts(configured);
+    meta.insert("consul-network-segment".into(), GoStr::EMPTY);
+    meta.insert("consul-version".into(), CONSUL_VERSION.into());
+    meta
+}
+
+fn texts(pairs: &BTreeMap<String, String>) -> BTreeMap<GoStr, GoStr> {
+    pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
 }

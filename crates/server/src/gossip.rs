@@ -1,6 +1,7 @@
 //! Gossip of a server: its pools, and what the leader makes of their members.
 mod admin; // requests to the pools through the admin listener
 mod config; // configuration of the pools
+mod discover; // addresses from a command
 mod federation; // gossip to other datacenters through mesh gateways
 mod flood; // servers of this datacenter into the pool of all
 pub(crate) mod gateway; // gossip that comes through mesh gateways
@@ -14,7 +15,7 @@ mod pools; // start of the pools
 mod routing; // members as servers that calls are forwarded to
 mod services; // gossip as methods need it
 
-pub(crate) use admin::AskedPools;
+pub(crate) use admin::{AskedPools, leave_and_stop};
 pub use config::{
     EncryptionKey, GossipConfig, MeshGateways, Network, PoolConfig, RECONNECT_TIMEOUT_DEFAULT, RECONNECT_TIMEOUT_MIN,
     RETRY_INTERVAL_DEFAULT, RetryJoin, SERF_LAN_PORT_DEFAULT, SERF_WAN_PORT_DEFAULT,

@@ -20,7 +20,7 @@ use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
 use proconsul_types::RequestSeq;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 
 use crate::GRPC_HANDSHAKE_TIMEOUT;
 
@@ -32,7 +32,7 @@ pub(crate) struct GrpcRoutes {
     /// Connections by their id in the port's registry.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     stopping: AtomicBool,
-    /// Number of connections accepted on unix sockets since the start.
+    /// Number of connections on unix sockets and within the process since the start.
     socket_connections: AtomicU64,
 }
 
@@ -157,11 +157,27 @@ impl GrpcRoutes {
     {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         let connection = Connection::new(unspecified, Reach::of(sni, &self.datacenter));
+        self.serve_unlisted(io, connection, &self.surfaces.external).await;
+    }
+
+    /// Serves a connection within the process, on behalf of the client at `peer`, until it ends.
+    pub(crate) async fn serve_local(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
+        let (surface, reach) = if is_internal {
+            (&self.surfaces.internal, Reach::All)
+        } else {
+            (&self.surfaces.external, Reach::of(None, &self.datacenter))
+        };
+        self.serve_unlisted(io, Connection::new(peer, reach), surface).await;
+    }
+
+    /// Serves a connection that the port's registry does not list.
+    async fn serve_unlisted(&self, io: impl Transport, connection: Arc<Connection>, surface: &Arc<Surface>) {
+        // Boxed, so that the HTTP/2 server is compiled once for all these kinds of connection.
+        let io: Box<dyn Transport> = Box::new(io);
         // The port's registry numbers its connections from the low end.
         let guard = self.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
-        let surface = Arc::clone(&self.surfaces.external);
-        if let Err(end) = Arc::clone(&guard.connection).serve(surface, io, || true).await {
-            tracing::debug!(%end, "a connection of a gRPC socket ended");
+        if let Err(end) = Arc::clone(&guard.connection).serve(Arc::clone(surface), io, is_begun).await {
+            tracing::debug!(%end, "a local gRPC connection ended");
         }
     }
 
@@ -173,6 +189,16 @@ impl GrpcRoutes {
         }
         ConnectionGuard { routes: self, id, connection }
     }
+}
+
+/// Byte stream of a connection.
+trait Transport: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<IO: AsyncRead + AsyncWrite + Send + Unpin + 'static> Transport for IO {}
+
+/// Local connections have no time limit for their preface.
+fn is_begun() -> bool {
+    true
 }
 
 /// Guard of a connection in the list; dropping it removes the connection.

@@ -14,6 +14,7 @@ mod grpc_ports; // gRPC ports
 mod grpc_routes; // gRPC connections
 mod grpc_sockets; // gRPC over unix sockets
 mod leader_tasks; // work that only the leader does
+mod local; // access for the agent and the listeners of the same process
 mod mesh_tls; // TLS that follows the mesh's certificate authority
 mod methods; // net/rpc methods behind their middleware layers
 mod peer_network; // connections to peered clusters
@@ -39,6 +40,8 @@ pub use gossip::{
     RetryJoin, SERF_LAN_PORT_DEFAULT, SERF_WAN_PORT_DEFAULT,
 };
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
+#[doc(hidden)]
+pub use local::LocalServer;
 pub use methods::Handlers;
 pub use proconsul_layers::{LimitMode, RequestRates};
 pub use proconsul_services::{Features, ServerBackend};

@@ -120,6 +120,11 @@ impl RpcPort {
         &self.resets
     }
 
+    /// Saves and restores of snapshots.
+    pub(crate) fn snapshots(&self) -> &Snapshots {
+        &self.snapshots
+    }
+
     /// gRPC connections.
     pub(crate) fn grpc(&self) -> &GrpcRoutes {
         &self.grpc

@@ -18,6 +18,7 @@ use proconsul_services::{
     events::Feed,
 };
 use proconsul_state::Store;
+use proconsul_structs::catalog::RegisterRequest;
 use proconsul_tls::Tls;
 use proconsul_types::MethodRow;
 use tokio::{
@@ -31,7 +32,9 @@ use crate::{
     admin::Admins,
     agent_tokens::AgentTokens,
     cluster::Cluster,
+    forwarding::Forwarder,
     gossip::{GossipConfig, Pools},
+    local::{ClientBackend, LocalServer},
     methods,
     rpc_port::RpcPort,
     sole_log::SoleLog,
@@ -61,7 +64,12 @@ pub struct Server {
     datacenter: String,
     services: Arc<Services>,
     agent_tokens: Arc<AgentTokens>,
+    /// The node as its agent registers it.
+    registration: watch::Sender<RegisterRequest>,
     backend: ServerBackend,
+    client_backend: ClientBackend,
+    /// `None`: no other server is known.
+    forwarder: Option<Arc<Forwarder>>,
     lot: Arc<ParkedQueries>,
     feed: Arc<Feed>,
     store: Arc<Store>,
@@ -157,6 +165,22 @@ impl Server {
     /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
     pub fn backend(&self) -> &ServerBackend {
         &self.backend
+    }
+
+    /// Handle for the agent and the listeners of this process.
+    #[doc(hidden)]
+    pub fn local(&self) -> LocalServer {
+        LocalServer {
+            services: Arc::clone(&self.services),
+            backend: self.client_backend.clone(),
+            registration: self.registration.subscribe(),
+            agent_tokens: Arc::clone(&self.agent_tokens),
+            port: Arc::clone(&self.port),
+            tls: self.tls.clone(),
+            pools: self.pools.clone(),
+            cluster: self.cluster.clone(),
+            left: Arc::clone(&self.left),
+        }
     }
 
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
@@ -268,6 +292,11 @@ impl Server {
     /// Name of the node in the catalog.
     pub fn node_name(&self) -> &str {
         &self.node_name
+    }
+
+    /// Id of the node in the catalog.
+    pub fn node_id(&self) -> String {
+        self.registration.borrow().id.to_string()
     }
 
     /// The datacenter.

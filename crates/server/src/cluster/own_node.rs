@@ -11,7 +11,10 @@ use proconsul_structs::{
     methods::{catalog::Register, coordinate::Update},
     query::WriteRequest,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::Cluster;
 use crate::gossip::{COORDINATE_INTERVAL, point};
@@ -21,11 +24,12 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Keeps the node's metadata, tagged addresses and coordinate in the catalog, until the future is dropped.
-    pub(super) async fn keep_own_node(&self, own: &RegisterRequest, services: &Arc<Services>) {
+    pub(super) async fn keep_own_node(&self, own: &watch::Receiver<RegisterRequest>, services: &Arc<Services>) {
         let backend = ServerBackend::of(services);
         let mut reported = Instant::now();
         loop {
             sleep(COMPARE_INTERVAL).await;
+            let own = own.borrow().clone();
             let is_alive = self.pools.lan.member(&self.here.node).is_some_and(|member| member.status == Status::Alive);
             let node = self.store.snapshot().node(Peer::named(b""), &own.node, &mut WatchSet::off()).1;
             let Some(node) = node.filter(|_| is_alive && self.raft().has_caught_up()) else { continue };

@@ -93,7 +93,7 @@ fn server_with(
         servers: Arc::clone(&others) as _,
         leadership: Arc::clone(&role) as _,
         datacenter: "dc1".into(),
-        options: Options { random: || 0, ..Options::default() },
+        options: Options { random: || 0, ..Options::default() }.into(),
     };
     let forwarder = Arc::new(forwarder);
     let backend = ServerBackend::connect(&methods, Some(&(Arc::clone(&forwarder) as _)));

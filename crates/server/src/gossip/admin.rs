@@ -5,11 +5,11 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_admin::view::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, MemberStatus, MemberView};
 use proconsul_gossip::{KeyOperation, Member, Pool, Status, consul::USER_EVENT_PREFIX};
 use proconsul_msgpack::{Wire, to_vec};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, task::JoinHandle};
 use uuid::Uuid;
 
 use super::Pools;
-use crate::admin::millis;
+use crate::{admin::millis, cluster::Cluster};
 
 /// Version of the form of a user event.
 const EVENT_VERSION: i64 = 1;
@@ -37,7 +37,7 @@ struct UserEvent {
 pub(crate) struct AskedPools {
     pub(crate) pools: Arc<Pools>,
     /// Cluster that a leave also leaves.
-    pub(crate) cluster: Option<Arc<crate::cluster::Cluster>>,
+    pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) node: String,
     pub(crate) datacenter: String,
     /// Says that the server has left and is to stop.
@@ -69,14 +69,8 @@ impl AskedPools {
                 joined.map(|nodes| GossipAnswer::Joined { nodes: nodes as u64 }).map_err(|error| error.to_string())
             }
             GossipRequest::Leave => {
-                let (pools, cluster, left) = (Arc::clone(&self.pools), self.cluster.clone(), Arc::clone(&self.left));
-                let leaving = tokio::spawn(async move {
-                    match cluster {
-                        Some(cluster) => cluster.leave().await,
-                        None => pools.leave().await,
-                    }
-                    left.notify_one();
-                });
+                let leaving =
+                    leave_and_stop(Some(Arc::clone(&self.pools)), self.cluster.clone(), Arc::clone(&self.left));
                 leaving.await.map(|()| GossipAnswer::Left).map_err(|error| error.to_string())
             }
             GossipRequest::ForceLeave { wan, node, prune } => {
@@ -171,6 +165,22 @@ impl AskedPools {
         let ms = distance.ok_or("their coordinates cannot be compared")?.as_secs_f64() * 1e3;
         Ok(GossipAnswer::Rtt { ms, from, to })
     }
+}
+
+/// Leaves the cluster and the pools in a task of its own, then notifies `left`.
+pub(crate) fn leave_and_stop(
+    pools: Option<Arc<Pools>>,
+    cluster: Option<Arc<Cluster>>,
+    left: Arc<Notify>,
+) -> JoinHandle<()> {
+    tokio::spawn(async move {
+        match (cluster, pools) {
+            (Some(cluster), _) => cluster.leave().await,
+            (None, Some(pools)) => pools.leave().await,
+            (None, None) => {}
+        }
+        left.notify_one();
+    })
 }
 
 fn view(member: &Member, why: Vec<String>, now: Instant) -> MemberView {

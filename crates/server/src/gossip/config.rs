@@ -85,7 +85,8 @@ pub struct PoolConfig {
 /// Members that a server joins when it starts, until one of them answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetryJoin {
-    /// `retry_join` or `retry_join_wan`: host names or addresses, each with a port if it is not the pool's default.
+    /// `retry_join` or `retry_join_wan`: host names or addresses, each with a port if it is not the pool's default. An entry
+    /// `exec=COMMAND` is run at every attempt, and prints IP addresses.
     pub addresses: Vec<String>,
     /// `retry_interval` or `retry_interval_wan`.
     pub interval: Duration,

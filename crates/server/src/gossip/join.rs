@@ -4,7 +4,7 @@ use std::sync::Arc;
 use proconsul_gossip::Pool;
 use tokio::{sync::Notify, task::JoinHandle, time::sleep};
 
-use super::RetryJoin;
+use super::{RetryJoin, discover};
 use crate::supervisor::Supervisor;
 
 /// Joins in a task of its own. `gave_up` is notified when all attempts have failed.
@@ -30,7 +30,8 @@ async fn join(pool: &Pool, label: &'static str, retry: &RetryJoin) -> bool {
     }
     let mut attempts: u32 = 0;
     loop {
-        match pool.join(&retry.addresses, true).await {
+        let addresses = discover::addresses(&retry.addresses, label).await;
+        match pool.join(&addresses, true).await {
             Ok(members) => {
                 tracing::info!(pool = label, members, "joined the cluster");
                 return true;

@@ -53,6 +53,8 @@ pub(crate) struct Pools {
     pub(crate) router: Router,
     /// Other datacenters are reached through mesh gateways.
     pub(crate) through_gateways: bool,
+    /// Listener of the user events of the datacenter's pool.
+    pub(crate) user_events: routing::UserEventListener,
     /// Tasks that join others and record metrics, until the server stops.
     tasks: Vec<JoinHandle<()>>,
     /// Says that joining was given up.
@@ -83,24 +85,23 @@ impl Pools {
         let gave_up = Arc::new(tokio::sync::Notify::new());
         let router = routing::router(own, tls, locator.as_ref(), hold);
         let (next, for_leader) = channel(LEADER_EVENTS_MAX);
+        let user_events = routing::UserEventListener::default();
         let maintained = router.clone();
         let mut tasks = vec![
             supervisor.spawn("router", async move { maintained.run().await }),
             // A pool closes its events when its own tasks die.
             supervisor.spawn_endless(
                 "LAN gossip",
-                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next)),
+                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next), Arc::clone(&user_events)),
             ),
             join::spawn(supervisor, lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
             supervisor.spawn("LAN metrics", metrics::run(lan.clone(), LAN.label)),
         ];
         let wan = wan.map(|(pool, events)| {
-            tasks.push(
-                supervisor.spawn_endless(
-                    "WAN gossip",
-                    routing::follow(pool.clone(), Area::Wan, router.clone(), events, None),
-                ),
-            );
+            tasks.push(supervisor.spawn_endless(
+                "WAN gossip",
+                routing::follow(pool.clone(), Area::Wan, router.clone(), events, None, Arc::default()),
+            ));
             tasks.push(supervisor.spawn("WAN metrics", metrics::run(pool.clone(), WAN.label)));
             tasks.push(
                 supervisor
@@ -110,7 +111,7 @@ impl Pools {
             pool
         });
         let through_gateways = locator.is_some();
-        Ok(Some((Self { lan, wan, router, through_gateways, tasks, gave_up }, for_leader)))
+        Ok(Some((Self { lan, wan, router, through_gateways, user_events, tasks, gave_up }, for_leader)))
     }
 
     /// Leaves both pools, and waits until others know it.

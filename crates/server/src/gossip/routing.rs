@@ -1,12 +1,17 @@
 //! Members of the gossip pools as servers that calls are forwarded to.
 use std::{sync::Arc, time::Duration};
 
-use proconsul_gossip::{Event, Member, MemberChange, Pool, Status};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::USER_EVENT_PREFIX};
 use proconsul_router::{Area, Directory, Order, Router, RouterOptions, TcpConnect};
 use proconsul_tls::Tls;
 use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::{locator::Locator, pools::Own};
+
+/// Listener of user events. It gets their Lamport time, their name without Consul's prefix, and their payload.
+pub(crate) type UserEventListener = Arc<Mutex<Option<Box<dyn Fn(u64, &str, &Bytes) + Send>>>>;
 
 /// Creates the router of a server. `locator`: other datacenters are reached through mesh gateways.
 pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, hold: Duration) -> Router {
@@ -19,13 +24,15 @@ pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, h
     Router::new(directory, connect, RouterOptions { hold, ..RouterOptions::default() })
 }
 
-/// Tells the router of the members of a pool and of their changes, until the pool ends. Every event goes on to `next`.
+/// Tells the router of the members of a pool and of their changes, until the pool ends. Every event goes on to `next`, and user
+/// events also to `listener`.
 pub(super) async fn follow(
     pool: Pool,
     area: Area,
     router: Router,
     mut events: Receiver<Event>,
     next: Option<Sender<Event>>,
+    listener: UserEventListener,
 ) {
     for member in pool.members() {
         add(&router, area, &member);
@@ -34,6 +41,12 @@ pub(super) async fn follow(
         if let Event::Member(change, member) = &event {
             router.member_changed(area, *change, member);
             router.set_members(area, pool.member_count());
+        }
+        if let Event::User { time, name, payload } = &event
+            && let Some(name) = name.strip_prefix(USER_EVENT_PREFIX)
+            && let Some(listener) = &*listener.lock()
+        {
+            listener(*time, name, payload);
         }
         if let Some(next) = &next {
             // A receiver that is gone has no use for events.

@@ -10,12 +10,20 @@ use std::{net::SocketAddr, sync::Arc, time::Instant};
 use proconsul_mux::driver::Listener;
 use proconsul_services::members::Here;
 use proconsul_tls::Tls;
+use tokio::sync::watch;
 
 use self::{backend::Backend, listeners::Listeners, membership::Membership, storage::Storage};
 use super::Server;
 use crate::{
-    Config, Setup, StartError, admin::Bound, agent_tokens::with_persisted, founding::OwnNode, grpc_ports::GrpcPorts,
-    methods, secure, supervisor::Supervisor,
+    Config, Setup, StartError,
+    admin::Bound,
+    agent_tokens::with_persisted,
+    cluster::canonical_id,
+    founding::{self, OwnNode},
+    grpc_ports::GrpcPorts,
+    local::ClientBackend,
+    methods, secure,
+    supervisor::Supervisor,
 };
 
 /// Ports that are bound and do not accept yet. They are bound first, because the server's identity has their numbers, and because a port
@@ -50,7 +58,9 @@ impl Server {
         let (storage, replica) = Storage::open(&basis, setup.cluster.as_ref(), restore).await?;
         let (membership, events) = Membership::join(&basis, &setup, &storage, replica).await?;
         let (backend, grpc) = Backend::assemble(&basis, &setup, &storage, &membership).await?;
-        let leader_tasks = tasks::start_leading(&basis, &storage, &membership, &backend, &grpc, events).await;
+        let registration = watch::Sender::new(founding::by_agent(&basis.own_node(&canonical_id(&storage.id))));
+        let own = registration.subscribe();
+        let leader_tasks = tasks::start_leading(&basis, &storage, &membership, &backend, &grpc, events, own).await;
         let health = grpc.health.clone();
         let listeners = Listeners::serve(&basis, &setup, sockets, &storage, &membership, &backend, grpc)?;
 
@@ -70,6 +80,9 @@ impl Server {
             feed: Arc::clone(&backend.services.context.feed),
             services: backend.services,
             agent_tokens,
+            registration,
+            client_backend: ClientBackend::new(backend.entry.clone(), Arc::clone(&backend.request_limits)),
+            forwarder: backend.forwarder,
             backend: backend.entry,
             lot: storage.lot,
             store: storage.store,

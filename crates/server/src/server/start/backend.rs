@@ -55,7 +55,7 @@ impl Backend {
                 raft: storage.log.raft().cloned(),
                 acl: services.features.acl.enabled.then(|| Arc::clone(&services.acl)),
                 datacenter: GoStr::from(config.datacenter.as_str()),
-                options: call_options(config),
+                options: call_options(config).into(),
             })
         });
         let entry = ServerBackend::connect(&methods, forwarder.clone().map(|it| it as Arc<dyn Forwarding>).as_ref());

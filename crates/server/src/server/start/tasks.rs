@@ -4,14 +4,15 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use proconsul_gossip::Event;
 use proconsul_grpc::Surfaces;
+use proconsul_structs::catalog::RegisterRequest;
 use proconsul_tls::watch as files;
-use tokio::{sync::mpsc::Receiver, task::JoinHandle};
+use tokio::{
+    sync::{mpsc::Receiver, watch},
+    task::JoinHandle,
+};
 
 use super::{Backend, Basis, Membership, Storage};
-use crate::{
-    cluster::canonical_id, founding, gossip::Leader, leader_tasks::LeaderTasks, mesh_tls, methods,
-    peer_network::TcpPeers,
-};
+use crate::{gossip::Leader, leader_tasks::LeaderTasks, mesh_tls, methods, peer_network::TcpPeers};
 
 /// Work that has begun before the first client is accepted.
 pub(super) struct Leading {
@@ -29,6 +30,7 @@ pub(super) async fn start_leading(
     Backend { services, .. }: &Backend,
     grpc: &Surfaces,
     events: Option<Receiver<Event>>,
+    own: watch::Receiver<RegisterRequest>,
 ) -> Leading {
     if cluster.is_none() {
         // The first client finds the management token. After a failure the leader task tries again, and warns.
@@ -53,7 +55,6 @@ pub(super) async fn start_leading(
     };
     let task = match (cluster, events) {
         (Some(cluster), Some(events)) => {
-            let own = founding::by_agent(&basis.own_node(&canonical_id(&storage.id)));
             basis.supervisor.spawn_endless("cluster", Arc::clone(cluster).run(events, duties, own))
         }
         (_, events) => {

@@ -1,0 +1,90 @@
+//! Entries `exec=COMMAND` of `retry_join`: a discovery tool prints the addresses to join.
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    process::Stdio,
+    time::Duration,
+};
+
+use tokio::{io::AsyncReadExt, process::Command, time::timeout};
+
+/// Time after which a command is killed. The next attempt runs it again.
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Most bytes that a command may print.
+const OUTPUT_BYTES_MAX: u64 = 64 * 1024;
+
+/// Replaces each `exec=` entry by the addresses that its command prints. A command that fails is logged, and contributes none.
+pub(super) async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for entry in entries {
+        let Some(command) = entry.strip_prefix("exec=") else {
+            addresses.push(entry.clone());
+            continue;
+        };
+        let timed_out = |_| io::Error::other(format!("it did not finish within {COMMAND_TIME_MAX:?}"));
+        match timeout(COMMAND_TIME_MAX, run(command)).await.map_err(timed_out).and_then(|found| found) {
+            Ok(found) => {
+                tracing::info!(pool, addresses = found.join(" "), "discovered members to join");
+                addresses.extend(found);
+            }
+            Err(error) => {
+                // The arguments may contain credentials.
+                let program = command.split_whitespace().next().unwrap_or_default();
+                tracing::error!(pool, program, %error, "a command of retry_join supplied no addresses");
+            }
+        }
+    }
+    addresses
+}
+
+/// Runs a program with its arguments, which white space separates. No shell is involved, as in go-netaddrs.
+async fn run(command: &str) -> io::Result<Vec<String>> {
+    let mut words = command.split_whitespace();
+    let program = words.next().ok_or_else(|| io::Error::other("exec= names no program"))?;
+    let mut command = Command::new(program);
+    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    let (mut child, mut output) = (command.spawn()?, Vec::new());
+    if let Some(stdout) = child.stdout.take() {
+        stdout.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output).await?;
+    }
+    if output.len() as u64 > OUTPUT_BYTES_MAX {
+        return Err(io::Error::other(format!("it printed more than {OUTPUT_BYTES_MAX} bytes")));
+    }
+    match child.wait().await? {
+        status if status.success() => parse(&String::from_utf8_lossy(&output)),
+        status => Err(io::Error::other(format!("it failed ({status}); run it by hand to see its error output"))),
+    }
+}
+
+/// Parses IP addresses, each with or without a port, that white space separates.
+fn parse(output: &str) -> io::Result<Vec<String>> {
+    let address = |(at, word): (usize, &str)| {
+        let word = word.trim_matches('"');
+        if word.parse::<IpAddr>().is_ok() || word.parse::<SocketAddr>().is_ok() {
+            return Ok(word.to_owned());
+        }
+        Err(io::Error::other(format!("word {} of its output is no IP address", at + 1)))
+    };
+    output.split_whitespace().enumerate().map(address).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_supplies_addresses_and_one_that_fails_harms_no_other_entry() {
+        let entries = [
+            "a.example",
+            "exec=echo 10.0.0.1 [fd00::1]:8301",
+            "exec=echo 10.0.0.2 $HOME",
+            "exec=false",
+            "exec=yes 10.0.0.3",
+            "exec=/no/such/program",
+            "exec=",
+        ];
+        let found = addresses(&entries.map(str::to_owned), "lan").await;
+        assert_eq!(found, ["a.example", "10.0.0.1", "[fd00::1]:8301"]);
+    }
+}

@@ -1,0 +1,165 @@
+//! The typed entry behind the limits and metrics of a client's call.
+//!
+//! Consul's agent calls its own server through the same net/rpc interceptors as a remote client, after a limiter of its own
+//! (`limits.rpc_rate`). HTTP callers therefore share the buckets of `limits.request_limits` with all other clients.
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::Map};
+use metrics::{Counter, NoopRecorder};
+use parking_lot::Mutex;
+use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
+use proconsul_layers::{RequestLimits, RpcType, Stack, stack};
+use proconsul_services::ServerBackend;
+use proconsul_structs::METHODS;
+use proconsul_types::{Call, CallInfo, Outcome, Rejected, WireText, metric};
+use tower_service::Service;
+
+/// Backend of the agent and the HTTP API. Clones share their limits.
+#[derive(Clone)]
+pub(crate) struct ClientBackend(Arc<Shared>);
+
+struct Shared {
+    backend: ServerBackend,
+    layers: Stack<Run>,
+    /// `bucket` is set. A call without a limit takes no lock.
+    is_limited: AtomicBool,
+    bucket: Mutex<Option<TokenBucket>>,
+    calls: Counter,
+    exceeded: Counter,
+}
+
+impl ClientBackend {
+    pub(crate) fn new(backend: ServerBackend, limits: Arc<RequestLimits>) -> Self {
+        // `rpc.request` counts requests from the network, so the counter that the layers create now must record nothing. Their list of
+        // slow calls is not the server's: the layers cannot see here that a query is parked, and would list each one as slow.
+        let layers = || stack(Run, METHODS.len(), RpcType::NetRpc, Arc::default(), limits);
+        Self(Arc::new(Shared {
+            backend,
+            layers: metrics::with_local_recorder(&NoopRecorder, layers),
+            is_limited: AtomicBool::new(false),
+            bucket: Mutex::new(None),
+            calls: metrics::counter!(metric::CLIENT_RPC.name),
+            exceeded: metrics::counter!(metric::CLIENT_RPC_EXCEEDED.name),
+        }))
+    }
+
+    /// Replaces the limit, with a full bucket. A negative rate is no limit.
+    pub(crate) fn set_rate(&self, rate: f64, burst: u32) {
+        let mut bucket = self.0.bucket.lock();
+        *bucket = (rate >= 0.0 && rate.is_finite()).then(|| TokenBucket::full(rate, burst, Instant::now()));
+        self.0.is_limited.store(bucket.is_some(), Relaxed);
+    }
+}
+
+impl EncodedBackend for ClientBackend {
+    fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
+        let (shared, received) = (&*self.0, Instant::now());
+        shared.calls.increment(1);
+        if shared.is_limited.load(Relaxed) && shared.bucket.lock().as_mut().is_some_and(|it| !it.take(received)) {
+            shared.exceeded.increment(1);
+            let text = String::from(WireText::RPC_RATE_EXCEEDED);
+            return Box::pin(std::future::ready(Err(CallError::Failed(text.into()))));
+        }
+        // The backend enforces the origin's deadline itself, and answers a blocking query when it passes.
+        let (method, method_index, peer) = (call.method, call.method_index, call.origin.peer);
+        let info = CallInfo { method, method_index, peer, received, deadline: None };
+        let called = shared.layers.clone().call(LazyCall { info, reply: shared.backend.call_encoded(call) });
+        Box::pin(called.map(|outcome| outcome.map(|Replied(reply)| reply).map_err(|Refused(error)| error)))
+    }
+}
+
+/// Call that does nothing until its reply is polled, so that a layer refuses it by dropping it.
+struct LazyCall<'a> {
+    info: CallInfo,
+    reply: EncodedReply<'a>,
+}
+
+impl Call for LazyCall<'_> {
+    fn info(&self) -> &CallInfo {
+        &self.info
+    }
+}
+
+struct Replied(Bytes);
+
+impl Outcome for Replied {
+    fn is_done(&self) -> bool {
+        true
+    }
+
+    fn when_done<F: FnOnce(bool) + Send + 'static>(self, finish: F) -> Self {
+        finish(true);
+        self
+    }
+}
+
+struct Refused(CallError);
+
+impl From<Rejected> for Refused {
+    fn from(rejected: Rejected) -> Self {
+        Self(CallError::Failed(rejected.to_string().into()))
+    }
+}
+
+/// Innermost service: lets the call run.
+#[derive(Clone, Copy)]
+struct Run;
+
+impl<'a> Service<LazyCall<'a>> for Run {
+    type Response = Replied;
+    type Error = Refused;
+    type Future = Map<EncodedReply<'a>, fn(Result<Bytes, CallError>) -> Result<Replied, Refused>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Refused>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, call: LazyCall<'a>) -> Self::Future {
+        call.reply.map(|outcome| outcome.map(Replied).map_err(Refused))
+    }
+}
+
+/// Limiter as Go's `x/time/rate` has it: `rate` tokens a second, of which at most `burst` are saved up.
+struct TokenBucket {
+    rate: f64,
+    burst: f64,
+    tokens: f64,
+    filled: Instant,
+}
+
+impl TokenBucket {
+    fn full(rate: f64, burst: u32, now: Instant) -> Self {
+        Self { rate, burst: burst.into(), tokens: burst.into(), filled: now }
+    }
+
+    fn take(&mut self, now: Instant) -> bool {
+        let earned = now.saturating_duration_since(self.filled).as_secs_f64() * self.rate;
+        (self.tokens, self.filled) = ((self.tokens + earned).min(self.burst), self.filled.max(now));
+        let has_token = self.tokens >= 1.0;
+        self.tokens -= f64::from(u8::from(has_token));
+        has_token
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_bucket_allows_its_burst_and_then_its_rate() {
+        let start = Instant::now();
+        let mut bucket = TokenBucket::full(2.0, 3, start);
+        let mut allowed = |ms| (0..10).filter(|_| bucket.take(start + Duration::from_millis(ms))).count();
+        assert_eq!([0, 250, 500, 1500, 60_000].map(&mut allowed), [3, 0, 1, 2, 3]);
+    }
+}
