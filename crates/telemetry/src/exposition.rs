@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt::Write as _, time::Instant};
 use metrics::Key;
 use proconsul_types::metric;
 
-use super::{MemoryRecorder, recent::SeriesValue, series::Summary};
+use super::{MemoryRecorder, names::Names, recent::SeriesValue, series::Summary};
 
 /// Quantiles of a summary, as in Consul.
 const QUANTILES: [(&str, f64); 3] = [("0.5", 0.5), ("0.9", 0.9), ("0.99", 0.99)];
@@ -15,13 +15,29 @@ const QUANTILES: [(&str, f64); 3] = [("0.5", 0.5), ("0.9", 0.9), ("0.99", 0.99)]
 impl MemoryRecorder {
     /// Formats every metric in Prometheus's text format 0.0.4, with Consul's names and types.
     pub fn exposition(&self) -> String {
-        let mut families: BTreeMap<String, BTreeMap<Vec<Label>, SeriesValue>> = BTreeMap::new();
+        self.format_families(&|name, _| vec![format!("consul.{name}")])
+    }
+
+    /// Formats the metrics that `names` publishes. A gauge with a host name also appears without it: Consul declares its gauges under
+    /// those names, and dashboards query them.
+    pub(crate) fn published_exposition(&self, names: &Names) -> String {
+        self.format_families(&|name, is_gauge| {
+            names.publish(name, is_gauge).map_or_else(Vec::new, |published| vec![published, names.without_host(name)])
+        })
+    }
+
+    /// `names` gives the dotted names under which a metric appears, from its own name and from whether it is a gauge.
+    fn format_families(&self, names: &dyn Fn(&str, bool) -> Vec<String>) -> String {
+        let mut families: BTreeMap<String, (String, Family)> = BTreeMap::new();
         for (key, read) in self.read(Instant::now()).series {
-            families.entry(key.name().to_owned()).or_default().insert(labels(&key), read);
+            for name in names(key.name(), matches!(read, SeriesValue::Gauge(_))) {
+                let family = families.entry(exposed(&name)).or_insert_with(|| (key.name().to_owned(), Family::new()));
+                family.1.insert(labels(&key), read.clone());
+            }
         }
         let mut text = String::new();
-        for (name, series) in &families {
-            family(&mut text, name, series);
+        for (name, (own_name, series)) in &families {
+            family(&mut text, name, metric::find(own_name).map_or(own_name.as_str(), |row| row.help), series);
         }
         text
     }
@@ -30,19 +46,20 @@ impl MemoryRecorder {
 /// Label's name and value, escaped.
 type Label = (String, String);
 
+/// Series of one metric, by their labels.
+type Family = BTreeMap<Vec<Label>, SeriesValue>;
+
 /// Writes all series of one metric.
-fn family(text: &mut String, name: &str, series: &BTreeMap<Vec<Label>, SeriesValue>) {
+fn family(text: &mut String, name: &str, help: &str, series: &Family) {
     let Some(kind) = series.values().next().map(kind) else { return };
-    let help = metric::find(name).map_or(name, |row| row.help);
-    let name = exposed(name);
     // Writing to a String does not fail.
     let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", escaped(help, false));
     // A metric has one kind in this format. A series of another kind under the same name would make the whole text invalid.
     for (labels, read) in series.iter().filter(|(_, read)| self::kind(read) == kind) {
         match read {
-            SeriesValue::Counter(count) => line(text, &name, labels, None, *count as f64),
-            SeriesValue::Gauge(level) => line(text, &name, labels, None, *level),
-            SeriesValue::Histogram { all, recent } => summary(text, &name, labels, all, recent),
+            SeriesValue::Counter(count) => line(text, name, labels, None, *count as f64),
+            SeriesValue::Gauge(level) => line(text, name, labels, None, *level),
+            SeriesValue::Histogram { all, recent } => summary(text, name, labels, all, recent),
         }
     }
 }
@@ -89,9 +106,10 @@ fn labels(key: &Key) -> Vec<Label> {
     labels
 }
 
-/// Converts a metric's name to that in Consul's exposition.
+/// Converts a dotted name to a name of the format, which must not begin with a digit.
 fn exposed(name: &str) -> String {
-    format!("consul_{}", word(name))
+    let guard = if name.starts_with(|first: char| first.is_ascii_digit()) { "_" } else { "" };
+    format!("{guard}{}", word(name))
 }
 
 /// Replaces characters that the format does not allow in names.

@@ -2,14 +2,24 @@
 
 mod dump; // text for people
 mod exposition; // Prometheus's text format
+mod interval; // intervals of 10 seconds, in go-metrics' JSON form
+mod log; // the log and its outputs
+mod machine; // resource usage of the process and its machine
 mod methods; // calls by method, for the admin listener
+mod names; // prefix, host name and filter of published names
 mod recent; // samples of the last minute
 mod recorder; // the recorder, which gives out handles
 mod series; // counters, gauges and histograms
 mod settings; // settings of metrics and of the log
+mod sinks; // statsd, statsite and DogStatsD
+mod telemetry; // the metrics of a process, as its settings publish them
 
+pub use log::{Log, LogError, MONITOR_LINES_MAX, MONITORS_MAX};
+pub use machine::describe_machine;
 pub use recorder::MemoryRecorder;
 pub use settings::{Console, LogSettings, MetricsSettings};
+pub use telemetry::{Telemetry, TelemetryError};
+pub use tracing::Level;
 
 /// Error of [`install`]: a process can have only one global recorder.
 #[derive(Debug, thiserror::Error)]

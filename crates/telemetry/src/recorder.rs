@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Most series that are kept. Any further one records nothing, and a dump counts the attempts.
-pub(super) const SERIES_MAX: usize = 2048;
+pub(super) const SERIES_MAX: usize = 4096;
 
 /// Recorder that keeps every series of the process in memory. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,8 @@ struct Inner {
     /// Locked to look up a series, never to record: a handle refers to its numbers directly.
     series: RwLock<HashMap<Key, Series>>,
     not_kept: AtomicU64,
+    /// Histograms also keep single samples, for sinks.
+    keeps_raw_samples: bool,
     /// Locked by readings only.
     marks: Mutex<Marks>,
 }
@@ -39,6 +41,7 @@ impl Default for Inner {
         Self {
             series: RwLock::default(),
             not_kept: AtomicU64::default(),
+            keeps_raw_samples: false,
             marks: Mutex::new(Marks::new(Instant::now())),
         }
     }
@@ -53,8 +56,13 @@ pub(super) enum Series {
 }
 
 impl MemoryRecorder {
+    /// Creates a recorder whose histograms also keep single samples, for sinks.
+    pub(super) fn keeping_raw_samples() -> Self {
+        Self { inner: Arc::new(Inner { keeps_raw_samples: true, ..Inner::default() }) }
+    }
+
     /// Finds or creates the series `key`; `None` if there are too many series.
-    fn series(&self, key: &Key, new: fn() -> Series) -> Option<Series> {
+    fn series(&self, key: &Key, new: impl FnOnce() -> Series) -> Option<Series> {
         if let Some(series) = self.inner.series.read().get(key) {
             return Some(series.clone());
         }
@@ -103,7 +111,7 @@ impl Recorder for MemoryRecorder {
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        match self.series(key, || Series::Histogram(Arc::default())) {
+        match self.series(key, || Series::Histogram(Arc::new(Samples::new(self.inner.keeps_raw_samples)))) {
             Some(Series::Histogram(samples)) => Histogram::from_arc(samples),
             _ => Histogram::noop(),
         }

@@ -6,6 +6,10 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use metrics::{CounterFn, GaugeFn, HistogramFn};
+use parking_lot::Mutex;
+
+/// Single samples that a histogram keeps between two batches of the sinks. Of more, it keeps a uniform random selection.
+pub(super) const RAW_SAMPLES_MAX: usize = 128;
 
 /// Number of stripes. More threads than this share them.
 pub(super) const STRIPES: usize = 8;
@@ -45,18 +49,78 @@ struct CacheLine<T>(T);
 /// Counter, which only grows.
 #[derive(Debug, Default)]
 pub(super) struct Count {
+    /// Increments by one, which are nearly all.
     stripes: [CacheLine<AtomicU64>; STRIPES],
+    /// Larger increments: their exact sum, and their statistics.
+    larger: Mutex<(u64, Aggregate)>,
+    /// Increments by one when the extremes were last reset.
+    ones_at_reset: AtomicU64,
+}
+
+/// Totals of a series since the start, and its extremes since they were last reset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Aggregate {
+    pub(super) count: u64,
+    pub(super) sum: f64,
+    pub(super) squares: f64,
+    pub(super) min: f64,
+    pub(super) max: f64,
+}
+
+impl Default for Aggregate {
+    fn default() -> Self {
+        Self { count: 0, sum: 0.0, squares: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY }
+    }
+}
+
+impl Aggregate {
+    /// Subtracts the earlier totals `then`.
+    pub(super) fn since(&self, then: &Self) -> Self {
+        let (sum, squares) = (self.sum - then.sum, self.squares - then.squares);
+        Self { count: self.count.saturating_sub(then.count), sum, squares, ..*self }
+    }
 }
 
 impl Count {
     pub(super) fn value(&self) -> u64 {
+        self.ones().wrapping_add(self.larger.lock().0)
+    }
+
+    fn ones(&self) -> u64 {
         self.stripes.iter().fold(0, |sum, stripe| sum.wrapping_add(stripe.0.load(Relaxed)))
+    }
+
+    /// Returns the statistics of the increments, and resets their extremes on request.
+    pub(super) fn aggregate(&self, reset: bool) -> Aggregate {
+        let (ones, larger) = (self.ones(), &mut self.larger.lock().1);
+        let (sum, squares) = (larger.sum + ones as f64, larger.squares + ones as f64);
+        let mut all = Aggregate { count: larger.count + ones, sum, squares, ..*larger };
+        if ones != self.ones_at_reset.load(Relaxed) {
+            (all.min, all.max) = (1.0, all.max.max(1.0));
+        }
+        if reset {
+            (larger.min, larger.max) = (f64::INFINITY, f64::NEG_INFINITY);
+            self.ones_at_reset.store(ones, Relaxed);
+        }
+        all
     }
 }
 
 impl CounterFn for Count {
     fn increment(&self, value: u64) {
-        self.stripes[stripe()].0.fetch_add(value, Relaxed);
+        if value == 1 {
+            self.stripes[stripe()].0.fetch_add(1, Relaxed);
+        } else if value > 1 {
+            let ((exact, larger), step) = (&mut *self.larger.lock(), value as f64);
+            *exact = exact.wrapping_add(value);
+            *larger = Aggregate {
+                count: larger.count + 1,
+                sum: larger.sum + step,
+                squares: larger.squares + step * step,
+                min: larger.min.min(step),
+                max: larger.max.max(step),
+            };
+        }
     }
 
     /// Not atomic: two simultaneous calls may add up. Nothing in this program sets a counter.
@@ -96,6 +160,26 @@ impl GaugeFn for Level {
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     stripes: [CacheLine<Stripe>; STRIPES],
+    /// `None`: no sink needs single samples.
+    raw: Option<Mutex<Reservoir>>,
+}
+
+/// Uniform random selection of the samples since it was last emptied (Vitter's algorithm R).
+#[derive(Debug, Default)]
+struct Reservoir {
+    values: Vec<f64>,
+    seen: usize,
+}
+
+impl Reservoir {
+    fn add(&mut self, value: f64) {
+        self.seen += 1;
+        if self.values.len() < RAW_SAMPLES_MAX {
+            self.values.push(value);
+        } else if let Some(replaced) = self.values.get_mut(fastrand::usize(..self.seen)) {
+            *replaced = value;
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -104,6 +188,10 @@ struct Stripe {
     sum: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
+    squares: AtomicU64,
+    /// Extremes since they were last reset.
+    recent_min: AtomicU64,
+    recent_max: AtomicU64,
 }
 
 impl Default for Stripe {
@@ -113,6 +201,9 @@ impl Default for Stripe {
             sum: AtomicU64::new(0f64.to_bits()),
             min: AtomicU64::new(f64::INFINITY.to_bits()),
             max: AtomicU64::new(f64::NEG_INFINITY.to_bits()),
+            squares: AtomicU64::new(0f64.to_bits()),
+            recent_min: AtomicU64::new(f64::INFINITY.to_bits()),
+            recent_max: AtomicU64::new(f64::NEG_INFINITY.to_bits()),
         }
     }
 }
@@ -130,11 +221,19 @@ impl HistogramFn for Samples {
         let stripe = &self.stripes[stripe()].0;
         stripe.buckets[bucket(value)].fetch_add(count as u64, Relaxed);
         change(&stripe.sum, |sum| sum + value * count as f64);
-        if value < f64::from_bits(stripe.min.load(Relaxed)) {
+        change(&stripe.squares, |squares| squares + value * value * count as f64);
+        // An extreme of all time is a recent extreme too.
+        if value < f64::from_bits(stripe.recent_min.load(Relaxed)) {
+            change(&stripe.recent_min, |min| min.min(value));
             change(&stripe.min, |min| min.min(value));
         }
-        if value > f64::from_bits(stripe.max.load(Relaxed)) {
+        if value > f64::from_bits(stripe.recent_max.load(Relaxed)) {
+            change(&stripe.recent_max, |max| max.max(value));
             change(&stripe.max, |max| max.max(value));
+        }
+        if let Some(raw) = &self.raw {
+            let mut raw = raw.lock();
+            (0..count).for_each(|_| raw.add(value));
         }
     }
 }
@@ -237,6 +336,32 @@ impl Summary {
 }
 
 impl Samples {
+    pub(super) fn new(keeps_raw: bool) -> Self {
+        Self { raw: keeps_raw.then(Mutex::default), ..Self::default() }
+    }
+
+    /// Returns the totals, and resets the recent extremes on request.
+    pub(super) fn aggregate(&self, reset: bool) -> Aggregate {
+        let extreme = |bits: &AtomicU64, none: f64| {
+            f64::from_bits(if reset { bits.swap(none.to_bits(), Relaxed) } else { bits.load(Relaxed) })
+        };
+        let summary = self.summary();
+        let mut all = Aggregate { count: summary.count(), sum: summary.sum, ..Aggregate::default() };
+        for CacheLine(stripe) in &self.stripes {
+            all.squares += f64::from_bits(stripe.squares.load(Relaxed));
+            all.min = all.min.min(extreme(&stripe.recent_min, f64::INFINITY));
+            all.max = all.max.max(extreme(&stripe.recent_max, f64::NEG_INFINITY));
+        }
+        all
+    }
+
+    /// Takes the single samples since the previous call, with the share of all samples that they are; `None`: there are none.
+    pub(super) fn take_raw(&self) -> Option<(Vec<f64>, f64)> {
+        let Reservoir { values, seen } = std::mem::take(&mut *self.raw.as_ref()?.lock());
+        let rate = values.len() as f64 / seen as f64;
+        (seen > 0).then_some((values, rate))
+    }
+
     pub(super) fn summary(&self) -> Summary {
         let mut summary = Summary::default();
         for CacheLine(stripe) in &self.stripes {

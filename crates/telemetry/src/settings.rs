@@ -11,6 +11,8 @@ pub struct MetricsSettings {
     pub disable_hostname: bool,
     /// `enable_host_metrics`: the machine's CPU, memory and disk usage are recorded.
     pub enable_host_metrics: bool,
+    /// `data_dir`, whose file system `enable_host_metrics` measures.
+    pub data_dir: Option<PathBuf>,
     /// `filter_default`: a metric that no prefix matches is published. Reloadable.
     pub filter_default: bool,
     /// Entries of `prefix_filter` that begin with `+`, without it. Reloadable.
@@ -38,6 +40,7 @@ impl Default for MetricsSettings {
             metrics_prefix: "consul".to_owned(),
             disable_hostname: false,
             enable_host_metrics: false,
+            data_dir: None,
             filter_default: true,
             allowed_prefixes: Vec::new(),
             blocked_prefixes: Vec::new(),
