@@ -1,0 +1,305 @@
+//! A server as the [`Host`] of its agent and its HTTP API.
+mod grpc; // unary gRPC calls over an in-memory connection
+mod members; // gossip pools
+mod settings; // settings of the host
+mod snapshot; // snapshots over an in-memory connection
+mod stats; // statistics and usage metrics
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use parking_lot::{Mutex, RwLock};
+use proconsul_agent::host::{
+    AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
+    HostError, LogLevel, Member, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
+};
+use proconsul_backend::{CallError, SharedBackend};
+use proconsul_server::{CONSUL_VERSION, LocalServer, Server};
+use proconsul_structs::{
+    Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,
+};
+use proconsul_telemetry::{Level, Log, Telemetry};
+use proconsul_tls::Outgoing;
+use serde_json::Value;
+use tokio::{
+    sync::{broadcast, mpsc, oneshot, watch},
+    task::spawn_blocking,
+};
+
+pub use self::settings::HostSettings;
+
+/// User events that a subscriber may lag behind. An agent remembers as many.
+const USER_EVENTS_MAX: usize = 256;
+
+/// Requests for a reload that are queued. Further callers wait for room.
+const RELOADS_QUEUED_MAX: usize = 16;
+
+/// Date that Consul reports for a build without one. Builds of proconsul record none.
+const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
+
+/// Request of an HTTP client to reload the configuration. The client waits for [`finish`](Self::finish).
+#[derive(Debug)]
+pub struct ReloadRequest(oneshot::Sender<Result<(), String>>);
+
+impl ReloadRequest {
+    /// Reports the outcome to the client.
+    pub fn finish(self, outcome: Result<(), String>) {
+        let _client_has_gone = self.0.send(outcome);
+    }
+}
+
+/// The [`Host`] of an agent that runs in a server. After [`Host::leave`], [`Server::must_stop`] returns.
+pub struct ServerHost {
+    server: LocalServer,
+    rpc_address: SocketAddr,
+    grpc_ports: [Option<u16>; 2],
+    settings: RwLock<Arc<HostSettings>>,
+    /// The server's registration, and the identity that was last derived from it.
+    identity: Mutex<(watch::Receiver<RegisterRequest>, Arc<NodeIdentity>)>,
+    telemetry: Option<Telemetry>,
+    log: Option<Log>,
+    user_events: broadcast::Sender<GossipEvent>,
+    reloads: mpsc::Sender<ReloadRequest>,
+}
+
+impl ServerHost {
+    /// Creates the host of a running server, within its runtime. `telemetry` and `log` are `None` in a program that has its own.
+    ///
+    /// The owner serves the returned requests for a reload. If it drops the receiver, they fail.
+    pub fn new(
+        server: &Server,
+        settings: HostSettings,
+        telemetry: Option<Telemetry>,
+        log: Option<Log>,
+    ) -> (Arc<Self>, mpsc::Receiver<ReloadRequest>) {
+        let (local, rpc_address) = (server.local(), server.advertised_address());
+        local.set_client_rate(settings.rpc_rate, settings.rpc_max_burst);
+        let user_events = broadcast::Sender::new(USER_EVENTS_MAX);
+        let events = user_events.clone();
+        local.on_user_event(move |time, name, payload| {
+            let _nobody_listens = events.send(GossipEvent::new(time, name.to_owned(), payload.clone()));
+        });
+        let mut registration = local.registration();
+        let identity = identity(&local, &registration.borrow_and_update(), rpc_address.ip());
+        let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
+        let host = Arc::new(Self {
+            server: local,
+            rpc_address,
+            grpc_ports: [server.grpc_address(), server.grpc_tls_address()].map(|address| Some(address?.port())),
+            settings: RwLock::new(Arc::new(settings)),
+            identity: Mutex::new((registration, identity)),
+            telemetry,
+            log,
+            user_events,
+            reloads,
+        });
+        if let Some(telemetry) = &host.telemetry {
+            let (host, runtime) = (Arc::downgrade(&host), tokio::runtime::Handle::current());
+            telemetry.on_collect(move || host.upgrade().iter().for_each(|host| host.record_usage(&runtime)));
+        }
+        (host, requests)
+    }
+
+    /// Returns the backend for the HTTP API and the agent. As in Consul, its calls count against `limits.rpc_rate` and
+    /// `limits.request_limits`, and in the metrics `client.rpc` and `rpc.server.call`.
+    pub fn backend(&self) -> SharedBackend {
+        self.server.backend()
+    }
+
+    /// Applies reloaded settings. Call it before [`Server::reload_tokens`], which announces the change of tokens. The node's metadata
+    /// follows [`Server::reconfigure`].
+    pub fn reconfigure(&self, settings: HostSettings) {
+        self.server.set_client_rate(settings.rpc_rate, settings.rpc_max_burst);
+        *self.settings.write() = Arc::new(settings);
+    }
+
+    fn settings(&self) -> Arc<HostSettings> {
+        Arc::clone(&self.settings.read())
+    }
+}
+
+impl Host for ServerHost {
+    fn node(&self) -> Arc<NodeIdentity> {
+        let (registration, known) = &mut *self.identity.lock();
+        if registration.has_changed().unwrap_or(false) {
+            *known = identity(&self.server, &registration.borrow_and_update(), self.rpc_address.ip());
+        }
+        Arc::clone(known)
+    }
+
+    fn acl(&self) -> AclFacts {
+        let settings = &self.server.services().features.acl;
+        AclFacts::new(settings.enabled, settings.default_allow)
+    }
+
+    fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
+        let resolved = self.server.services().context.rights(Some(token));
+        resolved.map(|rights| rights.map_err(|fault| CallError::Failed(fault.text))).boxed()
+    }
+
+    fn token(&self, kind: TokenKind) -> Token {
+        let tokens = self.server.services().acl.tokens();
+        match kind {
+            TokenKind::Default => tokens.default.clone(),
+            TokenKind::Agent => tokens.for_agent().clone(),
+            TokenKind::AgentRecovery => tokens.agent_recovery.clone(),
+            TokenKind::Replication => tokens.replication.clone(),
+            TokenKind::Dns => tokens.for_dns().clone(),
+            TokenKind::ConfigFileServiceRegistration => {
+                self.server.registration_token().unwrap_or_else(|| self.settings().registration_token.clone())
+            }
+            _ => Token::default(),
+        }
+    }
+
+    fn set_token(&self, kind: TokenKind, token: Token) -> BoxFuture<'_, Result<(), HostError>> {
+        Box::pin(async move { self.server.set_token(kind.as_str(), &token).await.map_err(HostError::new) })
+    }
+
+    fn token_changes(&self) -> watch::Receiver<()> {
+        self.server.token_changes()
+    }
+
+    fn members(&self, pool: GossipPool) -> Vec<Member> {
+        match self.pool(pool) {
+            Some(pool) => pool.members().iter().map(members::convert).collect(),
+            None if pool == GossipPool::Lan => vec![self.local_member()],
+            None => Vec::new(),
+        }
+    }
+
+    fn local_member(&self) -> Member {
+        self.own_member()
+    }
+
+    fn cluster_size(&self) -> usize {
+        self.server.lan().map_or(1, |pool| pool.member_count().max(1))
+    }
+
+    fn join(&self, pool: GossipPool, addresses: Vec<String>) -> BoxFuture<'_, Result<usize, HostError>> {
+        Box::pin(async move { self.join_pool(pool, &addresses).await })
+    }
+
+    fn force_leave(&self, node: &str, prune: bool, wan_only: bool) -> Result<(), HostError> {
+        self.remove_member(node, prune, wan_only)
+    }
+
+    fn leave(&self) -> BoxFuture<'_, ()> {
+        tracing::info!("leaving the cluster at a client's request");
+        Box::pin(self.server.leave_and_stop())
+    }
+
+    fn user_events(&self) -> broadcast::Receiver<GossipEvent> {
+        self.user_events.subscribe()
+    }
+
+    fn coordinate(&self) -> Option<Point> {
+        (!self.settings().disable_coordinates).then(|| self.own_coordinate())
+    }
+
+    fn snapshot(
+        &self,
+        request: SnapshotRequest,
+        input: Option<SnapshotStream>,
+    ) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>> {
+        Box::pin(snapshot::exchange(self.server.clone(), request, input))
+    }
+
+    fn grpc(&self, peer: SocketAddr, request: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
+        Box::pin(grpc::call(&self.server, peer, request))
+    }
+
+    fn check_tls(&self) -> Option<AgentTls> {
+        let (settings, tls, node) = (self.settings(), self.server.tls(), self.node());
+        if !settings.enable_agent_tls_for_checks {
+            return None;
+        }
+        // Every configuration for a dial has the node's certificate. Only the second exists without `verify_outgoing`.
+        let dc = &*node.datacenter.to_str_lossy();
+        let dials = [Outgoing::TypeByte { dc }, Outgoing::Alpn { name: "h2", dc, node: "any" }];
+        let dial = dials.into_iter().find_map(|to| tls.outgoing(to).ok().flatten());
+        let mut agent = AgentTls::default();
+        agent.ca_pems = tls.manual_ca_pems();
+        agent.certificate =
+            dial.map(|dial| Arc::clone(&dial.config.client_auth_cert_resolver)).filter(|it| it.has_certs());
+        agent.server_name =
+            if settings.server_name.is_empty() { node.name.to_string() } else { settings.server_name.clone() };
+        Some(agent)
+    }
+
+    fn describe(&self) -> Description {
+        let mut description = Description::default();
+        description.version = CONSUL_VERSION;
+        description.revision = revision();
+        description.build_date = BUILD_DATE;
+        description.debug_config = self.settings().debug_config.clone();
+        [description.grpc_port, description.grpc_tls_port] = self.grpc_ports;
+        description
+    }
+
+    fn stats(&self) -> Stats {
+        self.collect_stats()
+    }
+
+    fn machine(&self) -> BoxFuture<'_, Value> {
+        Box::pin(async { spawn_blocking(proconsul_telemetry::describe_machine).await.unwrap_or_default() })
+    }
+
+    fn metrics(&self) -> Value {
+        self.telemetry.as_ref().map_or_else(Telemetry::empty_interval, Telemetry::interval)
+    }
+
+    fn next_metrics(&self) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async { Some(self.telemetry.as_ref()?.next_interval().await) })
+    }
+
+    fn prometheus_metrics(&self) -> Option<String> {
+        self.telemetry.as_ref()?.prometheus()
+    }
+
+    fn monitor(&self, level: LogLevel, json: bool) -> Result<mpsc::Receiver<Bytes>, HostError> {
+        let log = self.log.as_ref().ok_or_else(|| HostError::new("this program keeps a log of its own"))?;
+        let level = match level {
+            LogLevel::Trace => Level::TRACE,
+            LogLevel::Debug => Level::DEBUG,
+            LogLevel::Warn => Level::WARN,
+            LogLevel::Error => Level::ERROR,
+            _ => Level::INFO,
+        };
+        log.monitor(level, json).map_err(|error| HostError::new(error.to_string()))
+    }
+
+    fn reload(&self) -> BoxFuture<'_, Result<(), HostError>> {
+        Box::pin(async {
+            let stopping = || HostError::new("Agent was shutdown before reload could be completed");
+            let (finished, outcome) = oneshot::channel();
+            self.reloads.send(ReloadRequest(finished)).await.map_err(|_| stopping())?;
+            outcome.await.map_err(|_| stopping())?.map_err(HostError::new)
+        })
+    }
+}
+
+impl std::fmt::Debug for ServerHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ServerHost").field("rpc_address", &self.rpc_address).finish_non_exhaustive()
+    }
+}
+
+/// Consul reports a commit here. This text tells an operator which program answers.
+fn revision() -> String {
+    format!("proconsul-{}", env!("CARGO_PKG_VERSION"))
+}
+
+fn identity(server: &LocalServer, own: &RegisterRequest, address: IpAddr) -> Arc<NodeIdentity> {
+    let mut identity = NodeIdentity::new(own.node.clone(), own.id.clone(), own.datacenter.clone(), address);
+    identity.primary_datacenter = server.services().primary.clone();
+    identity.tagged_addresses = own.tagged_addresses.clone().unwrap_or_default();
+    identity.meta = own.node_meta.clone().unwrap_or_default();
+    let wan = identity.tagged_addresses.get(&proconsul_msgpack::GoStr::from("wan"));
+    identity.wan_address = wan.and_then(|wan| wan.to_str_lossy().parse().ok()).unwrap_or(address);
+    Arc::new(identity)
+}
