@@ -1,9 +1,20 @@
 //! The body of a response, before it is encoded.
 use bytes::Bytes;
 use proconsul_msgpack::{Shape, Shaped};
-use proconsul_structs::query::QueryMeta;
 use serde::Serialize;
 use serde_json::value::RawValue;
+
+use super::{
+    plan::Plan,
+    reply::{Selection, select},
+    shared::{CACHE, Form, SHARED_BYTES_MIN},
+    text::{in_go_form, styled},
+    tokens::Tokens,
+    transcode::Transcoder,
+};
+
+/// Size of a value from which on it is encoded on the pool. Encoding this much takes about half of a connection's turn.
+const LARGE_VALUE_BYTES: usize = 192 * 1024;
 
 /// Layout of the JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -90,23 +101,63 @@ impl Document {
     /// # Errors
     /// See [`EncodeError`].
     pub async fn encode(self, style: Style) -> Result<Bytes, EncodeError> {
-        self.encode_now(style)
+        let (shape, reply) = match &self.source {
+            Ok(Source::Msgpack(shape, reply)) if reply.len() >= SHARED_BYTES_MIN => (*shape, reply),
+            Ok(Source::Json(json)) if json.len() >= LARGE_VALUE_BYTES => return self.encode_on_pool(style).await,
+            _ => return self.encode_now(style),
+        };
+        let Selection { plan, rest, kind } = select(Plan::of(shape), reply, self.field)?;
+        if rest.len() < SHARED_BYTES_MIN {
+            return self.encode_now(style);
+        }
+        let value = CACHE.value(reply, rest)?;
+        if value.msgpack.len() < SHARED_BYTES_MIN {
+            return self.encode_now(style);
+        }
+        // `or_empty` is no part of the form, because a value of this size is not nil.
+        let plan = std::ptr::from_ref(plan).addr();
+        let encoding = value.encoding(Form { plan, kind: kind.map(Box::from), never_nil: self.never_nil, style });
+        if let Some(json) = encoding.get() {
+            return json.clone();
+        }
+        let encode = || async {
+            let is_large = value.msgpack.len() >= LARGE_VALUE_BYTES;
+            let json = if is_large { self.encode_on_pool(style).await } else { self.encode_now(style) };
+            CACHE.charge(&value, json.as_ref().map_or(0, Bytes::len));
+            json
+        };
+        // Boxed, because every parked request holds the state of this function.
+        Box::pin(encoding.get_or_init(encode)).await.clone()
+    }
+
+    async fn encode_on_pool(&self, style: Style) -> Result<Bytes, EncodeError> {
+        let document = self.clone();
+        Box::pin(proconsul_budget::run_on_pool(move || document.encode_now(style))).await
     }
 
     /// Returns the JSON, encoded on this thread whatever its size.
     ///
     /// # Errors
     /// See [`EncodeError`].
-    pub fn encode_now(&self, _style: Style) -> Result<Bytes, EncodeError> {
-        let _ = (self.field, self.or_empty, self.never_nil);
-        match self.source.clone()? {
-            Source::Json(json) => Ok(json),
-            Source::Msgpack(shape, msgpack) => {
-                let value = proconsul_structs::json::from_wire(shape(), proconsul_structs::json::Form::Cli, &msgpack);
-                let value = value.map_err(|error| EncodeError(error.to_string()))?;
-                Ok(self.field.map_or(&value, |key| &value[key]).to_string().into())
+    pub fn encode_now(&self, style: Style) -> Result<Bytes, EncodeError> {
+        let compact = match self.source.as_ref().map_err(EncodeError::clone)? {
+            Source::Json(json) => in_go_form(json)?,
+            Source::Msgpack(shape, reply) => {
+                let Selection { plan, rest, kind } = select(Plan::of(*shape), reply, self.field)?;
+                let mut transcoder = Transcoder::new(rest.len() + rest.len() / 2, kind, self.never_nil);
+                match self.or_empty {
+                    true => transcoder.value_or_empty(plan, &mut Tokens(rest))?,
+                    false => transcoder.value(plan, &mut Tokens(rest))?,
+                }
+                transcoder.out
             }
+        };
+        let mut json = styled(compact, style);
+        if json.len() >= SHARED_BYTES_MIN {
+            // The cache counts lengths, not capacities.
+            json.shrink_to_fit();
         }
+        Ok(json.into())
     }
 }
 
@@ -123,12 +174,4 @@ impl std::fmt::Debug for Document {
 pub fn raw<T: Serialize + Shaped + ?Sized>(value: &T) -> Result<Box<RawValue>, EncodeError> {
     let json = Document::typed(value).encode_now(Style::Compact)?;
     serde_json::from_slice(&json).map_err(|error| EncodeError(error.to_string()))
-}
-
-/// Reads the embedded `QueryMeta` of an encoded reply, and skips its other fields.
-///
-/// # Errors
-/// The bytes are not the msgpack of a structure.
-pub fn query_meta(reply: &Bytes) -> Result<QueryMeta, EncodeError> {
-    proconsul_msgpack::from_slice(reply).map_err(|error| EncodeError(error.to_string()))
 }

@@ -1,0 +1,114 @@
+//! What JSON has beyond a structure's shape. Structures are named as in Rust, and fields by their keys on the wire.
+//!
+//! Source: the struct tags and the `MarshalJSON` and `UnmarshalJSON` methods of Consul 1.21.4.
+
+/// Differences between the JSON of one structure and its shape. Each list is separated by spaces.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rule {
+    /// Fields that are neither written nor read.
+    pub(super) hidden: &'static str,
+    /// Fields that are written before the others, in this order. Durations among them are written as text, and times and structures
+    /// among them are left out when they are zero. Go has this effect from a method that shadows these fields.
+    pub(super) first: &'static str,
+    /// Fields with another name in JSON: `Key=name`.
+    pub(super) renamed: &'static str,
+    /// Further names that are read: `name=Key`, or only `name` if it is the key in snake case. The field's own name wins unless its
+    /// value is zero.
+    pub(super) aliases: &'static str,
+    /// Names that are accepted and have no effect.
+    pub(super) ignored: &'static str,
+    /// Byte fields that are read as the bytes of a string, not as base64.
+    pub(super) bytes_as_text: &'static str,
+    /// Set if the structure has its own decoder in Go.
+    pub(super) decoder: Option<UnknownFields>,
+}
+
+/// Treatment of unknown fields by a structure's own decoder, whatever the route does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UnknownFields {
+    Refused,
+    Ignored,
+}
+
+const PLAIN: Rule = Rule { hidden: "", first: "", renamed: "", aliases: "", ignored: "", bytes_as_text: "", decoder: None };
+const STRICT: Rule = Rule { decoder: Some(UnknownFields::Refused), ..PLAIN };
+const LENIENT: Rule = Rule { decoder: Some(UnknownFields::Ignored), ..PLAIN };
+
+#[rustfmt::skip]
+pub(super) const RULES: &[(&str, Rule)] = &[
+    ("AclAuthMethod", Rule { first: "MaxTokenTTL", ..STRICT }),
+    ("AclAuthMethodListStub", Rule { first: "MaxTokenTTL", ..PLAIN }),
+    ("AclPolicy", Rule { bytes_as_text: "Hash", ..STRICT }),
+    ("AclRole", Rule { bytes_as_text: "Hash", ..STRICT }),
+    ("AclTemplatedPolicyVariables", Rule { renamed: "Name=name", ..PLAIN }),
+    ("AclToken", Rule { bytes_as_text: "Hash", ..STRICT }),
+    ("CaConfiguration", Rule { hidden: "ClusterID", aliases: "force_without_cross_signing", ..STRICT }),
+    ("CaRoot", Rule { hidden: "RotatedOutAt", ..PLAIN }),
+    ("CheckDefinition", Rule {
+        aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
+                  tcp_use_tls grpc_use_tls h2ping_use_tls service_id disable_redirects",
+        ..STRICT
+    }),
+    ("CheckType", Rule {
+        aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
+                  tcp_use_tls grpc_use_tls h2ping_use_tls",
+        ignored: "ServiceID service_id",
+        ..STRICT
+    }),
+    ("ConnectProxyConfig", Rule {
+        hidden: "MutualTLSMode",
+        first: "TransparentProxy AccessLogs",
+        aliases: "destination_service_name destination_service_id local_service_address local_service_port local_service_socket_path \
+                  mesh_gateway transparent_proxy access_logs",
+        ..STRICT
+    }),
+    ("DeregisterRequest", Rule { ignored: "Address", ..STRICT }),
+    ("DiscoveryResolver", Rule { first: "ConnectTimeout", ..STRICT }),
+    ("DiscoveryTarget", Rule { first: "ConnectTimeout", ..STRICT }),
+    ("ExposePath", Rule { aliases: "listener_port local_path_port parsed_from_check", ..STRICT }),
+    ("HealthCheckDefinition", Rule { first: "Interval OutputMaxSize Timeout DeregisterCriticalServiceAfter", ..LENIENT }),
+    ("IndexedCaRoots", Rule {
+        hidden: "Index LastContact KnownLeader ConsistencyLevel NotModified Backend ResultsFilteredByACLs",
+        ..PLAIN
+    }),
+    ("IndexedIntentions", Rule { hidden: "DataOrigin", ..PLAIN }),
+    ("Intention", Rule { first: "CreatedAt UpdatedAt", ignored: "CreatedAt UpdatedAt", bytes_as_text: "Hash", ..STRICT }),
+    ("NodeService", Rule { hidden: "LocallyRegisteredAsSidecar", ..PLAIN }),
+    ("ProxyDefaults", Rule { hidden: "Protocol", ..PLAIN }),
+    ("ServiceConnect", Rule { aliases: "sidecar_service", ..LENIENT }),
+    ("ServiceDefinition", Rule { aliases: "enable_tag_override tagged_addresses", ..STRICT }),
+    ("ServiceResolver", Rule { first: "ConnectTimeout RequestTimeout", ..STRICT }),
+    ("ServiceRouteDestination", Rule { first: "RequestTimeout IdleTimeout", ..STRICT }),
+    ("Session", LENIENT),
+    ("Upstream", Rule {
+        hidden: "IngressHosts",
+        aliases: "destination_type destination_partition destination_namespace destination_peer destination_name local_bind_address \
+                  local_bind_port local_bind_socket_path local_bind_socket_mode mesh_gateway",
+        ..STRICT
+    }),
+];
+
+/// Config entries that have no field for their kind, and the `Kind` that their JSON begins with.
+pub(super) const KINDS: &[(&str, &str)] =
+    &[("ExportedServices", "exported-services"), ("Mesh", "mesh"), ("SamenessGroup", "sameness-group")];
+
+/// Go's names of types, where an error shows one that does not follow from the shape: `Structure.Key` and the name.
+pub(super) const GO_TYPES: &[(&str, &str)] = &[
+    ("CheckDefinition.ID", "types.CheckID"),
+    ("CheckType.CheckID", "types.CheckID"),
+    ("DeregisterRequest.CheckID", "types.CheckID"),
+    ("HealthCheck.CheckID", "types.CheckID"),
+    ("RegisterRequest.Checks", "structs.HealthChecks"),
+    ("RegisterRequest.ID", "types.NodeID"),
+    ("ServiceDefinition.Checks", "structs.CheckTypes"),
+];
+
+/// Returns the rule of a structure.
+pub(super) fn rule_of(structure: &str) -> Rule {
+    row(RULES, structure).unwrap_or(PLAIN)
+}
+
+/// Looks a name up in one of the tables.
+pub(super) fn row<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
+    table.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
+}
