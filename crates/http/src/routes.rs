@@ -17,12 +17,14 @@ mod kv; // the key/value store
 mod operator; // Raft, autopilot, the gossip keyring and usage
 mod peering; // cluster peering
 mod query; // prepared queries
+mod read; // the driver of most reads
 mod resource; // resources, under `/api/`
 mod session; // sessions
 mod snapshot; // snapshots
 mod status; // the Raft leader and its peers
 mod txn; // transactions
 mod ui; // the summaries that the UI reads
+mod wan_addresses; // `translate_wan_addrs`
 
 use crate::Route;
 

@@ -47,6 +47,10 @@ pub struct Settings {
     pub discovery_max_stale: Duration,
     /// `use_streaming_backend`. It selects the value of `X-Consul-Query-Backend` for health queries.
     pub use_streaming_backend: bool,
+    /// `domain`, and `alt_domain` if it is set. The UI's summaries name the services of an ingress gateway in these domains.
+    pub dns_domains: Vec<String>,
+    /// `ui_config.enabled`, or `ui_config.dir` is set. There is no UI; this only selects the text of a response with status 404.
+    pub ui_enabled: bool,
 }
 
 impl Default for Settings {
@@ -70,6 +74,8 @@ impl Default for Settings {
             translate_wan_addrs: false,
             discovery_max_stale: Duration::ZERO,
             use_streaming_backend: true,
+            dns_domains: vec!["consul.".into()],
+            ui_enabled: false,
         }
     }
 }

@@ -25,7 +25,12 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_al
 const LOCK_DELAY_NANOS_MIN: i64 = 1000;
 
 /// Assigns `json` to `target`.
-pub(super) fn assign(plan: &Plan, json: &Json<'_>, target: &mut Value, unknown: UnknownFields) -> Result<(), BodyError> {
+pub(super) fn assign(
+    plan: &Plan,
+    json: &Json<'_>,
+    target: &mut Value,
+    unknown: UnknownFields,
+) -> Result<(), BodyError> {
     let mut decoder = Decoder::new(unknown);
     let result = decoder.value(plan, json, target);
     decoder.finish(result).map_err(|fault| match fault {
@@ -39,7 +44,11 @@ pub(super) fn assign(plan: &Plan, json: &Json<'_>, target: &mut Value, unknown: 
 
 enum Fault {
     /// A value of the wrong type. `field` is `Structure.Path.To.Field`.
-    Type { found: String, expected: String, field: Option<String> },
+    Type {
+        found: String,
+        expected: String,
+        field: Option<String>,
+    },
     Other(BodyError),
 }
 
@@ -62,7 +71,9 @@ impl<'p> Decoder<'p> {
 
     fn value(&mut self, plan: &'p Plan, json: &Json<'_>, target: &mut Value) -> Result<(), Fault> {
         match (plan, json) {
-            (Plan::Optional(_) | Plan::List(_) | Plan::Map(_) | Plan::Bytes | Plan::Any, Json::Null) => *target = Value::Nil,
+            (Plan::Optional(_) | Plan::List(_) | Plan::Map(_) | Plan::Bytes | Plan::Any, Json::Null) => {
+                *target = Value::Nil
+            }
             (_, Json::Null) => {}
             (Plan::Optional(inner), _) => self.value(inner, json, target)?,
             (Plan::Any, _) => *target = untyped(json).map_err(|number| self.type_fault(number, "float64".into()))?,
@@ -98,7 +109,9 @@ impl<'p> Decoder<'p> {
                 let result = own.structure(plan, structure, json, target);
                 own.finish(result).map_err(|fault| match fault {
                     // Go replaces the place of the error with that of the outer decoder.
-                    Fault::Type { found, expected, field } => Fault::Type { found, expected, field: self.field().or(field) },
+                    Fault::Type { found, expected, field } => {
+                        Fault::Type { found, expected, field: self.field().or(field) }
+                    }
                     other => other,
                 })?;
             }
@@ -114,7 +127,13 @@ impl<'p> Decoder<'p> {
         Ok(values)
     }
 
-    fn structure(&mut self, plan: &Plan, structure: &'p Structure, json: &Json<'_>, target: &mut Value) -> Result<(), Fault> {
+    fn structure(
+        &mut self,
+        plan: &Plan,
+        structure: &'p Structure,
+        json: &Json<'_>,
+        target: &mut Value,
+    ) -> Result<(), Fault> {
         let Json::Object(members) = json else {
             self.mismatch(plan, kind_of(json));
             return Ok(());
@@ -125,7 +144,8 @@ impl<'p> Decoder<'p> {
                 continue;
             }
             let visible = || structure.fields.iter().filter(|field| !field.is_hidden);
-            let own = visible().find(|field| field.name == key).or_else(|| visible().find(|field| same_key(field.name, key)));
+            let own =
+                visible().find(|field| field.name == key).or_else(|| visible().find(|field| same_key(field.name, key)));
             let alias = || structure.aliases.iter().find(|(name, _)| same_key(name, key));
             if let Some(field) = own {
                 self.field_value(structure, field, field.name, json, slot(&mut fields, field.key))?;
@@ -178,7 +198,8 @@ impl<'p> Decoder<'p> {
     fn mismatch(&mut self, plan: &Plan, found: &str) {
         self.remember(|decoder| {
             let named = decoder.path.last().and_then(|(structure, name)| {
-                let is_whole_field = std::ptr::eq(structure.fields[structure.position(name.as_bytes())?].plan().content(), plan);
+                let is_whole_field =
+                    std::ptr::eq(structure.fields[structure.position(name.as_bytes())?].plan().content(), plan);
                 row(GO_TYPES, &format!("{}.{name}", structure.name)).filter(|_| is_whole_field)
             });
             decoder.type_fault(found.into(), named.map_or_else(|| go_type(plan), String::from))
@@ -203,7 +224,9 @@ pub(super) fn untyped(json: &Json<'_>) -> Result<Value, String> {
     Ok(match json {
         Json::Null => Value::Nil,
         Json::Bool(truth) => Value::Bool(*truth),
-        Json::Number(literal) => number(&Plan::Float { bits: 64 }, literal).ok_or_else(|| format!("number {literal}"))?,
+        Json::Number(literal) => {
+            number(&Plan::Float { bits: 64 }, literal).ok_or_else(|| format!("number {literal}"))?
+        }
         Json::String(text) => Value::Str(GoStr::from(&**text)),
         Json::Array(items) => Value::List(items.iter().map(untyped).collect::<Result<_, _>>()?),
         Json::Object(members) => {
@@ -222,7 +245,8 @@ fn invalid(text: String) -> Fault {
 
 /// Compares a name with a key of the body without regard to case.
 fn same_key(name: &str, key: &str) -> bool {
-    name.eq_ignore_ascii_case(key) || (key.len() <= 3 * name.len() && !key.is_ascii() && fold::same(name.as_bytes(), key.as_bytes()))
+    name.eq_ignore_ascii_case(key)
+        || (key.len() <= 3 * name.len() && !key.is_ascii() && fold::same(name.as_bytes(), key.as_bytes()))
 }
 
 fn take_entries(value: &mut Value) -> Vec<(GoStr, Value)> {
@@ -270,7 +294,9 @@ fn number(plan: &Plan, literal: &str) -> Option<Value> {
         Plan::Int { bits, signed: true } => {
             literal.parse::<i64>().ok().filter(|number| matches!(number >> (bits - 1), 0 | -1)).map(Value::Int)
         }
-        Plan::Int { bits, .. } => literal.parse::<u64>().ok().filter(|number| number >> (bits - 1) <= 1).map(Value::Uint),
+        Plan::Int { bits, .. } => {
+            literal.parse::<u64>().ok().filter(|number| number >> (bits - 1) <= 1).map(Value::Uint)
+        }
         Plan::Float { bits: 32 } => literal.parse::<f32>().ok().filter(|number| number.is_finite()).map(Value::F32),
         _ => literal.parse::<f64>().ok().filter(|number| number.is_finite()).map(Value::F64),
     }
@@ -297,7 +323,9 @@ fn time_error(text: &str) -> String {
     const PARTS: [&str; 11] = ["2006", "-", "01", "-", "02", "T", "15", ":", "04", ":", "05"];
     let mut rest = text;
     let lacks = |part: &&&str| {
-        let fits = |start: &&str| if part.len() == 1 { start == *part } else { start.bytes().all(|byte| byte.is_ascii_digit()) };
+        let fits = |start: &&str| {
+            if part.len() == 1 { start == *part } else { start.bytes().all(|byte| byte.is_ascii_digit()) }
+        };
         rest.get(..part.len()).filter(fits).inspect(|start| rest = &rest[start.len()..]).is_none()
     };
     let part = PARTS.iter().find(lacks).unwrap_or(&"Z07:00");
@@ -348,6 +376,7 @@ fn go_type(plan: &Plan) -> String {
 
 /// Converts the name of a type in Rust to its name in Go, which has acronyms in capitals.
 fn go_name(name: &str) -> String {
-    let acronyms = [("Acl", "ACL"), ("CaConf", "CAConf"), ("Dns", "DNS"), ("Http", "HTTP"), ("Jwt", "JWT"), ("Kv", "KV")];
+    let acronyms =
+        [("Acl", "ACL"), ("CaConf", "CAConf"), ("Dns", "DNS"), ("Http", "HTTP"), ("Jwt", "JWT"), ("Kv", "KV")];
     acronyms.into_iter().fold(name.into(), |name, (rust, go)| name.replace(rust, go))
 }

@@ -77,7 +77,11 @@ pub fn decode<T: Shaped + DeserializeOwned>(body: &[u8], mode: Mode) -> Result<T
 ///
 /// # Errors
 /// See [`BodyError`].
-pub fn decode_over<T: Shaped + Serialize + DeserializeOwned>(base: &T, body: &[u8], mode: Mode) -> Result<T, BodyError> {
+pub fn decode_over<T: Shaped + Serialize + DeserializeOwned>(
+    base: &T,
+    body: &[u8],
+    mode: Mode,
+) -> Result<T, BodyError> {
     typed(&to_wire(T::shape, Some(&to_vec(base).map_err(invalid)?), body, mode)?)
 }
 
@@ -111,9 +115,10 @@ pub fn parse(body: &[u8]) -> Result<serde_json::Value, BodyError> {
             Json::Number(literal) => literal.parse().map_err(|_| too_large(&format!("number {literal}")))?,
             Json::String(text) => text.into(),
             Json::Array(items) => items.into_iter().map(convert).collect::<Result<_, _>>()?,
-            Json::Object(members) => {
-                members.into_iter().map(|(key, json)| Ok((key.into_owned(), convert(json)?))).collect::<Result<_, _>>()?
-            }
+            Json::Object(members) => members
+                .into_iter()
+                .map(|(key, json)| Ok((key.into_owned(), convert(json)?)))
+                .collect::<Result<_, _>>()?,
         })
     }
     convert(first_value(body)?)
@@ -159,7 +164,9 @@ fn loose_value(json: &Json<'_>) -> Result<Value, BodyError> {
 fn path_bytes(json: &Json<'_>, own: usize) -> usize {
     const INDEX_BYTES: usize = 4;
     match json {
-        Json::Array(items) => items.iter().fold(own, |sum, item| sum.saturating_add(path_bytes(item, own + INDEX_BYTES))),
+        Json::Array(items) => {
+            items.iter().fold(own, |sum, item| sum.saturating_add(path_bytes(item, own + INDEX_BYTES)))
+        }
         Json::Object(members) => {
             members.iter().fold(own, |sum, (key, value)| sum.saturating_add(path_bytes(value, own + key.len() + 1)))
         }

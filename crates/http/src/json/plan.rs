@@ -16,8 +16,13 @@ use super::{
 /// A [`Shape`] whose parts are resolved.
 pub(super) enum Plan {
     Bool,
-    Int { bits: u8, signed: bool },
-    Float { bits: u8 },
+    Int {
+        bits: u8,
+        signed: bool,
+    },
+    Float {
+        bits: u8,
+    },
     /// A string, and the name of its type if it is a set of words.
     Text(Option<&'static str>),
     Bytes,

@@ -34,7 +34,11 @@ pub(super) fn select<'a>(plan: &'static Plan, reply: &'a [u8], key: Option<&str>
         match layout {
             Layout::WordEntryFields if key == "Entry" => {
                 let kind = from.raw()?;
-                return Ok(Selection { plan: field, rest: if kind.is_empty() { NIL } else { from.0 }, kind: Some(kind) });
+                return Ok(Selection {
+                    plan: field,
+                    rest: if kind.is_empty() { NIL } else { from.0 },
+                    kind: Some(kind),
+                });
             }
             Layout::CountWordFields => {
                 from.skip()?;

@@ -30,7 +30,8 @@ pub(super) enum UnknownFields {
     Ignored,
 }
 
-const PLAIN: Rule = Rule { hidden: "", first: "", renamed: "", aliases: "", ignored: "", bytes_as_text: "", decoder: None };
+const PLAIN: Rule =
+    Rule { hidden: "", first: "", renamed: "", aliases: "", ignored: "", bytes_as_text: "", decoder: None };
 const STRICT: Rule = Rule { decoder: Some(UnknownFields::Refused), ..PLAIN };
 const LENIENT: Rule = Rule { decoder: Some(UnknownFields::Ignored), ..PLAIN };
 

@@ -89,7 +89,13 @@ pub(super) fn float(out: &mut Vec<u8>, number: f64, bits: u8) -> Result<(), Enco
         if is_plain { format!("{number}") } else { format!("{number:e}").replace('e', "e+").replace("e+-", "e-") }
     }
     if !number.is_finite() {
-        let name = if number.is_nan() { "NaN" } else if number > 0.0 { "+Inf" } else { "-Inf" };
+        let name = if number.is_nan() {
+            "NaN"
+        } else if number > 0.0 {
+            "+Inf"
+        } else {
+            "-Inf"
+        };
         return Err(EncodeError(format!("json: unsupported value: {name}")));
     }
     let text = match (bits, number as f32) {

@@ -54,7 +54,9 @@ impl<'a> Transcoder<'a> {
         let before = *from;
         match (plan, from.token()?) {
             (Plan::Text(_) | Plan::Any, Token::Raw(raw)) => text::string(&mut self.out, raw),
-            (Plan::Int { .. } | Plan::Duration | Plan::Any, Token::Uint(number)) => text::unsigned(&mut self.out, number),
+            (Plan::Int { .. } | Plan::Duration | Plan::Any, Token::Uint(number)) => {
+                text::unsigned(&mut self.out, number)
+            }
             (Plan::Int { .. } | Plan::Duration | Plan::Any, Token::Int(number)) => text::signed(&mut self.out, number),
             (Plan::Bool | Plan::Any, Token::Bool(truth)) => self.literal(if truth { "true" } else { "false" }),
             (Plan::Float { bits }, Token::Float(number)) => text::float(&mut self.out, number, *bits)?,
@@ -202,7 +204,12 @@ impl<'a> Transcoder<'a> {
 
     /// Writes `,"name":value` and returns its place, which is empty if the field is left out.
     #[inline]
-    fn field(&mut self, structure: &Structure, field: &Field, from: &mut Tokens<'_>) -> Result<Range<usize>, EncodeError> {
+    fn field(
+        &mut self,
+        structure: &Structure,
+        field: &Field,
+        from: &mut Tokens<'_>,
+    ) -> Result<Range<usize>, EncodeError> {
         let (plan, start) = (field.plan(), self.out.len());
         if field.is_hidden || (field.omit_empty && is_empty(plan, *from)) || (field.is_first && is_zero(plan, *from)) {
             from.skip()?;
@@ -227,9 +234,8 @@ impl<'a> Transcoder<'a> {
     }
 
     fn is_never_nil(&self, structure: &Structure, field: &Field) -> bool {
-        let names_field = |name: &&str| {
-            name.strip_prefix(structure.name).and_then(|rest| rest.strip_prefix('.')) == Some(field.key)
-        };
+        let names_field =
+            |name: &&str| name.strip_prefix(structure.name).and_then(|rest| rest.strip_prefix('.')) == Some(field.key);
         self.never_nil.iter().any(names_field)
     }
 }
