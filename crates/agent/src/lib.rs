@@ -16,3 +16,7 @@ pub use agent::{Agent, LoadError};
 pub use definition::CheckDefinition;
 pub use host::Host;
 pub use settings::Settings;
+
+/// For the HTTP API, which renders templated policies without a server.
+#[doc(hidden)]
+pub use {proconsul_services::acl::synthetic_policy, proconsul_state::acl::check_variables};

@@ -6,6 +6,7 @@ mod agent_checks; // the checks of this agent
 mod agent_connect; // leaf certificates, CA roots and authorization at this agent
 mod agent_services; // the services of this agent, and maintenance modes
 mod catalog; // nodes and services in the catalog
+mod common; // steps that the routes of ACLs, the service mesh, operators and peerings share
 mod config; // config entries, discovery chains and exported services
 mod connect_ca; // the certificate authority of the service mesh
 mod coordinate; // network coordinates
