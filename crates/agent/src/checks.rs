@@ -2,8 +2,15 @@
 //!
 //! The registry makes one [`Runners`], starts a [`Runner`] for each check, and receives results through its [`CheckSink`]. A runner
 //! is one task and knows nothing of registration, persistence or the catalog.
+mod alias; // copies the health of another service or node
+mod docker; // runs a command in a container
+mod grpc; // gRPC's health protocol
+mod periodic; // repeats a probe at its interval
+mod probe; // one run of an HTTP, TCP, UDP, HTTP/2 or script check
 mod runner; // starts and stops the task of a check
 mod spec; // definition of a check, and its kind
+mod thresholds; // successes and failures in a row
+mod ttl; // expiry of a TTL check
 
 pub use runner::{CheckSink, LocalHealth, Report, Runner, Runners, StartError};
 pub use spec::{CheckKind, CheckSpec, INTERVAL_MIN, OUTPUT_BYTES_DEFAULT, Status};

@@ -1,1 +1,187 @@
-//! Leaf certificates and their renewal.
+//! Leaf certificates of services, and their renewal.
+//!
+//! The private key is made here and never leaves the agent except in the response to its client. A leaf is renewed by the requests
+//! for it: by one that finds it due, or by a blocking query that waits until it is due. There is no background task.
+mod cache; // leaves by token, datacenter and service
+mod renewal; // decides when a leaf is replaced
+
+use std::{sync::Arc, time::Duration};
+
+pub(crate) use cache::LeafCache;
+use cache::{Key, Slot};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use proconsul_backend::{Backend, CallError, Origin, SharedBackend};
+use proconsul_ca::{KeyKind, Names, PrivateKey};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    Secret,
+    connect_ca::{CaSignRequest, IndexedCaRoots, IssuedCert},
+    methods::connect_ca::{Roots, Sign},
+    query::{DcSpecificRequest, QueryOptions, WriteRequest},
+};
+use renewal::HeldLeaf;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::{Agent, host::Access};
+
+/// Duration of a blocking query without a wait time, and the longest one.
+const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// Pause before a blocking query asks for the roots again after a failure.
+const ROOTS_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Error text of a CA that has reached `csr_max_per_second` or `csr_max_concurrent`.
+const RATE_LIMITED: &str = "Rate limit reached, try again later";
+
+/// Characters that Go escapes in the path of a URL.
+const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'$').remove(b'&').remove(b'+').remove(b',').remove(b'/')
+    .remove(b':').remove(b';').remove(b'=').remove(b'@');
+
+/// A leaf certificate with its private key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Leaf {
+    /// The certificate. Its `ModifyIndex` is the index of a blocking query.
+    pub certificate: Arc<IssuedCert>,
+    /// Time since it was issued, if the request is a cache hit: it was served without a wait and without a call of the servers.
+    pub cached_for: Option<Duration>,
+}
+
+/// Reason why there is no leaf. `Display` gives Consul's error text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LeafError {
+    /// The name of the service is empty.
+    #[error("URI must be either service, agent, server, or kind")]
+    NoService,
+    /// The leader has not yet created the CA.
+    #[error("cluster has no CA bootstrapped yet")]
+    NoAuthority,
+    /// The key or the signing request cannot be made.
+    #[error("{0}")]
+    Key(String),
+    /// The servers have refused, for example a token without `service:write`, or were not reached.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl Agent {
+    /// Returns the leaf of a service for the token of the options. While the leaf's index is not above their `min_query_index`, it waits
+    /// for a renewal, for up to their `max_query_time`.
+    ///
+    /// # Errors
+    /// See [`LeafError`].
+    pub async fn leaf(&self, origin: Origin, datacenter: GoStr, service: GoStr, options: &QueryOptions) -> Result<Leaf, LeafError> {
+        let key = Key { token: options.token.clone(), datacenter, service };
+        let is_allowed = async || {
+            self.host().rights(&key.token).await.is_ok_and(|rights| rights.allows(Access::ServiceWrite(&key.service)))
+        };
+        let request = LeafRequest { backend: self.backend(), origin, key: &key };
+        // A cached leaf is served only while the token has its permission. In any other case the servers decide anew.
+        if is_allowed().await {
+            let leaf = request.cached(self.leaf_cache(), options).await?;
+            if is_allowed().await {
+                return Ok(leaf);
+            }
+        }
+        Ok(Leaf { certificate: Box::pin(request.sign()).await?.certificate, cached_for: None })
+    }
+}
+
+struct LeafRequest<'a> {
+    backend: &'a SharedBackend,
+    origin: Origin,
+    key: &'a Key,
+}
+
+impl LeafRequest<'_> {
+    async fn cached(&self, cache: &LeafCache, options: &QueryOptions) -> Result<Leaf, LeafError> {
+        let deadline = Instant::now() + options.max_query_time.positive().map_or(WAIT_MAX, |wait| wait.min(WAIT_MAX));
+        let is_blocking = options.min_query_index > 0;
+        let lease = cache.lease(self.key);
+        let slot = lease.slot();
+        let mut changes = slot.held.subscribe();
+        let at_start = slot.held.borrow().as_ref().map(|held| held.certificate.clone());
+        // A blocking query in flight follows the roots. Without one, a client that does not block must get a leaf of the current root.
+        let revalidates = !is_blocking && !lease.is_shared();
+        if revalidates && at_start.is_some() && let Ok(roots) = Box::pin(self.roots(true, 0)).await {
+            slot.update(|held| held.note_roots(&roots, Instant::now(), Duration::ZERO));
+        }
+        let mut may_be_hit = !revalidates;
+        loop {
+            let held = changes.borrow_and_update().clone();
+            let Some(held) = held.filter(|held| Instant::now() < held.renew_at) else {
+                may_be_hit = false;
+                Box::pin(self.renew(cache, slot)).await?;
+                continue;
+            };
+            // After a snapshot restore, a new leaf may have a lower index than the client's.
+            let is_replaced = at_start.as_ref().is_some_and(|first| !Arc::ptr_eq(first, &held.certificate));
+            if is_replaced || held.certificate.raft_index.modify_index > options.min_query_index || !is_blocking || Instant::now() >= deadline {
+                let cached_for = may_be_hit.then(|| held.issued_at.elapsed());
+                return Ok(Leaf { certificate: held.certificate, cached_for });
+            }
+            may_be_hit = false;
+            tokio::select! {
+                () = sleep_until(deadline.min(held.renew_at)) => {}
+                _ = changes.changed() => {}
+                roots = Box::pin(self.roots(true, held.roots_index)) => match roots {
+                    Ok(roots) => slot.update(|held| held.note_roots(&roots, Instant::now(), renewal::rotation_jitter())),
+                    Err(_) => sleep(ROOTS_RETRY_PAUSE.min(deadline.saturating_duration_since(Instant::now()))).await,
+                },
+            }
+        }
+    }
+
+    /// Replaces a leaf that is missing or due. Concurrent requests share one signature.
+    async fn renew(&self, cache: &LeafCache, slot: &Slot) -> Result<(), LeafError> {
+        let _signing = slot.signing.lock().await;
+        if slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.renew_at) {
+            return Ok(());
+        }
+        let error = match self.sign().await {
+            Ok(leaf) => {
+                slot.held.send_replace(Some(leaf));
+                cache.enforce_limits();
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        let is_rate_limited = matches!(&error, LeafError::Call(CallError::Failed(text)) if text.ends_with(RATE_LIMITED.as_bytes()));
+        if is_rate_limited && slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.expires_at) {
+            tracing::debug!(service = ?self.key.service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
+            slot.update(|held| held.postpone(Instant::now()));
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    async fn sign(&self) -> Result<HeldLeaf, LeafError> {
+        let Key { token, datacenter, service } = self.key;
+        let roots = self.roots(false, 0).await?;
+        if roots.trust_domain.is_empty() {
+            return Err(LeafError::NoAuthority);
+        }
+        if service.is_empty() {
+            return Err(LeafError::NoService);
+        }
+        let escape = |segment| percent_encode(segment, ESCAPED_IN_PATH);
+        let uri = format!("spiffe://{}/ns/default/dc/{}/svc/{}", roots.trust_domain, escape(datacenter), escape(service));
+        let key_error = |error: proconsul_ca::Error| LeafError::Key(error.to_string());
+        let key = PrivateKey::generate(KeyKind::P256).map_err(key_error)?;
+        let csr = key.request(&Names::of_uri(uri)).map_err(key_error)?.into();
+        let request = CaSignRequest { datacenter: datacenter.clone(), csr, write_request: WriteRequest { token: token.clone() } };
+        let mut certificate = self.backend.call::<Sign>(self.origin, request).await?;
+        certificate.private_key_pem = Secret::new(key.reveal_pem().map_err(key_error)?);
+        tracing::debug!(?service, serial = %certificate.serial_number, "obtained a leaf certificate");
+        Ok(HeldLeaf::new(certificate, &roots, Instant::now(), std::time::SystemTime::now()))
+    }
+
+    /// Reads the roots, which need no token. With an index above zero it is a blocking query.
+    async fn roots(&self, allow_stale: bool, min_query_index: u64) -> Result<IndexedCaRoots, CallError> {
+        let query_options = QueryOptions { allow_stale, min_query_index, ..Default::default() };
+        let request = DcSpecificRequest { datacenter: self.key.datacenter.clone(), query_options, ..Default::default() };
+        self.backend.call::<Roots>(self.origin, request).await
+    }
+}

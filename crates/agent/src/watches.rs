@@ -3,6 +3,8 @@
 //! [`Watch::parse`] reads an entry of `watches`. [`Watches`] runs those of the configuration. A program that has its own handler
 //! parses a [`WatchQuery`] and follows it with a [`Follower`]. Both reach the API through [`WatchApi`].
 mod follow; // repeats the query of a watch, and detects changes
+mod handler; // hands a change to a command or an HTTP endpoint
+mod payload; // the JSON that a handler receives
 mod run; // runs the watches of the configuration
 mod settings; // parses and validates a watch
 

@@ -53,12 +53,14 @@ pub struct AclFacts {
     pub enabled: bool,
     /// `acl.default_policy` is `allow`. The value is the configured one even when ACLs are off.
     pub default_allow: bool,
+    /// `default_intention_policy` is `allow`; `None`: it is not set, and the ACL policy decides.
+    pub default_intention_allow: Option<bool>,
 }
 
 impl AclFacts {
     /// Creates the settings.
     pub fn new(enabled: bool, default_allow: bool) -> Self {
-        Self { enabled, default_allow }
+        Self { enabled, default_allow, default_intention_allow: None }
     }
 }
 

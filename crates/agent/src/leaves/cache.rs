@@ -1,0 +1,113 @@
+//! Leaves by token, datacenter and service.
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use proconsul_msgpack::GoStr;
+use proconsul_structs::Token;
+use proconsul_types::metric;
+use tokio::{sync::watch, time::Instant};
+
+use super::renewal::HeldLeaf;
+
+/// Leaves that are cached beyond those with a request in flight. The token with the most leaves loses its least recently used.
+pub(super) const LEAVES_MAX: usize = 4096;
+
+/// Time after which a leaf that nobody has requested is dropped.
+const IDLE_MAX: Duration = Duration::from_secs(72 * 60 * 60);
+
+/// Identity of a cached leaf. The token is part of it, so that a private key goes only to the token for which it was signed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    pub(super) token: Token,
+    pub(super) datacenter: GoStr,
+    pub(super) service: GoStr,
+}
+
+/// Place of one leaf.
+#[derive(Debug, Default)]
+pub(super) struct Slot {
+    /// Empty until the first signature.
+    pub(super) held: watch::Sender<Option<HeldLeaf>>,
+    /// Locked while a request has the leaf signed.
+    pub(super) signing: tokio::sync::Mutex<()>,
+}
+
+impl Slot {
+    /// Changes the schedule of the leaf, and wakes the waiting queries if its renewal has moved.
+    pub(super) fn update(&self, change: impl FnOnce(&mut HeldLeaf)) {
+        self.held.send_if_modified(|held| {
+            let Some(held) = held else { return false };
+            let renew_at = held.renew_at;
+            change(held);
+            held.renew_at != renew_at
+        });
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    slot: Arc<Slot>,
+    requests: usize,
+    last_used: Instant,
+}
+
+/// The leaves of an agent.
+#[derive(Debug, Default)]
+pub(crate) struct LeafCache(Mutex<HashMap<Key, Entry>>);
+
+/// A request's hold on a slot. A slot that has no leaf is removed with its last lease, so a refused request leaves nothing behind.
+pub(super) struct Lease<'a> {
+    cache: &'a LeafCache,
+    key: &'a Key,
+    slot: Arc<Slot>,
+    is_shared: bool,
+}
+
+impl LeafCache {
+    pub(super) fn lease<'a>(&'a self, key: &'a Key) -> Lease<'a> {
+        let mut entries = self.0.lock();
+        let entry = entries.entry(key.clone()).or_insert_with(|| Entry { slot: Arc::default(), requests: 0, last_used: Instant::now() });
+        entry.requests += 1;
+        Lease { cache: self, key, slot: entry.slot.clone(), is_shared: entry.requests > 1 }
+    }
+
+    /// Drops idle leaves, and those beyond [`LEAVES_MAX`]. It runs after each signature, as only a signature adds a leaf.
+    pub(super) fn enforce_limits(&self) {
+        let (mut entries, now) = (self.0.lock(), Instant::now());
+        let before = entries.len();
+        entries.retain(|_, entry| entry.requests > 0 || now.duration_since(entry.last_used) < IDLE_MAX);
+        metrics::counter!(metric::LEAF_CERTS_EVICT_EXPIRED.name).increment((before - entries.len()) as u64);
+        while entries.len() > LEAVES_MAX {
+            let unused = || entries.iter().filter(|(_, entry)| entry.requests == 0);
+            let mut counts = HashMap::<&Token, usize>::new();
+            unused().for_each(|(key, _)| *counts.entry(&key.token).or_default() += 1);
+            let victim = unused().max_by_key(|(key, entry)| (counts.get(&key.token), now.duration_since(entry.last_used)));
+            let Some(key) = victim.map(|(key, _)| key.clone()) else { break };
+            entries.remove(&key);
+        }
+        metrics::gauge!(metric::LEAF_CERTS_ENTRIES_COUNT.name).set(entries.len() as f64);
+    }
+}
+
+impl Lease<'_> {
+    pub(super) fn slot(&self) -> &Slot {
+        &self.slot
+    }
+
+    /// Returns true if another request for this leaf was in flight when the lease began.
+    pub(super) fn is_shared(&self) -> bool {
+        self.is_shared
+    }
+}
+
+impl Drop for Lease<'_> {
+    fn drop(&mut self) {
+        let mut entries = self.cache.0.lock();
+        let Some(entry) = entries.get_mut(self.key) else { return };
+        entry.requests -= 1;
+        entry.last_used = Instant::now();
+        if entry.requests == 0 && self.slot.held.borrow().is_none() {
+            entries.remove(self.key);
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! An HTTP request with its redirects, as Go's client sends it. Every request has a connection of its own.
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request,
+    header::{
+        AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, HOST, PROXY_AUTHORIZATION, REFERER, TRANSFER_ENCODING,
+        WWW_AUTHENTICATE,
+    },
+};
+use percent_encoding::percent_decode_str;
+use proconsul_types::GoQuoted;
+use url::{Position, Url};
+
+use super::{
+    dial::{Endpoint, Stream},
+    exchange::{self, Failure, Limits, Response, before},
+    proxy,
+    tls::{Alpn, TlsClient, TlsOptions},
+};
+
+/// Requests of one chain of redirects.
+const REQUESTS_MAX: usize = 10;
+
+/// Size of a redirect's target. It may become part of a check's output.
+const LOCATION_BYTES_MAX: usize = 8 << 10;
+
+/// A validated request. It has no `Debug`, as its URL and headers may hold secrets.
+#[derive(Clone)]
+pub(crate) struct HttpRequest {
+    pub(crate) method: Method,
+    url: Url,
+    /// The URL as it was written, without its password.
+    pub(crate) shown_url: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+impl HttpRequest {
+    /// An empty `method` is GET. `headers` are names with one value each.
+    pub(crate) fn new(method: &str, url: &str, headers: &[(&[u8], &[u8])]) -> Result<Self, String> {
+        let method = Method::from_bytes(if method.is_empty() { b"GET" } else { method.as_bytes() })
+            .map_err(|_| format!("net/http: invalid method {}", GoQuoted(method)))?;
+        let shown_url = without_password(url);
+        let failed = |why: String| error_text(&method, &shown_url, &why);
+        // Go reads an empty host as this machine.
+        let url = match Url::parse(&url.replacen("://:", "://localhost:", usize::from(has_empty_host(url)))) {
+            Ok(url) => url,
+            Err(url::ParseError::RelativeUrlWithoutBase) => return Err(failed("unsupported protocol scheme \"\"".into())),
+            Err(error) => return Err(format!("parse {}: {error}", GoQuoted(&shown_url))),
+        };
+        let mut map = HeaderMap::new();
+        for (name, value) in headers {
+            let invalid = |part| failed(format!("net/http: invalid header field {part} {}", GoQuoted(&String::from_utf8_lossy(name))));
+            let name = HeaderName::from_bytes(name).map_err(|_| invalid("name"))?;
+            let value = HeaderValue::from_bytes(value.trim_ascii()).map_err(|_| invalid("value for"))?;
+            // The length of the body decides the framing.
+            if name != CONTENT_LENGTH && name != TRANSFER_ENCODING {
+                map.try_append(name, value).map_err(|_| failed("net/http: too many header fields".into()))?;
+            }
+        }
+        Ok(Self { method, url, shown_url, headers: map, body: Bytes::new() })
+    }
+
+    /// Sets a header field unless it has a value.
+    pub(crate) fn set_default(&mut self, name: HeaderName, value: &'static str) {
+        if self.headers.get(&name).is_none_or(HeaderValue::is_empty) {
+            let _ = self.headers.try_insert(name, HeaderValue::from_static(value));
+        }
+    }
+
+    /// Leaves only the scheme, the host and the port of the URL in error texts.
+    pub(crate) fn hide_path(&mut self) {
+        self.shown_url = self.url.origin().ascii_serialization();
+    }
+
+    /// Sends the request, and follows redirects if the limits say so.
+    pub(crate) async fn send(&self, tls: &TlsClient, options: &TlsOptions, limits: Limits) -> Result<Response, String> {
+        let mut redirected = None;
+        let mut sent = 0;
+        loop {
+            let request = redirected.as_ref().unwrap_or(self);
+            let failed = |why: &str| error_text(&self.method, &request.shown_url, why);
+            let response = request.send_once(tls, options, limits).await.map_err(|failure| match failure {
+                Failure::TimedOut => failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)"),
+                Failure::Other(why) => failed(&why),
+            })?;
+            sent += 1;
+            let Some(location) = response.location().filter(|_| limits.follows_redirects) else { return Ok(response) };
+            if location.len() > LOCATION_BYTES_MAX {
+                return Err(failed("failed to parse Location header: too long"));
+            }
+            let location = String::from_utf8_lossy(location);
+            if sent == REQUESTS_MAX {
+                let why = format!("stopped after {REQUESTS_MAX} redirects");
+                return Err(error_text(&self.method, &without_password(&location), &why));
+            }
+            let next = request.redirect(response.head.status.as_u16(), &location, &self.url);
+            redirected = Some(next.map_err(|error| failed(&format!("failed to parse Location header: {error}")))?);
+        }
+    }
+
+    /// Returns the request that follows a redirect. Credentials go only to the host of the `first` URL and to its subdomains.
+    fn redirect(&self, status: u16, location: &str, first: &Url) -> Result<Self, url::ParseError> {
+        let url = self.url.join(location)?;
+        let mut next = Self { shown_url: without_password(url.as_str()), url, ..self.clone() };
+        if !matches!(status, 307 | 308) {
+            next.body = Bytes::new();
+            next.method = if self.method == Method::HEAD { Method::HEAD } else { Method::GET };
+        }
+        let subdomain = endpoint_of(&next.url).host.strip_suffix(endpoint_of(first).host);
+        if !subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.')) {
+            for name in [AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE, COOKIE, HeaderName::from_static("cookie2")] {
+                next.headers.remove(name);
+            }
+        }
+        if Url::parse(location).is_ok() {
+            next.headers.remove(HOST);
+        }
+        let referer = format!("{}://{}", self.url.scheme(), &self.url[Position::BeforeHost..Position::AfterQuery]);
+        let is_downgrade = self.url.scheme() == "https" && next.url.scheme() == "http";
+        match HeaderValue::try_from(referer) {
+            Ok(referer) if !is_downgrade => drop(next.headers.try_insert(REFERER, referer)),
+            _ => drop(next.headers.remove(REFERER)),
+        }
+        Ok(next)
+    }
+
+    async fn send_once(&self, tls: &TlsClient, options: &TlsOptions, limits: Limits) -> Result<Response, Failure> {
+        let proxy = proxy::ENVIRONMENT.for_url(&self.url);
+        let (stream, is_h2) = match self.url.scheme() {
+            "http" => (Box::new(before(limits.deadline, self.connect(proxy)).await?) as Box<dyn Stream>, false),
+            "https" => before(limits.deadline, Box::pin(self.connect_tls(proxy, tls, options))).await?,
+            other => return Err(Failure::Other(format!("unsupported protocol scheme {}", GoQuoted(other)))),
+        };
+        let plain_proxy = proxy.filter(|_| self.url.scheme() == "http");
+        let request = self.to_wire(is_h2, plain_proxy).map_err(|error| Failure::Other(error.to_string()))?;
+        match is_h2 {
+            true => Box::pin(exchange::http2(stream, request, limits)).await,
+            false => Box::pin(exchange::http1(stream, request, limits)).await,
+        }
+    }
+
+    async fn connect(&self, proxy: Option<&Url>) -> Result<tokio::net::TcpStream, String> {
+        match proxy {
+            Some(proxy) => proxy::connect(proxy).await,
+            None => endpoint_of(&self.url).connect().await,
+        }
+    }
+
+    /// Also returns true if the server chose HTTP/2.
+    async fn connect_tls(&self, proxy: Option<&Url>, tls: &TlsClient, options: &TlsOptions) -> Result<(Box<dyn Stream>, bool), String> {
+        let mut stream = self.connect(proxy).await?;
+        if let Some(proxy) = proxy {
+            proxy::open_tunnel(&mut stream, &self.url, basic_credentials(proxy)).await?;
+        }
+        let stream = tls.handshake(stream, endpoint_of(&self.url).host, options, Alpn::H2OrHttp1).await?;
+        let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok((Box::new(stream), is_h2))
+    }
+
+    fn to_wire(&self, is_h2: bool, plain_proxy: Option<&Url>) -> Result<Request<Bytes>, http::Error> {
+        let custom_host = self.headers.get(HOST).and_then(|host| host.to_str().ok()).filter(|host| !host.is_empty());
+        let host = custom_host.unwrap_or(&self.url[Position::BeforeHost..Position::AfterPort]);
+        let path = &self.url[Position::BeforePath..Position::AfterQuery];
+        let mut request = Request::builder().method(&self.method);
+        request = match is_h2 || plain_proxy.is_some() {
+            true => request.uri(format!("{}://{host}{path}", self.url.scheme())),
+            false => request.uri(path),
+        };
+        if !is_h2 {
+            request = request.header(HOST, host).header(CONNECTION, "close");
+        }
+        let is_of_connection = |name: &str| matches!(name, "keep-alive" | "proxy-connection" | "upgrade" | "te");
+        for (name, value) in &self.headers {
+            if name != HOST && name != CONNECTION && !(is_h2 && is_of_connection(name.as_str())) {
+                request = request.header(name, value);
+            }
+        }
+        if let Some(credentials) = basic_credentials(&self.url).filter(|_| !self.headers.contains_key(AUTHORIZATION)) {
+            request = request.header(AUTHORIZATION, credentials);
+        }
+        if let Some(credentials) = plain_proxy.and_then(basic_credentials) {
+            request = request.header(PROXY_AUTHORIZATION, credentials);
+        }
+        if !self.body.is_empty() || [Method::POST, Method::PUT, Method::PATCH].contains(&self.method) {
+            request = request.header(CONTENT_LENGTH, self.body.len());
+        }
+        request.body(self.body.clone())
+    }
+}
+
+pub(super) fn endpoint_of(url: &Url) -> Endpoint<'_> {
+    let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
+    Endpoint { host, port: url.port_or_known_default().unwrap_or_default() }
+}
+
+fn has_empty_host(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(_, rest)| rest.strip_prefix(':').is_some_and(|rest| !rest.contains('@')))
+}
+
+fn basic_credentials(url: &Url) -> Option<HeaderValue> {
+    if url.username().is_empty() && url.password().is_none() {
+        return None;
+    }
+    let pair = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+    HeaderValue::try_from(format!("Basic {}", STANDARD.encode(percent_decode_str(&pair).collect::<Vec<u8>>()))).ok()
+}
+
+/// Replaces the password of a URL by `***`. The URL need not be valid.
+fn without_password(url: &str) -> String {
+    let masked = url.split_once("://").and_then(|(scheme, rest)| {
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let (credentials, host) = authority.rsplit_once('@')?;
+        Some(format!("{scheme}://{}:***@{host}{path}", credentials.split_once(':')?.0))
+    });
+    masked.unwrap_or_else(|| url.to_owned())
+}
+
+/// Returns the text of Go's `url.Error`: `Get "http://web/": EOF`.
+fn error_text(method: &Method, url: &str, why: &str) -> String {
+    let (initial, rest) = method.as_str().split_at_checked(1).unwrap_or_default();
+    format!("{initial}{} {}: {why}", rest.to_ascii_lowercase(), GoQuoted(url))
+}
