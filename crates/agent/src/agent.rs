@@ -8,7 +8,7 @@ use proconsul_structs::{check::HealthCheck, service::NodeService};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Host, Settings};
+use crate::{Host, Settings, events::ReceivedEvents, leaves::LeafCache};
 
 /// A node's own services and checks. Clones are cheap and refer to the same agent.
 #[derive(Clone)]
@@ -20,6 +20,8 @@ struct Inner {
     host: Arc<dyn Host>,
     changes: watch::Sender<()>,
     stopping: CancellationToken,
+    received_events: ReceivedEvents,
+    leaf_cache: LeafCache,
 }
 
 /// Reason why the definitions of the configuration files or of `data_dir` could not be loaded.
@@ -35,7 +37,10 @@ impl Agent {
     /// A directory of `data_dir` cannot be read.
     pub async fn start(settings: Settings, backend: SharedBackend, host: Arc<dyn Host>) -> Result<Self, LoadError> {
         let (changes, stopping) = (watch::Sender::new(()), CancellationToken::new());
-        Ok(Self(Arc::new(Inner { settings, backend, host, changes, stopping })))
+        let (received_events, leaf_cache) = Default::default();
+        let agent = Self(Arc::new(Inner { settings, backend, host, changes, stopping, received_events, leaf_cache }));
+        tokio::spawn(agent.clone().receive_events(agent.host().user_events()));
+        Ok(agent)
     }
 
     /// Replaces the services, checks and node metadata of the configuration files. Checks keep their status.
@@ -69,6 +74,14 @@ impl Agent {
     /// A token that is cancelled when the agent stops.
     pub fn stopping(&self) -> &CancellationToken {
         &self.0.stopping
+    }
+
+    pub(crate) fn received_events(&self) -> &ReceivedEvents {
+        &self.0.received_events
+    }
+
+    pub(crate) fn leaf_cache(&self) -> &LeafCache {
+        &self.0.leaf_cache
     }
 
     /// Returns the local service with this ID.

@@ -4,7 +4,9 @@ use proconsul_ca::{Identity, SpiffeId};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
-    intention::{Intention, IntentionAction, IntentionMatchEntry, IntentionMatchType, IntentionQueryMatch, IntentionQueryRequest},
+    intention::{
+        Intention, IntentionAction, IntentionMatchEntry, IntentionMatchType, IntentionQueryMatch, IntentionQueryRequest,
+    },
     methods::intention::Match,
     query::QueryOptions,
 };
@@ -52,7 +54,13 @@ impl Agent {
     ///
     /// # Errors
     /// See [`AuthorizeError`].
-    pub async fn authorize(&self, origin: Origin, token: Token, target: GoStr, client_uri: &GoStr) -> Result<Decision, AuthorizeError> {
+    pub async fn authorize(
+        &self,
+        origin: Origin,
+        token: Token,
+        target: GoStr,
+        client_uri: &GoStr,
+    ) -> Result<Decision, AuthorizeError> {
         let invalid = |text: &str| AuthorizeError::Invalid(text.into());
         if target.is_empty() {
             return Err(invalid("Target service must be specified"));
@@ -65,13 +73,20 @@ impl Agent {
         let rights = self.host().rights(&token).await.map_err(AuthorizeError::Token)?;
         rights.demand(Access::ServiceWrite(&target)).map_err(|fault| AuthorizeError::Denied(fault.text))?;
         if !client.partition.eq_ignore_ascii_case(DEFAULT) {
-            return Err(invalid(&format!("Mismatched partitions: {} != \"default\"", GoQuoted(&client.partition.to_lowercase()))));
+            return Err(invalid(&format!(
+                "Mismatched partitions: {} != \"default\"",
+                GoQuoted(&client.partition.to_lowercase())
+            )));
         }
 
         let entry = IntentionMatchEntry { namespace: DEFAULT.into(), partition: DEFAULT.into(), name: target };
         let request = IntentionQueryRequest {
             datacenter: self.host().node().datacenter.clone(),
-            matching: Some(IntentionQueryMatch { match_type: IntentionMatchType::Destination, entries: Some(vec![entry]), with_sameness_groups: false }),
+            matching: Some(IntentionQueryMatch {
+                match_type: IntentionMatchType::Destination,
+                entries: Some(vec![entry]),
+                with_sameness_groups: false,
+            }),
             // As with Consul's cache, connections are still authorized while there is no leader.
             query_options: QueryOptions { token, allow_stale: true, ..Default::default() },
             ..Default::default()
@@ -93,12 +108,19 @@ fn decide(matched: Option<&Intention>, acl: AclFacts) -> Decision {
     let Some(intention) = matched else {
         return match acl.default_intention_allow {
             Some(authorized) => Decision { authorized, reason: "Default intention policy".into() },
-            None => Decision { authorized: !acl.enabled || acl.default_allow, reason: "Default behavior configured by ACLs".into() },
+            None => Decision {
+                authorized: !acl.enabled || acl.default_allow,
+                reason: "Default behavior configured by ACLs".into(),
+            },
         };
     };
     // Permissions apply to single HTTP requests, so they cannot allow a whole connection.
     let (layer, authorized, detail) = match intention.permissions.as_ref().map_or(0, Vec::len) {
-        0 => (4, intention.action == IntentionAction::Allow, format!("Action: {}", intention.action.to_string().to_uppercase())),
+        0 => (
+            4,
+            intention.action == IntentionAction::Allow,
+            format!("Action: {}", intention.action.to_string().to_uppercase()),
+        ),
         permissions => (7, false, format!("Permissions: {permissions}")),
     };
     let Intention { source_ns, source_name, destination_ns, destination_name, precedence, .. } = intention;
@@ -106,7 +128,8 @@ fn decide(matched: Option<&Intention>, acl: AclFacts) -> Decision {
     let source = format!("{}{source_ns}/{source_name}", prefix(&intention.source_partition));
     let destination = format!("{}{destination_ns}/{destination_name}", prefix(&intention.destination_partition));
     let id = if intention.id.is_empty() { String::new() } else { format!("ID: {}, ", intention.id) };
-    let reason = format!("Matched L{layer} intention: {source} => {destination} ({id}Precedence: {precedence}, {detail})");
+    let reason =
+        format!("Matched L{layer} intention: {source} => {destination} ({id}Precedence: {precedence}, {detail})");
     Decision { authorized, reason }
 }
 

@@ -9,12 +9,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 pub use event::{InvalidEvent, UserEvent};
 use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{
-    Token,
-    internal::EventFireRequest,
-    methods::internal::EventFire,
-    query::QueryOptions,
-};
+use proconsul_structs::{Token, internal::EventFireRequest, methods::internal::EventFire, query::QueryOptions};
 use tokio::{
     sync::{broadcast, watch},
     time::{Instant, timeout_at},
@@ -86,11 +81,22 @@ impl Agent {
     ///
     /// # Errors
     /// See [`FireError`].
-    pub async fn fire_event(&self, origin: Origin, datacenter: GoStr, token: Token, event: UserEvent) -> Result<UserEvent, FireError> {
+    pub async fn fire_event(
+        &self,
+        origin: Origin,
+        datacenter: GoStr,
+        token: Token,
+        event: UserEvent,
+    ) -> Result<UserEvent, FireError> {
         event.validate()?;
         let event = event.with_new_id();
         let query_options = QueryOptions { token, allow_stale: true, ..Default::default() };
-        let request = EventFireRequest { datacenter, name: event.name.clone(), payload: Some(event.encode().into()), query_options };
+        let request = EventFireRequest {
+            datacenter,
+            name: event.name.clone(),
+            payload: Some(event.encode().into()),
+            query_options,
+        };
         self.backend().call::<EventFire>(origin, request).await?;
         Ok(event)
     }

@@ -35,8 +35,19 @@ const RATE_LIMITED: &str = "Rate limit reached, try again later";
 
 /// Characters that Go escapes in the path of a URL.
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'$').remove(b'&').remove(b'+').remove(b',').remove(b'/')
-    .remove(b':').remove(b';').remove(b'=').remove(b'@');
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
 
 /// A leaf certificate with its private key.
 #[derive(Clone, Debug)]
@@ -72,7 +83,13 @@ impl Agent {
     ///
     /// # Errors
     /// See [`LeafError`].
-    pub async fn leaf(&self, origin: Origin, datacenter: GoStr, service: GoStr, options: &QueryOptions) -> Result<Leaf, LeafError> {
+    pub async fn leaf(
+        &self,
+        origin: Origin,
+        datacenter: GoStr,
+        service: GoStr,
+        options: &QueryOptions,
+    ) -> Result<Leaf, LeafError> {
         let key = Key { token: options.token.clone(), datacenter, service };
         let is_allowed = async || {
             self.host().rights(&key.token).await.is_ok_and(|rights| rights.allows(Access::ServiceWrite(&key.service)))
@@ -105,7 +122,10 @@ impl LeafRequest<'_> {
         let at_start = slot.held.borrow().as_ref().map(|held| held.certificate.clone());
         // A blocking query in flight follows the roots. Without one, a client that does not block must get a leaf of the current root.
         let revalidates = !is_blocking && !lease.is_shared();
-        if revalidates && at_start.is_some() && let Ok(roots) = Box::pin(self.roots(true, 0)).await {
+        if revalidates
+            && at_start.is_some()
+            && let Ok(roots) = Box::pin(self.roots(true, 0)).await
+        {
             slot.update(|held| held.note_roots(&roots, Instant::now(), Duration::ZERO));
         }
         let mut may_be_hit = !revalidates;
@@ -118,7 +138,11 @@ impl LeafRequest<'_> {
             };
             // After a snapshot restore, a new leaf may have a lower index than the client's.
             let is_replaced = at_start.as_ref().is_some_and(|first| !Arc::ptr_eq(first, &held.certificate));
-            if is_replaced || held.certificate.raft_index.modify_index > options.min_query_index || !is_blocking || Instant::now() >= deadline {
+            if is_replaced
+                || held.certificate.raft_index.modify_index > options.min_query_index
+                || !is_blocking
+                || Instant::now() >= deadline
+            {
                 let cached_for = may_be_hit.then(|| held.issued_at.elapsed());
                 return Ok(Leaf { certificate: held.certificate, cached_for });
             }
@@ -148,7 +172,8 @@ impl LeafRequest<'_> {
             }
             Err(error) => error,
         };
-        let is_rate_limited = matches!(&error, LeafError::Call(CallError::Failed(text)) if text.ends_with(RATE_LIMITED.as_bytes()));
+        let is_rate_limited =
+            matches!(&error, LeafError::Call(CallError::Failed(text)) if text.ends_with(RATE_LIMITED.as_bytes()));
         if is_rate_limited && slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.expires_at) {
             tracing::debug!(service = ?self.key.service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
             slot.update(|held| held.postpone(Instant::now()));
@@ -167,11 +192,13 @@ impl LeafRequest<'_> {
             return Err(LeafError::NoService);
         }
         let escape = |segment| percent_encode(segment, ESCAPED_IN_PATH);
-        let uri = format!("spiffe://{}/ns/default/dc/{}/svc/{}", roots.trust_domain, escape(datacenter), escape(service));
+        let uri =
+            format!("spiffe://{}/ns/default/dc/{}/svc/{}", roots.trust_domain, escape(datacenter), escape(service));
         let key_error = |error: proconsul_ca::Error| LeafError::Key(error.to_string());
         let key = PrivateKey::generate(KeyKind::P256).map_err(key_error)?;
         let csr = key.request(&Names::of_uri(uri)).map_err(key_error)?.into();
-        let request = CaSignRequest { datacenter: datacenter.clone(), csr, write_request: WriteRequest { token: token.clone() } };
+        let request =
+            CaSignRequest { datacenter: datacenter.clone(), csr, write_request: WriteRequest { token: token.clone() } };
         let mut certificate = self.backend.call::<Sign>(self.origin, request).await?;
         certificate.private_key_pem = Secret::new(key.reveal_pem().map_err(key_error)?);
         tracing::debug!(?service, serial = %certificate.serial_number, "obtained a leaf certificate");
@@ -181,7 +208,8 @@ impl LeafRequest<'_> {
     /// Reads the roots, which need no token. With an index above zero it is a blocking query.
     async fn roots(&self, allow_stale: bool, min_query_index: u64) -> Result<IndexedCaRoots, CallError> {
         let query_options = QueryOptions { allow_stale, min_query_index, ..Default::default() };
-        let request = DcSpecificRequest { datacenter: self.key.datacenter.clone(), query_options, ..Default::default() };
+        let request =
+            DcSpecificRequest { datacenter: self.key.datacenter.clone(), query_options, ..Default::default() };
         self.backend.call::<Roots>(self.origin, request).await
     }
 }

@@ -4,6 +4,7 @@ pub mod host; // what the agent needs from its process
 
 mod agent; // the handle of a running agent
 mod definition; // definitions of services and checks
+mod outbound; // connections and child processes of checks and watch handlers
 mod settings; // the agent's settings
 
 pub mod authorize; // decides whether an intention allows a connection

@@ -132,8 +132,10 @@ impl Host for ServerHost {
     }
 
     fn acl(&self) -> AclFacts {
-        let settings = &self.server.services().features.acl;
-        AclFacts::new(settings.enabled, settings.default_allow)
+        let features = &self.server.services().features;
+        let mut facts = AclFacts::new(features.acl.enabled, features.acl.default_allow);
+        facts.default_intention_allow = features.default_intention_allow;
+        facts
     }
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {

@@ -83,7 +83,8 @@ impl Alias {
             match checks.next().await {
                 Ok(reply) => {
                     failures = 0;
-                    let checks: Vec<&HealthCheck> = reply.health_checks.iter().flatten().map(|check| &*check.0).collect();
+                    let checks: Vec<&HealthCheck> =
+                        reply.health_checks.iter().flatten().map(|check| &*check.0).collect();
                     let exists = self.has_own_check(&checks) || self.exists_remotely(&backend, &request).await;
                     let (status, output) = self.evaluate(&checks, exists);
                     reporter.report(status, output);
@@ -93,7 +94,10 @@ impl Alias {
                     // A blocking query would leave the failure in the output until the next change.
                     checks = backend.watch::<NodeChecks>(Origin::local(), request.clone());
                     if failures > 1 {
-                        reporter.report(Status::Critical, format!("Failure checking aliased node or service: {error}").into());
+                        reporter.report(
+                            Status::Critical,
+                            format!("Failure checking aliased node or service: {error}").into(),
+                        );
                     }
                 }
             }
@@ -107,7 +111,11 @@ impl Alias {
 
     /// As in Consul, only a node that is known and lacks the service counts as proof that the service does not exist.
     async fn exists_remotely(&self, backend: &SharedBackend, request: &NodeSpecificRequest) -> bool {
-        let node = backend.call::<NodeServices>(Origin::local(), request.clone()).await.ok().and_then(|reply| reply.node_services);
+        let node = backend
+            .call::<NodeServices>(Origin::local(), request.clone())
+            .await
+            .ok()
+            .and_then(|reply| reply.node_services);
         node.is_none_or(|node| node.services.iter().flatten().any(|(_, service)| service.0.id == self.service_id))
     }
 
@@ -118,13 +126,20 @@ impl Alias {
     /// Returns the worst status among the checks of the service and of its node.
     fn evaluate(&self, checks: &[&HealthCheck], service_exists: bool) -> (Status, GoStr) {
         if !service_exists && !self.has_own_check(checks) {
-            return (Status::Critical, format!("Service {} could not be found on node {}", self.service_id, self.node).into());
+            return (
+                Status::Critical,
+                format!("Service {} could not be found on node {}", self.service_id, self.node).into(),
+            );
         }
-        let relevant = || checks.iter().filter(|check| check.service_id.is_empty() || check.service_id == self.service_id);
+        let relevant =
+            || checks.iter().filter(|check| check.service_id.is_empty() || check.service_id == self.service_id);
         let critical = relevant().find(|check| check.status == CRITICAL).map(|check| (Status::Critical, check));
         let warning = || relevant().rfind(|check| check.status == WARNING).map(|check| (Status::Warning, check));
         let Some((status, failing)) = critical.or_else(warning) else {
-            return (Status::Passing, if relevant().next().is_some() { "All checks passing." } else { "No checks found." }.into());
+            return (
+                Status::Passing,
+                if relevant().next().is_some() { "All checks passing." } else { "No checks found." }.into(),
+            );
         };
         let mut output = format!("Aliased check {} failing: ", GoQuoted(&failing.name.to_str_lossy())).into_bytes();
         output.extend_from_slice(&failing.output);

@@ -57,8 +57,11 @@ impl DockerHost {
         let unparsable = |step| format!("{step} exec response for container {container} cannot be parsed");
 
         let command: Vec<_> = args.iter().map(GoStr::to_str_lossy).collect();
-        let create = json!({"AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": command});
-        let id = match call("create", format!("/containers/{}/exec", escape(container)), Some(create), json_limits).await? {
+        let create =
+            json!({"AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": command});
+        let id = match call("create", format!("/containers/{}/exec", escape(container)), Some(create), json_limits)
+            .await?
+        {
             (201, body) => field(&body.into_bytes(), "Id").as_str().map(escape).ok_or_else(|| unparsable("create"))?,
             (404, _) => return Err(format!("create exec failed for unknown container {container}")),
             (409, _) => return Err(is_stopped("create")),
@@ -77,7 +80,9 @@ impl DockerHost {
 
         // The exit code is null while the command runs, as it may when its output was too long to be read to the end.
         match call("inspect", format!("/exec/{id}/json"), None, json_limits).await? {
-            (200, body) => Ok(Outcome::new(Status::from_exit_code(field(&body.into_bytes(), "ExitCode").as_i64()), output)),
+            (200, body) => {
+                Ok(Outcome::new(Status::from_exit_code(field(&body.into_bytes(), "ExitCode").as_i64()), output))
+            }
             (404, _) => Err(invalid_id("inspect")),
             (status, body) => Err(unexpected("inspect", status, body.into_bytes())),
         }
@@ -89,7 +94,9 @@ impl DockerHost {
         let host = if let Self::Tcp(address) = self { address } else { "docker" };
         let request = Request::builder().uri(path).header(HOST, host).header(CONNECTION, "close");
         let request = match body {
-            Some(body) => request.method(Method::POST).header(CONTENT_TYPE, "application/json").body(body.to_string().into()),
+            Some(body) => {
+                request.method(Method::POST).header(CONTENT_TYPE, "application/json").body(body.to_string().into())
+            }
             None => request.body(Bytes::new()),
         };
         let request = request.map_err(|error| Failure::Other(error.to_string()))?;

@@ -72,15 +72,19 @@ async fn call(address: &str, service: &str, secure: Secure<'_>, deadline: Instan
     let message = HealthCheckRequest { service: service.into() }.encode_to_vec();
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
     let server_name = secure.map(|(_, options)| options.server_name.as_str()).filter(|name| !name.is_empty());
-    let (scheme, host) = (if secure.is_some() { "https" } else { "http" }, if address.starts_with(':') { "localhost" } else { "" });
+    let (scheme, host) =
+        (if secure.is_some() { "https" } else { "http" }, if address.starts_with(':') { "localhost" } else { "" });
     let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis().clamp(1, 99_999_999);
-    let request = Request::post(format!("{scheme}://{}/grpc.health.v1.Health/Check", server_name.unwrap_or(&format!("{host}{address}"))))
-        .header("content-type", "application/grpc")
-        .header("user-agent", "Consul Health Check")
-        .header("te", "trailers")
-        .header("grpc-timeout", format!("{timeout_ms}m"))
-        .body(Bytes::from([&[0], length.as_slice(), &message].concat()))
-        .map_err(|error| Failure::Other(error.to_string()))?;
+    let request = Request::post(format!(
+        "{scheme}://{}/grpc.health.v1.Health/Check",
+        server_name.unwrap_or(&format!("{host}{address}"))
+    ))
+    .header("content-type", "application/grpc")
+    .header("user-agent", "Consul Health Check")
+    .header("te", "trailers")
+    .header("grpc-timeout", format!("{timeout_ms}m"))
+    .body(Bytes::from([&[0], length.as_slice(), &message].concat()))
+    .map_err(|error| Failure::Other(error.to_string()))?;
     exchange::http2(stream, request, Limits { deadline, kept_bytes: MESSAGE_BYTES_MAX, follows_redirects: false }).await
 }
 
@@ -107,7 +111,9 @@ fn serving_status(response: Response) -> Result<i32, GrpcStatus> {
     let body = response.body.into_bytes();
     let message = body.get(PREFIX_BYTES..).filter(|_| is_whole && body.first() == Some(&0));
     let decoded = message.and_then(|message| HealthCheckResponse::decode(message).ok());
-    decoded.map(|decoded| decoded.status).ok_or_else(|| GrpcStatus::new(INTERNAL, "grpc: failed to unmarshal the received message"))
+    decoded
+        .map(|decoded| decoded.status)
+        .ok_or_else(|| GrpcStatus::new(INTERNAL, "grpc: failed to unmarshal the received message"))
 }
 
 /// Maps a response that has no `grpc-status`, by the table of gRPC's specification.
@@ -124,5 +130,8 @@ fn status_without_code(response: Response) -> GrpcStatus {
         _ => UNKNOWN,
     };
     let reason = http_status.canonical_reason().unwrap_or_default();
-    GrpcStatus::new(code, format!("unexpected HTTP status code received from server: {} ({reason})", http_status.as_u16()))
+    GrpcStatus::new(
+        code,
+        format!("unexpected HTTP status code received from server: {} ({reason})", http_status.as_u16()),
+    )
 }

@@ -34,7 +34,9 @@ pub(super) fn task(
             let outcome = Box::pin(probe.run(&tls)).await;
             match if outcome.skips_thresholds { Some(outcome.status) } else { thresholds.count(outcome.status) } {
                 Some(status) => reporter.report(status, outcome.output.into()),
-                None => tracing::debug!(check = ?reporter.check_id(), result = outcome.status.as_str(), "check has not reached its threshold"),
+                None => {
+                    tracing::debug!(check = ?reporter.check_id(), result = outcome.status.as_str(), "check has not reached its threshold")
+                }
             }
         }
     }

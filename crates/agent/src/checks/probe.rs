@@ -58,13 +58,33 @@ pub(super) struct Probe {
 
 enum Target {
     /// An invalid request is not refused at registration. It is the output of each run.
-    Http { request: Result<Box<HttpRequest>, String>, follows_redirects: bool },
-    Tcp { address: String, uses_tls: bool },
-    Udp { address: String },
-    Grpc { target: String, uses_tls: bool },
-    H2Ping { address: String, uses_tls: bool },
-    Script { args: Vec<GoStr> },
-    Docker { host: DockerHost, container: String, args: Vec<GoStr> },
+    Http {
+        request: Result<Box<HttpRequest>, String>,
+        follows_redirects: bool,
+    },
+    Tcp {
+        address: String,
+        uses_tls: bool,
+    },
+    Udp {
+        address: String,
+    },
+    Grpc {
+        target: String,
+        uses_tls: bool,
+    },
+    H2Ping {
+        address: String,
+        uses_tls: bool,
+    },
+    Script {
+        args: Vec<GoStr>,
+    },
+    Docker {
+        host: DockerHost,
+        container: String,
+        args: Vec<GoStr>,
+    },
 }
 
 impl Probe {
@@ -72,7 +92,9 @@ impl Probe {
         let check = &spec.definition;
         let args = check.script_args.clone().unwrap_or_default();
         let target = match kind {
-            CheckKind::Http => Target::Http { request: http_request(check), follows_redirects: !check.disable_redirects },
+            CheckKind::Http => {
+                Target::Http { request: http_request(check), follows_redirects: !check.disable_redirects }
+            }
             CheckKind::Tcp => Target::Tcp { address: check.tcp.to_string(), uses_tls: check.tcp_use_tls },
             CheckKind::Udp => Target::Udp { address: check.udp.to_string() },
             CheckKind::Grpc => {
@@ -81,9 +103,11 @@ impl Probe {
             }
             CheckKind::H2Ping => Target::H2Ping { address: check.h2ping.to_string(), uses_tls: check.h2ping_use_tls },
             CheckKind::Script => Target::Script { args },
-            CheckKind::Docker => {
-                Target::Docker { host: DockerHost::parse(docker_host)?, container: check.docker_container_id.to_string(), args }
-            }
+            CheckKind::Docker => Target::Docker {
+                host: DockerHost::parse(docker_host)?,
+                container: check.docker_container_id.to_string(),
+                args,
+            },
             CheckKind::OsService => return Err(StartError::OsService),
             CheckKind::Ttl | CheckKind::Alias => return Err(StartError::NoKind),
         };
@@ -92,7 +116,8 @@ impl Probe {
             CheckKind::Docker => DOCKER_TIMEOUT_DEFAULT,
             _ => NETWORK_TIMEOUT_DEFAULT,
         });
-        let tls_options = TlsOptions { skip_verify: check.tls_skip_verify, server_name: check.tls_server_name.to_string() };
+        let tls_options =
+            TlsOptions { skip_verify: check.tls_skip_verify, server_name: check.tls_server_name.to_string() };
         Ok(Self { target, timeout, output_bytes_max: spec.output_limit(), tls_options })
     }
 
@@ -110,8 +135,12 @@ impl Probe {
             }
             Target::Tcp { address, uses_tls } => Box::pin(tcp(address, secure(uses_tls), deadline)).await.map(passing),
             Target::Udp { address } => Box::pin(udp(address, deadline)).await.map(passing),
-            Target::Grpc { target, uses_tls } => Box::pin(grpc::check(target, secure(uses_tls), deadline)).await.map(passing),
-            Target::H2Ping { address, uses_tls } => Box::pin(h2_ping(address, secure(uses_tls), deadline)).await.map(passing),
+            Target::Grpc { target, uses_tls } => {
+                Box::pin(grpc::check(target, secure(uses_tls), deadline)).await.map(passing)
+            }
+            Target::H2Ping { address, uses_tls } => {
+                Box::pin(h2_ping(address, secure(uses_tls), deadline)).await.map(passing)
+            }
             Target::Script { args } => Ok(Box::pin(self.script(args, deadline)).await),
             Target::Docker { host, container, args } => Box::pin(host.exec(container, args, limits)).await,
         };
@@ -130,7 +159,9 @@ impl Probe {
         drop(command);
         let output = tail.into_annotated();
         match exit {
-            Ok(exit) => Outcome::new(Status::from_exit_code(exit.ok().and_then(|exit| exit.code()).map(i64::from)), output),
+            Ok(exit) => {
+                Outcome::new(Status::from_exit_code(exit.ok().and_then(|exit| exit.code()).map(i64::from)), output)
+            }
             Err(_) => {
                 let separator = if output.is_empty() { "" } else { "\n\n" };
                 let message = format!("Timed out ({}) running check{separator}", GoDuration::from(self.timeout));
@@ -143,7 +174,8 @@ impl Probe {
 fn http_request(check: &CheckType) -> Result<Box<HttpRequest>, String> {
     let url = if check.proxy_http.is_empty() { &check.http } else { &check.proxy_http };
     let fields = check.header.iter().flatten();
-    let fields = fields.flat_map(|(name, values)| values.iter().flatten().map(|value| (name.as_bytes(), value.as_bytes())));
+    let fields =
+        fields.flat_map(|(name, values)| values.iter().flatten().map(|value| (name.as_bytes(), value.as_bytes())));
     let mut request = HttpRequest::new(&check.method.to_str_lossy(), &url.to_str_lossy(), &fields.collect::<Vec<_>>())?;
     request.set_default(USER_AGENT, "Consul Health Check");
     request.set_default(ACCEPT, "text/plain, text/*, */*");
@@ -158,7 +190,8 @@ fn http_outcome(request: &HttpRequest, response: exchange::Response) -> Outcome 
         429 => Status::Warning,
         _ => Status::Critical,
     };
-    let mut output = format!("HTTP {} {}: {} Output: ", request.method, request.shown_url, response.status_text()).into_bytes();
+    let mut output =
+        format!("HTTP {} {}: {} Output: ", request.method, request.shown_url, response.status_text()).into_bytes();
     output.extend(response.body.into_bytes());
     Outcome::new(status, output)
 }
@@ -168,7 +201,8 @@ pub(super) type Secure<'a> = Option<(&'a TlsClient, &'a TlsOptions)>;
 
 async fn connect(address: &str, secure: Secure<'_>, alpn: Alpn, deadline: Instant) -> Result<Box<dyn Stream>, String> {
     let endpoint = Endpoint::parse("tcp", address)?;
-    let stream = timeout_at(deadline, endpoint.connect()).await.map_err(|_| format!("dial tcp {address}: i/o timeout"))??;
+    let stream =
+        timeout_at(deadline, endpoint.connect()).await.map_err(|_| format!("dial tcp {address}: i/o timeout"))??;
     let Some((tls, options)) = secure else { return Ok(Box::new(stream)) };
     let handshake = timeout_at(deadline, tls.handshake(stream, endpoint.host, options, alpn));
     Ok(Box::new(handshake.await.map_err(|_| "context deadline exceeded")??))

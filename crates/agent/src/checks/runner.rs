@@ -104,7 +104,14 @@ impl Runners {
 
     pub(super) fn from_parts(backend: SharedBackend, datacenter: GoStr, tls: TlsClient, docker_host: &str) -> Self {
         let tasks = watch::Sender::new(());
-        Self { backend, datacenter, tls: Arc::new(tls), docker_host: docker_host.into(), created: Instant::now(), tasks }
+        Self {
+            backend,
+            datacenter,
+            tls: Arc::new(tls),
+            docker_host: docker_host.into(),
+            created: Instant::now(),
+            tasks,
+        }
     }
 
     /// Returns the error that [`Runners::start`] would return, so that a registration can be refused before it changes anything.
@@ -130,7 +137,8 @@ impl Runners {
         let mut ttl_timer = None;
         let task: BoxFuture<'static, ()> = match kind {
             CheckKind::Ttl => {
-                let timer = Arc::new(TtlTimer::new(spec.definition.ttl.positive().unwrap_or_default(), spec.output_limit()));
+                let timer =
+                    Arc::new(TtlTimer::new(spec.definition.ttl.positive().unwrap_or_default(), spec.output_limit()));
                 ttl_timer = Some(timer.clone());
                 async move { timer.run(reporter).await }.boxed()
             }

@@ -19,7 +19,11 @@ impl Thresholds {
         let CheckType { success_before_passing, failures_before_warning, failures_before_critical, .. } = *check;
         Self {
             success_before_passing,
-            failures_before_warning: if failures_before_warning == 0 { failures_before_critical } else { failures_before_warning },
+            failures_before_warning: if failures_before_warning == 0 {
+                failures_before_critical
+            } else {
+                failures_before_warning
+            },
             failures_before_critical,
             successes: success_before_passing,
             failures: failures_before_critical,
@@ -54,10 +58,22 @@ mod tests {
             ((0, 2, 4), "pccccp", "p-wwcp"),
         ];
         for ((success_before_passing, failures_before_warning, failures_before_critical), results, expected) in cases {
-            let check = CheckType { success_before_passing, failures_before_warning, failures_before_critical, ..Default::default() };
+            let check = CheckType {
+                success_before_passing,
+                failures_before_warning,
+                failures_before_critical,
+                ..Default::default()
+            };
             let mut thresholds = Thresholds::new(&check);
-            let status = |initial| [Status::Passing, Status::Warning, Status::Critical].into_iter().find(|status| status.as_str().starts_with(initial)).unwrap();
-            let reports = results.chars().map(|initial| thresholds.count(status(initial)).map_or("-", |status| &status.as_str()[..1]));
+            let status = |initial| {
+                [Status::Passing, Status::Warning, Status::Critical]
+                    .into_iter()
+                    .find(|status| status.as_str().starts_with(initial))
+                    .unwrap()
+            };
+            let reports = results
+                .chars()
+                .map(|initial| thresholds.count(status(initial)).map_or("-", |status| &status.as_str()[..1]));
             assert_eq!(reports.collect::<String>(), expected, "{results}");
         }
     }

@@ -90,19 +90,29 @@ impl UserEvent {
     /// Returns true if a node with these services is meant to receive the event.
     pub(super) fn is_for(&self, node_name: &GoStr, services: &[Arc<NodeService>]) -> Result<bool, InvalidEvent> {
         let [node, service, tag] = self.filters()?;
-        let matches = |filter: &Option<GoRegex>, text: &GoStr| filter.as_ref().is_none_or(|filter| filter.is_match(&text.to_str_lossy()));
-        let has_tag = |local: &NodeService| tag.is_none() || local.tags.iter().flatten().any(|text| matches(&tag, text));
-        let has_service = service.is_none() || services.iter().any(|local| matches(&service, &local.id) && has_tag(local));
+        let matches = |filter: &Option<GoRegex>, text: &GoStr| {
+            filter.as_ref().is_none_or(|filter| filter.is_match(&text.to_str_lossy()))
+        };
+        let has_tag =
+            |local: &NodeService| tag.is_none() || local.tags.iter().flatten().any(|text| matches(&tag, text));
+        let has_service =
+            service.is_none() || services.iter().any(|local| matches(&service, &local.id) && has_tag(local));
         Ok(matches(&node, node_name) && has_service)
     }
 
     fn filters(&self) -> Result<[Option<GoRegex>; 3], InvalidEvent> {
         let compile = |which, pattern: &GoStr| match pattern.len() {
             0 => Ok(None),
-            1..=FILTER_BYTES_MAX => GoRegex::new(pattern).map(Some).map_err(|error| InvalidEvent::Filter(which, error.to_string())),
+            1..=FILTER_BYTES_MAX => {
+                GoRegex::new(pattern).map(Some).map_err(|error| InvalidEvent::Filter(which, error.to_string()))
+            }
             _ => Err(InvalidEvent::Filter(which, format!("it is longer than {FILTER_BYTES_MAX} bytes"))),
         };
-        Ok([compile("node", &self.node_filter)?, compile("service", &self.service_filter)?, compile("tag", &self.tag_filter)?])
+        Ok([
+            compile("node", &self.node_filter)?,
+            compile("service", &self.service_filter)?,
+            compile("tag", &self.tag_filter)?,
+        ])
     }
 
     /// Returns the payload of the gossip message. Unlike the RPC protocol, it uses msgpack's `bin` and `str 8` and leaves out empty
@@ -145,7 +155,16 @@ impl UserEvent {
         let GossipForm { id, name, payload, node_filter, service_filter, tag_filter, version } =
             proconsul_msgpack::from_slice(&received.payload).ok()?;
         let is_valid = proconsul_types::is_uuid(&id) && name.to_str_lossy() == received.name;
-        is_valid.then_some(Self { id, name, payload, node_filter, service_filter, tag_filter, version, lamport_time: received.time })
+        is_valid.then_some(Self {
+            id,
+            name,
+            payload,
+            node_filter,
+            service_filter,
+            tag_filter,
+            version,
+            lamport_time: received.time,
+        })
     }
 }
 
@@ -167,7 +186,12 @@ mod tests {
     #[test]
     fn filters_match_the_node_and_one_service_with_its_tags() {
         let service = |id: &str, tag: &str| {
-            Arc::new(NodeService { id: id.into(), service: "name".into(), tags: Some(vec![tag.into()]), ..Default::default() })
+            Arc::new(NodeService {
+                id: id.into(),
+                service: "name".into(),
+                tags: Some(vec![tag.into()]),
+                ..Default::default()
+            })
         };
         let services = [service("web-1", "blue"), service("db", "primary")];
         let cases = [
@@ -180,7 +204,11 @@ mod tests {
             (("", "web", "primary"), false),
         ];
         for ((node, service, tag), expected) in cases {
-            assert_eq!(filtered(node, service, tag).is_for(&"node-1".into(), &services), Ok(expected), "{node} {service} {tag}");
+            assert_eq!(
+                filtered(node, service, tag).is_for(&"node-1".into(), &services),
+                Ok(expected),
+                "{node} {service} {tag}"
+            );
         }
     }
 

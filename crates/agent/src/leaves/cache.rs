@@ -66,7 +66,11 @@ pub(super) struct Lease<'a> {
 impl LeafCache {
     pub(super) fn lease<'a>(&'a self, key: &'a Key) -> Lease<'a> {
         let mut entries = self.0.lock();
-        let entry = entries.entry(key.clone()).or_insert_with(|| Entry { slot: Arc::default(), requests: 0, last_used: Instant::now() });
+        let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
+            slot: Arc::default(),
+            requests: 0,
+            last_used: Instant::now(),
+        });
         entry.requests += 1;
         Lease { cache: self, key, slot: entry.slot.clone(), is_shared: entry.requests > 1 }
     }
@@ -81,7 +85,8 @@ impl LeafCache {
             let unused = || entries.iter().filter(|(_, entry)| entry.requests == 0);
             let mut counts = HashMap::<&Token, usize>::new();
             unused().for_each(|(key, _)| *counts.entry(&key.token).or_default() += 1);
-            let victim = unused().max_by_key(|(key, entry)| (counts.get(&key.token), now.duration_since(entry.last_used)));
+            let victim =
+                unused().max_by_key(|(key, entry)| (counts.get(&key.token), now.duration_since(entry.last_used)));
             let Some(key) = victim.map(|(key, _)| key.clone()) else { break };
             entries.remove(&key);
         }

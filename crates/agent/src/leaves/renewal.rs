@@ -43,7 +43,8 @@ pub(super) struct HeldLeaf {
 impl HeldLeaf {
     pub(super) fn new(certificate: IssuedCert, roots: &IndexedCaRoots, now: Instant, clock: SystemTime) -> Self {
         let unix_now = clock.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64);
-        let at = |unix: i64| now + Duration::from_secs(unix.saturating_sub(unix_now).clamp(0, USE_SECS_MAX).unsigned_abs());
+        let at =
+            |unix: i64| now + Duration::from_secs(unix.saturating_sub(unix_now).clamp(0, USE_SECS_MAX).unsigned_abs());
         let ((start, _), (end, _)) = (certificate.valid_after.unix(), certificate.valid_before.unix());
         let due = start.saturating_add(end.saturating_sub(start).saturating_mul(fastrand::i64(RENEWAL_PERCENT)) / 100);
         Self {

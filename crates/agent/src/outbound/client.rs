@@ -46,12 +46,16 @@ impl HttpRequest {
         // Go reads an empty host as this machine.
         let url = match Url::parse(&url.replacen("://:", "://localhost:", usize::from(has_empty_host(url)))) {
             Ok(url) => url,
-            Err(url::ParseError::RelativeUrlWithoutBase) => return Err(failed("unsupported protocol scheme \"\"".into())),
+            Err(url::ParseError::RelativeUrlWithoutBase) => {
+                return Err(failed("unsupported protocol scheme \"\"".into()));
+            }
             Err(error) => return Err(format!("parse {}: {error}", GoQuoted(&shown_url))),
         };
         let mut map = HeaderMap::new();
         for (name, value) in headers {
-            let invalid = |part| failed(format!("net/http: invalid header field {part} {}", GoQuoted(&String::from_utf8_lossy(name))));
+            let invalid = |part| {
+                failed(format!("net/http: invalid header field {part} {}", GoQuoted(&String::from_utf8_lossy(name))))
+            };
             let name = HeaderName::from_bytes(name).map_err(|_| invalid("name"))?;
             let value = HeaderValue::from_bytes(value.trim_ascii()).map_err(|_| invalid("value for"))?;
             // The length of the body decides the framing.
@@ -82,7 +86,9 @@ impl HttpRequest {
             let request = redirected.as_ref().unwrap_or(self);
             let failed = |why: &str| error_text(&self.method, &request.shown_url, why);
             let response = request.send_once(tls, options, limits).await.map_err(|failure| match failure {
-                Failure::TimedOut => failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)"),
+                Failure::TimedOut => {
+                    failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
+                }
                 Failure::Other(why) => failed(&why),
             })?;
             sent += 1;
@@ -110,7 +116,9 @@ impl HttpRequest {
         }
         let subdomain = endpoint_of(&next.url).host.strip_suffix(endpoint_of(first).host);
         if !subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.')) {
-            for name in [AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE, COOKIE, HeaderName::from_static("cookie2")] {
+            for name in
+                [AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE, COOKIE, HeaderName::from_static("cookie2")]
+            {
                 next.headers.remove(name);
             }
         }
@@ -149,7 +157,12 @@ impl HttpRequest {
     }
 
     /// Also returns true if the server chose HTTP/2.
-    async fn connect_tls(&self, proxy: Option<&Url>, tls: &TlsClient, options: &TlsOptions) -> Result<(Box<dyn Stream>, bool), String> {
+    async fn connect_tls(
+        &self,
+        proxy: Option<&Url>,
+        tls: &TlsClient,
+        options: &TlsOptions,
+    ) -> Result<(Box<dyn Stream>, bool), String> {
         let mut stream = self.connect(proxy).await?;
         if let Some(proxy) = proxy {
             proxy::open_tunnel(&mut stream, &self.url, basic_credentials(proxy)).await?;

@@ -133,7 +133,8 @@ async fn start_lookup(name: &str) -> watch::Receiver<Option<Lookup>> {
     if shared.same_channel(&receiver) {
         let entry = LookupEntry(name.to_owned());
         tokio::task::spawn_blocking(move || {
-            let found = (entry.0.as_str(), 0).to_socket_addrs().map(|found| found.take(ADDRESSES_MAX).collect::<Vec<_>>());
+            let found =
+                (entry.0.as_str(), 0).to_socket_addrs().map(|found| found.take(ADDRESSES_MAX).collect::<Vec<_>>());
             drop((entry, thread));
             sender.send_replace(Some(match found {
                 Ok(addresses) if !addresses.is_empty() => Ok(addresses),

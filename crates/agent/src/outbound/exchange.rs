@@ -89,7 +89,11 @@ pub(crate) async fn before<T>(deadline: Instant, step: impl Future<Output = Resu
 }
 
 /// Sends a request over HTTP/1.1. Its URI is written as it is, and it must have a `Host` field.
-pub(crate) async fn http1(stream: Box<dyn Stream>, request: Request<Bytes>, limits: Limits) -> Result<Response, Failure> {
+pub(crate) async fn http1(
+    stream: Box<dyn Stream>,
+    request: Request<Bytes>,
+    limits: Limits,
+) -> Result<Response, Failure> {
     let mut builder = hyper::client::conn::http1::Builder::new();
     builder.title_case_headers(true).max_buf_size(HEAD_BYTES_MAX as usize);
     builder.allow_obsolete_multiline_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
@@ -118,13 +122,20 @@ pub(crate) async fn http1(stream: Box<dyn Stream>, request: Request<Bytes>, limi
 type H2Connection = h2::client::Connection<Box<dyn Stream>, Bytes>;
 
 /// Sends HTTP/2's preface.
-pub(crate) async fn h2_handshake(stream: Box<dyn Stream>) -> Result<(h2::client::SendRequest<Bytes>, H2Connection), String> {
-    let handshake = h2::client::Builder::new().enable_push(false).max_header_list_size(HEAD_BYTES_MAX).handshake(stream);
+pub(crate) async fn h2_handshake(
+    stream: Box<dyn Stream>,
+) -> Result<(h2::client::SendRequest<Bytes>, H2Connection), String> {
+    let handshake =
+        h2::client::Builder::new().enable_push(false).max_header_list_size(HEAD_BYTES_MAX).handshake(stream);
     Box::pin(handshake).await.map_err(h2_error_text)
 }
 
 /// Sends a request over HTTP/2. Its URI must be absolute.
-pub(crate) async fn http2(stream: Box<dyn Stream>, request: Request<Bytes>, limits: Limits) -> Result<Response, Failure> {
+pub(crate) async fn http2(
+    stream: Box<dyn Stream>,
+    request: Request<Bytes>,
+    limits: Limits,
+) -> Result<Response, Failure> {
     let (sender, connection) = before(limits.deadline, h2_handshake(stream)).await?;
     drive(Box::pin(connection), async {
         let received = before(limits.deadline, async {

@@ -24,11 +24,16 @@ pub(super) struct Proxies {
 
 impl Proxies {
     fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let value = |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|set| !set.is_empty());
+        let value =
+            |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|set| !set.is_empty());
         let url = |text: String| Url::parse(&if text.contains("://") { text } else { format!("http://{text}") }).ok();
         let exceptions = value("NO_PROXY").unwrap_or_default().to_lowercase();
         let exceptions = exceptions.split(',').map(|entry| entry.trim().to_owned()).filter(|entry| !entry.is_empty());
-        Self { http: value("HTTP_PROXY").and_then(url), https: value("HTTPS_PROXY").and_then(url), exceptions: exceptions.collect() }
+        Self {
+            http: value("HTTP_PROXY").and_then(url),
+            https: value("HTTPS_PROXY").and_then(url),
+            exceptions: exceptions.collect(),
+        }
     }
 
     /// Returns the proxy for a URL. This machine is always reached directly.
@@ -44,8 +49,12 @@ impl Proxies {
 fn covers(entry: &str, target: Endpoint<'_>) -> bool {
     if let Some((network, prefix)) = entry.split_once('/') {
         return match (network.parse(), target.host.parse(), prefix.parse::<u32>()) {
-            (Ok(IpAddr::V4(network)), Ok(IpAddr::V4(ip)), Ok(bits)) => (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits,
-            (Ok(IpAddr::V6(network)), Ok(IpAddr::V6(ip)), Ok(bits)) => (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits,
+            (Ok(IpAddr::V4(network)), Ok(IpAddr::V4(ip)), Ok(bits)) => {
+                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits
+            }
+            (Ok(IpAddr::V6(network)), Ok(IpAddr::V6(ip)), Ok(bits)) => {
+                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits
+            }
             _ => false,
         };
     }
@@ -62,13 +71,20 @@ fn covers(entry: &str, target: Endpoint<'_>) -> bool {
 /// Connects to a proxy. Only proxies that speak plain HTTP are supported.
 pub(super) async fn connect(proxy: &Url) -> Result<TcpStream, String> {
     if proxy.scheme() != "http" {
-        return Err(format!("proxyconnect tcp: unsupported proxy scheme {:?}; use an http:// proxy or NO_PROXY", proxy.scheme()));
+        return Err(format!(
+            "proxyconnect tcp: unsupported proxy scheme {:?}; use an http:// proxy or NO_PROXY",
+            proxy.scheme()
+        ));
     }
     endpoint_of(proxy).connect().await.map_err(|error| format!("proxyconnect tcp: {error}"))
 }
 
 /// Asks a proxy for a tunnel to the host of `url`.
-pub(super) async fn open_tunnel(stream: &mut TcpStream, url: &Url, credentials: Option<HeaderValue>) -> Result<(), String> {
+pub(super) async fn open_tunnel(
+    stream: &mut TcpStream,
+    url: &Url,
+    credentials: Option<HeaderValue>,
+) -> Result<(), String> {
     let failed = |error| format!("proxyconnect tcp: {}", go_error_text(&error));
     let target = format!("{}:{}", url.host_str().unwrap_or_default(), endpoint_of(url).port);
     let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");

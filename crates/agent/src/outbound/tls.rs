@@ -4,7 +4,7 @@
 use std::{io, sync::Arc};
 
 use parking_lot::Mutex;
-use proconsul_tls::{Pool, Usage, io_in_words, provider, proves_tls12, proves_tls13, tls_error};
+use proconsul_tls::{Pool, Usage, io_in_words, proves_tls12, proves_tls13, provider, tls_error};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
     client::{
@@ -64,7 +64,8 @@ impl TlsClient {
         options: &TlsOptions,
         alpn: Alpn,
     ) -> Result<TlsStream<TcpStream>, String> {
-        let name = [options.server_name.as_str(), host].into_iter().find(|name| !name.is_empty()).unwrap_or("localhost");
+        let name =
+            [options.server_name.as_str(), host].into_iter().find(|name| !name.is_empty()).unwrap_or("localhost");
         let name = ServerName::try_from(name.to_owned()).map_err(|_| format!("tls: invalid server name {name:?}"))?;
         let config = self.config(options.skip_verify, alpn).await?;
         // The handshake and the request are separate small writes.

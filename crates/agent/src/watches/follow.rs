@@ -113,7 +113,8 @@ impl Follower {
         loop {
             let earliest_repeat = Instant::now() + UNCHANGED_REQUEST_MIN;
             let response = api.get(self.request()).await;
-            let (cursor, mut data) = response.and_then(|response| self.read(&response)).inspect_err(|_| self.last = None)?;
+            let (cursor, mut data) =
+                response.and_then(|response| self.read(&response)).inspect_err(|_| self.last = None)?;
             if self.last.as_ref().is_some_and(|(last, _)| *last == cursor) {
                 sleep_until(earliest_repeat).await;
                 continue;
@@ -146,7 +147,9 @@ impl Follower {
 
     fn read(&self, response: &ApiResponse) -> Result<(Cursor, Value), String> {
         let data = match (response.status, self.query.kind) {
-            (200, _) => serde_json::from_slice(&response.body).map_err(|error| format!("the response is not JSON: {error}"))?,
+            (200, _) => {
+                serde_json::from_slice(&response.body).map_err(|error| format!("the response is not JSON: {error}"))?
+            }
             (404, WatchType::Key | WatchType::KeyPrefix) => Value::Null,
             (status, _) => {
                 let text = String::from_utf8_lossy(&response.body);
@@ -154,7 +157,9 @@ impl Follower {
             }
         };
         let cursor = match self.query.kind {
-            WatchType::AgentService => Cursor::Hash(data.get("ContentHash").and_then(Value::as_str).unwrap_or_default().into()),
+            WatchType::AgentService => {
+                Cursor::Hash(data.get("ContentHash").and_then(Value::as_str).unwrap_or_default().into())
+            }
             _ => Cursor::Index(response.index),
         };
         Ok((cursor, data))

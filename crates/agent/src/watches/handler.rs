@@ -53,13 +53,15 @@ async fn run(args: &[&[u8]], index: &str, input: &str) -> Result<String, String>
 
 impl HttpHandler {
     async fn send(&self, index: &str, body: String) -> Result<String, String> {
-        let mut headers: Vec<(&[u8], &[u8])> = vec![(b"Content-Type", b"application/json"), (b"X-Consul-Index", index.as_bytes())];
+        let mut headers: Vec<(&[u8], &[u8])> =
+            vec![(b"Content-Type", b"application/json"), (b"X-Consul-Index", index.as_bytes())];
         headers.extend(self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())));
         let mut request = HttpRequest::new(&self.method, &self.url, &headers)?;
         request.set_default(USER_AGENT, "Go-http-client/1.1");
         request.body = body.into();
         let options = TlsOptions { skip_verify: self.tls_skip_verify, server_name: String::new() };
-        let limits = Limits { deadline: Instant::now() + self.timeout, kept_bytes: OUTPUT_BYTES_MAX, follows_redirects: true };
+        let limits =
+            Limits { deadline: Instant::now() + self.timeout, kept_bytes: OUTPUT_BYTES_MAX, follows_redirects: true };
         // The path and the query of a webhook are often its secret.
         request.hide_path();
         let response = request.send(&TLS, &options, limits).await?;

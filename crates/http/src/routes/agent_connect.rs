@@ -35,7 +35,8 @@ async fn authorize(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     let body: ConnectAuthorizeRequest = request.decode().await?;
     let token = request.token();
-    let decision = request.agent().authorize(request.origin(), token.clone(), body.target.clone(), &body.client_cert_uri).await;
+    let decision =
+        request.agent().authorize(request.origin(), token.clone(), body.target.clone(), &body.client_cert_uri).await;
     let decision = decision.map_err(|error| match error {
         AuthorizeError::Invalid(text) => Error::bad_request(text),
         error => Error::other(error.to_string()),
