@@ -1,16 +1,37 @@
-//! The handle of a running agent.
+//! The handle of a running agent, and the driver of its pure core.
+//!
+//! A change is planned on a clone of the [`Registrations`], written to `data_dir`, and only then applied to the [`LocalState`] that
+//! clients see. One lock orders all changes; readers and the results of checks take only the short lock of the local state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Instant, SystemTime},
+};
 
+use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{check::HealthCheck, service::NodeService};
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use proconsul_structs::{check::HealthCheck, node::Node, service::NodeService};
+use tokio::{sync::watch, task::JoinSet};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{Host, Settings, events::ReceivedEvents, leaves::LeafCache};
+use crate::{
+    Host, LoadError, Settings,
+    checks::{Runner, Runners},
+    events::ReceivedEvents,
+    leaves::LeafCache,
+    local::LocalState,
+    registrations::Registrations,
+    storage::{Storage, Stored},
+};
 
-/// A node's own services and checks. Clones are cheap and refer to the same agent.
+mod anti_entropy; // the task that syncs the local state to the catalog
+mod central; // follows the central settings of proxies
+mod commit; // saves and applies a change, and runs its checks
+mod requests; // the changes that clients request
+
+/// A node's own services and checks. Clones are cheap and refer to the same agent, which runs until [`Agent::stop`].
 #[derive(Clone)]
 pub struct Agent(Arc<Inner>);
 
@@ -18,42 +39,116 @@ struct Inner {
     settings: Settings,
     backend: SharedBackend,
     host: Arc<dyn Host>,
+    runners: Runners,
+    storage: Option<Storage>,
+    /// Its lock is held from the authorization of a change until the change is applied.
+    registrations: Arc<tokio::sync::Mutex<Registrations>>,
+    state: Mutex<State>,
     changes: watch::Sender<()>,
+    sync: anti_entropy::Signals,
+    tasks: Mutex<JoinSet<()>>,
     stopping: CancellationToken,
     received_events: ReceivedEvents,
     leaf_cache: LeafCache,
 }
 
-/// Reason why the definitions of the configuration files or of `data_dir` could not be loaded.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct LoadError(String);
+struct State {
+    local: LocalState,
+    /// By check ID.
+    runners: BTreeMap<GoStr, Runner>,
+    /// By service ID. Dropping a guard stops its watch.
+    central_watches: BTreeMap<GoStr, DropGuard>,
+}
 
 impl Agent {
     /// Registers the services and checks of the settings and of `data_dir`, starts the checks, and starts anti-entropy. It does not
-    /// wait for a leader.
+    /// wait for a leader. An invalid definition or a damaged file is logged and left out.
     ///
     /// # Errors
-    /// A directory of `data_dir` cannot be read.
+    /// A directory of `data_dir` cannot be listed.
     pub async fn start(settings: Settings, backend: SharedBackend, host: Arc<dyn Host>) -> Result<Self, LoadError> {
-        let (changes, stopping) = (watch::Sender::new(()), CancellationToken::new());
-        let (received_events, leaf_cache) = Default::default();
-        let agent = Self(Arc::new(Inner { settings, backend, host, changes, stopping, received_events, leaf_cache }));
-        tokio::spawn(agent.clone().receive_events(agent.host().user_events()));
+        let node = catalog_node(&*host, &settings);
+        let registrations = Registrations::new(node.node.clone(), &settings);
+        let local = LocalState::new(node, &settings, fastrand::Rng::new());
+        let agent = Self(Arc::new(Inner {
+            runners: Runners::new(backend.clone(), Arc::clone(&host)),
+            storage: settings.data_dir.clone().map(Storage::new),
+            registrations: Arc::new(tokio::sync::Mutex::new(registrations)),
+            state: Mutex::new(State { local, runners: BTreeMap::new(), central_watches: BTreeMap::new() }),
+            changes: watch::Sender::new(()),
+            sync: anti_entropy::Signals::default(),
+            tasks: Mutex::default(),
+            stopping: CancellationToken::new(),
+            received_events: ReceivedEvents::default(),
+            leaf_cache: LeafCache::default(),
+            settings,
+            backend,
+            host,
+        }));
+        let mut registrations = Arc::clone(&agent.0.registrations).lock_owned().await;
+        agent.with_disk(move |agent| agent.load(&mut registrations)).await?;
+        agent.spawn(agent.clone().run_anti_entropy());
+        agent.spawn(agent.clone().reap_critical_services());
+        agent.spawn(agent.clone().receive_events(agent.host().user_events()));
         Ok(agent)
     }
 
-    /// Replaces the services, checks and node metadata of the configuration files. Checks keep their status.
+    fn load(&self, registrations: &mut Registrations) -> Result<(), LoadError> {
+        let storage = self.0.storage.as_ref();
+        let Stored { saved, ttl_states, files } = storage.map(Storage::load).transpose()?.unwrap_or_default();
+        let (mut loaded, problems) = registrations.loaded(self.settings(), saved);
+        for error in problems {
+            tracing::error!(?error, "left out a definition of the configuration files");
+        }
+        loaded.update_exposures();
+        if let Some(Err(error)) = storage.map(|storage| storage.remove_obsolete(&files, &loaded)) {
+            tracing::warn!(%error, "failed to remove obsolete files of services and checks");
+        }
+        self.apply(&loaded.changes_since(registrations), &loaded);
+        let is_ttl = |id: &GoStr| loaded.checks.get(id).is_some_and(|entry| entry.is_ttl());
+        for saved in ttl_states.into_iter().filter(|saved| is_ttl(&saved.check_id) && unix_time() < saved.expires) {
+            self.0.state.lock().local.update_check(&saved.check_id, &saved.status, saved.output, now());
+        }
+        self.0.changes.send_replace(());
+        *registrations = loaded;
+        Ok(())
+    }
+
+    /// Replaces the services and checks of the configuration files in one step, and syncs the [node](Host::node) again. Checks keep
+    /// their status, and a check whose definition is unchanged keeps running.
     ///
     /// # Errors
-    /// A definition is invalid. The previous definitions stay in effect.
-    pub async fn reload(&self, _settings: Settings) -> Result<(), LoadError> {
-        Ok(())
+    /// A definition is invalid, or `data_dir` cannot be written. The previous definitions stay in effect.
+    pub async fn reload(&self, settings: Settings) -> Result<(), LoadError> {
+        self.0.state.lock().local.set_discards_output(settings.discard_check_output);
+        self.0.sync.wake();
+        let current = self.lock_registrations().await;
+        let (next, problems) = current.loaded(&settings, current.saved());
+        if !problems.is_empty() {
+            return Err(LoadError(format!("Failed reloading services and checks: {}", problems.join("; "))));
+        }
+        let committed = self.commit(current, next, commit::Limits::Waived).await;
+        committed.map_err(|error| LoadError(format!("Failed reloading services and checks: {error}")))
     }
 
     /// Stops the checks and all background tasks. The registrations stay in the catalog and in `data_dir`.
     pub async fn stop(&self) {
         self.0.stopping.cancel();
+        // A change that is being written starts its checks before the lock is free.
+        drop(self.0.registrations.lock().await);
+        {
+            let mut state = self.0.state.lock();
+            state.runners.clear();
+            state.central_watches.clear();
+        }
+        let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
+        tasks.shutdown().await;
+        self.0.runners.stopped().await;
+    }
+
+    /// Runs a task until the agent stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.tasks.lock().spawn(task);
     }
 
     /// The settings with which the agent was started.
@@ -84,36 +179,70 @@ impl Agent {
         &self.0.leaf_cache
     }
 
-    /// Returns the local service with this ID.
-    pub fn service(&self, _id: &[u8]) -> Option<Arc<NodeService>> {
-        None
+    /// Returns the local service with this ID. Like the other lookups, it checks no permission.
+    pub fn service(&self, id: &[u8]) -> Option<Arc<NodeService>> {
+        self.0.state.lock().local.service(id).cloned()
     }
 
     /// Returns the local services in order of their IDs.
     pub fn services(&self) -> Vec<Arc<NodeService>> {
-        Vec::new()
+        self.0.state.lock().local.services().cloned().collect()
     }
 
     /// Returns the local check with this ID.
-    pub fn check(&self, _id: &[u8]) -> Option<Arc<HealthCheck>> {
-        None
+    pub fn check(&self, id: &[u8]) -> Option<Arc<HealthCheck>> {
+        self.0.state.lock().local.check(id).cloned()
     }
 
     /// Returns the local checks in order of their IDs.
     pub fn checks(&self) -> Vec<Arc<HealthCheck>> {
-        Vec::new()
+        self.0.state.lock().local.checks().cloned().collect()
+    }
+
+    /// Returns the checks that decide on the health of a local service: its own and the node's, in order of their IDs.
+    pub fn checks_affecting(&self, service_id: &GoStr) -> Vec<Arc<HealthCheck>> {
+        let is_relevant = |check: &&Arc<HealthCheck>| check.service_id.is_empty() || check.service_id == *service_id;
+        self.0.state.lock().local.checks().filter(is_relevant).cloned().collect()
     }
 
     /// Returns the node's metadata, with the keys that the agent adds.
     pub fn node_meta(&self) -> BTreeMap<GoStr, GoStr> {
-        self.0.settings.node_meta.clone()
+        self.host().node().meta.clone()
     }
 
-    /// Returns a receiver that is notified when a local service or check is added or removed, or a check changes its status.
+    /// Returns a receiver that is notified when a local service or check is added, replaced or removed, or a check changes its status.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }
+}
 
-    /// Schedules a full sync with the catalog: after one of the agent's tokens has changed, or a server has joined.
-    pub fn request_full_sync(&self) {}
+impl std::fmt::Debug for Agent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Agent").finish_non_exhaustive()
+    }
+}
+
+/// Returns the node as the agent registers it. A server keeps the same fields up to date itself, from the same source.
+fn catalog_node(host: &dyn Host, settings: &Settings) -> Node {
+    let identity = host.node();
+    Node {
+        id: identity.id.clone(),
+        node: identity.name.clone(),
+        address: identity.address.to_string().into(),
+        datacenter: identity.datacenter.clone(),
+        tagged_addresses: Some(identity.tagged_addresses.clone()),
+        meta: Some(identity.meta.clone()),
+        locality: settings.locality.clone(),
+        ..Node::default()
+    }
+}
+
+/// Reads tokio's clock, which tests can pause.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+/// Seconds since the Unix epoch.
+fn unix_time() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_secs())
 }

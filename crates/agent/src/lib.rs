@@ -4,8 +4,12 @@ pub mod host; // what the agent needs from its process
 
 mod agent; // the handle of a running agent
 mod definition; // definitions of services and checks
+mod error; // errors of registrations
+mod local; // the status of services and checks, and their differences from the catalog
 mod outbound; // connections and child processes of checks and watch handlers
+mod registrations; // what is registered, and the rules for changing it
 mod settings; // the agent's settings
+mod storage; // the files in `data_dir`
 
 pub mod authorize; // decides whether an intention allows a connection
 pub mod checks; // runs health checks
@@ -13,10 +17,17 @@ pub mod events; // user events
 pub mod leaves; // leaf certificates and their renewal
 pub mod watches; // the `watches` of the configuration
 
-pub use agent::{Agent, LoadError};
+pub use agent::Agent;
 pub use definition::CheckDefinition;
+pub use error::{LoadError, RegistrationError};
 pub use host::Host;
+pub use registrations::{
+    CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, REGISTERED_BYTES_MAX, SERVICE_MAINTENANCE_PREFIX,
+    SERVICES_MAX,
+};
 pub use settings::Settings;
+#[doc(hidden)]
+pub use storage::decode_saved_file;
 
 /// For the HTTP API, which renders templated policies without a server.
 #[doc(hidden)]

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, ops::RangeInclusive, path::PathBuf, time::Durat
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{node::Locality, service::ServiceDefinition};
 
-use crate::CheckDefinition;
+use crate::{
+    CheckDefinition,
+    registrations::{Registrations, Saved},
+};
 
 /// Settings of an [`Agent`](crate::Agent). [`Agent::reload`](crate::Agent::reload) applies `services`, `checks`, `node_meta` and
 /// `discard_check_output`; the other fields take effect at start.
@@ -52,6 +55,13 @@ pub struct Settings {
     pub sync_coordinate_interval_min: Duration,
     /// `sync_coordinate_rate_target`: coordinate updates per second of the whole cluster.
     pub sync_coordinate_rate_target: f64,
+}
+
+impl Settings {
+    /// Returns an error text for each service and check that an agent with these settings would not register.
+    pub fn definition_errors(&self) -> Vec<String> {
+        Registrations::new(GoStr::EMPTY, self).loaded(self, Saved::default()).1
+    }
 }
 
 impl Default for Settings {

@@ -1,0 +1,222 @@
+//! The task that syncs the local state to the catalog.
+//!
+//! A partial sync writes what has changed locally, and runs after each change. A full sync first reads the catalog, and so also repairs
+//! what others have changed there. Only this task writes, so the writes of a record reach the catalog in order.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use proconsul_backend::{Backend, CallError, Origin};
+use proconsul_structs::{
+    Token,
+    catalog::NodeSpecificRequest,
+    methods::{catalog, health},
+    query::{QueryMeta, QueryOptions},
+};
+use proconsul_types::{WireText, metric};
+use tokio::sync::{Notify, watch};
+
+use super::{Agent, catalog_node, now};
+use crate::{
+    host::TokenKind,
+    local::{
+        pacing::{Pacing, Trigger},
+        sync::{Outcome, Record, SyncTokens, Write},
+    },
+};
+
+/// Longest time for which a client's request waits for its change to reach the catalog.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Age beyond which a follower's copy of the catalog is not compared, and the leader is asked.
+const STALENESS_MAX: Duration = Duration::from_secs(2);
+
+/// Wakes the task, and tells clients how far it has come.
+#[derive(Default)]
+pub(super) struct Signals {
+    has_changes: Notify,
+    wants_full_sync: Notify,
+    /// Number of clients that have asked for a sync so far.
+    requested: AtomicU64,
+    /// Value that `requested` had when the last finished sync began.
+    served: watch::Sender<u64>,
+}
+
+impl Signals {
+    pub(super) fn wake(&self) {
+        self.has_changes.notify_one();
+    }
+}
+
+impl Agent {
+    /// Schedules a full sync with the catalog within a few seconds, for example after a server has joined. A change of the agent's
+    /// tokens does that by itself.
+    pub fn request_full_sync(&self) {
+        self.0.sync.wants_full_sync.notify_one();
+    }
+
+    /// Waits until a sync that includes all changes so far has succeeded or failed.
+    pub(super) async fn await_sync(&self) {
+        let signals = &self.0.sync;
+        let ticket = signals.requested.fetch_add(1, Ordering::SeqCst) + 1;
+        let mut served = signals.served.subscribe();
+        signals.wake();
+        tokio::select! {
+            _ = served.wait_for(|served| *served >= ticket) => {}
+            () = tokio::time::sleep(SYNC_WAIT_MAX) => {}
+            () = self.0.stopping.cancelled() => {}
+        }
+    }
+
+    pub(super) async fn run_anti_entropy(self) {
+        let signals = &self.0.sync;
+        let mut pacing = Pacing::new(self.settings().anti_entropy_interval, now(), fastrand::Rng::new());
+        let mut token_changes = self.host().token_changes();
+        loop {
+            let deferred = self.0.state.lock().local.next_deferred();
+            let due = pacing.next_full_sync().into_iter().chain(deferred).min().unwrap_or_else(now);
+            let is_full_sync_wanted = tokio::select! {
+                () = signals.has_changes.notified() => false,
+                () = tokio::time::sleep_until(due.into()) => false,
+                () = signals.wants_full_sync.notified() => true,
+                Ok(()) = token_changes.changed() => true,
+            };
+            if is_full_sync_wanted {
+                pacing.schedule(Trigger::Request, self.host().cluster_size(), now());
+                continue;
+            }
+            let ticket = signals.requested.load(Ordering::SeqCst);
+            let is_full = pacing.take_due(now());
+            let result = Box::pin(self.sync(is_full)).await;
+            signals.served.send_replace(ticket);
+            let trigger = match result {
+                Ok(()) if is_full => Trigger::Interval,
+                Ok(()) => continue,
+                Err(CallError::NoLeader) => {
+                    tracing::debug!("anti-entropy waits for a leader");
+                    Trigger::Request
+                }
+                Err(_) => Trigger::Retry,
+            };
+            pacing.schedule(trigger, self.host().cluster_size(), now());
+        }
+    }
+
+    /// Returns the last failure. A record that fails does not hold up the others, unless there is no leader.
+    async fn sync(&self, is_full: bool) -> Result<(), CallError> {
+        let host = self.host();
+        let tokens = SyncTokens {
+            agent: host.token(TokenKind::Agent),
+            config_file_registration: host.token(TokenKind::ConfigFileServiceRegistration),
+            default: host.token(TokenKind::Default),
+        };
+        let node = catalog_node(&**host, self.settings());
+        let has_compared = {
+            let local = &mut self.0.state.lock().local;
+            local.set_node(node);
+            local.release_deferred(now());
+            local.has_compared()
+        };
+        let mut result = Ok(());
+        // Before the first comparison everything is pending, although the catalog may have it from before a restart.
+        if is_full || !has_compared {
+            result = self.compare_with_catalog(&tokens.agent, has_compared).await;
+            match &result {
+                Err(CallError::NoLeader) => return result,
+                Err(error) => tracing::warn!(error = ?error.to_string(), "failed to read this node's catalog entries"),
+                Ok(()) => {}
+            }
+        }
+        let pending = self.0.state.lock().local.pending();
+        for record in pending {
+            match self.sync_record(&record, &tokens).await {
+                Err(CallError::NoLeader) => return Err(CallError::NoLeader),
+                written => result = written.and(result),
+            }
+        }
+        result
+    }
+
+    /// The first comparison asks the leader, since a server that has just started may still be applying its log.
+    async fn compare_with_catalog(&self, token: &Token, mut allow_stale: bool) -> Result<(), CallError> {
+        let node = self.host().node();
+        let is_fresh = |meta: &QueryMeta| meta.known_leader && meta.last_contact <= STALENESS_MAX.into();
+        loop {
+            let request = NodeSpecificRequest {
+                datacenter: node.datacenter.clone(),
+                node: node.name.clone(),
+                query_options: QueryOptions { token: token.clone(), allow_stale, ..QueryOptions::default() },
+                ..NodeSpecificRequest::default()
+            };
+            let services = self.backend().call::<catalog::NodeServiceList>(Origin::local(), request.clone()).await?;
+            let checks = self.backend().call::<health::NodeChecks>(Origin::local(), request).await?;
+            if std::mem::take(&mut allow_stale) && !(is_fresh(&services.query_meta) && is_fresh(&checks.query_meta)) {
+                continue;
+            }
+            let checks = checks.health_checks.unwrap_or_default();
+            if self.0.state.lock().local.compare(&services.node_services, &checks) {
+                self.0.changes.send_replace(());
+            }
+            return Ok(());
+        }
+    }
+
+    async fn sync_record(&self, record: &Record, tokens: &SyncTokens) -> Result<(), CallError> {
+        let Some(write) = self.0.state.lock().local.begin(record, tokens) else { return Ok(()) };
+        let result = match &write {
+            Write::Register(request) => {
+                self.backend().call::<catalog::Register>(Origin::local(), (**request).clone()).await
+            }
+            Write::Deregister(request) => {
+                self.backend().call::<catalog::Deregister>(Origin::local(), request.clone()).await
+            }
+        };
+        let is_removal = matches!(write, Write::Deregister(_));
+        let outcome = result.as_ref().err().map_or(Outcome::Applied, |error| classify(error, is_removal));
+        self.0.state.lock().local.finish(record, &write, outcome);
+        match (outcome, result) {
+            (Outcome::Denied, Err(error)) => self.report_denial(record, is_removal, &error, tokens),
+            (Outcome::Failed, Err(error)) => {
+                if error != CallError::NoLeader {
+                    tracing::warn!(?record, error = ?error.to_string(), "failed to sync a record to the catalog");
+                }
+                return Err(error);
+            }
+            _ if is_removal => tracing::info!(?record, "removed a record from the catalog"),
+            _ if matches!(record, Record::Check(_)) => tracing::debug!(?record, "synced a record to the catalog"),
+            _ => tracing::info!(?record, "synced a record to the catalog"),
+        }
+        Ok(())
+    }
+
+    fn report_denial(&self, record: &Record, is_removal: bool, error: &CallError, tokens: &SyncTokens) {
+        let counter = match (record, is_removal) {
+            (Record::Node, _) => metric::ACL_BLOCKED_NODE_REGISTRATION,
+            (Record::Service(_), false) => metric::ACL_BLOCKED_SERVICE_REGISTRATION,
+            (Record::Service(_), true) => metric::ACL_BLOCKED_SERVICE_DEREGISTRATION,
+            (Record::Check(_), false) => metric::ACL_BLOCKED_CHECK_REGISTRATION,
+            (Record::Check(_), true) => metric::ACL_BLOCKED_CHECK_DEREGISTRATION,
+        };
+        // A server without an agent token keeps its node up to date by itself.
+        if *record == Record::Node && tokens.agent.is_anonymous() && self.host().node().is_server {
+            return;
+        }
+        metrics::counter!(counter.name).increment(1);
+        let token =
+            if is_removal || *record == Record::Node { "acl.tokens.agent" } else { "the token of its registration" };
+        tracing::warn!(?record, token, error = ?error.to_string(), "ACLs blocked the sync of a record to the catalog");
+    }
+}
+
+/// Errors of other servers have nothing but their text.
+fn classify(error: &CallError, is_removal: bool) -> Outcome {
+    let text = error.to_string();
+    if is_removal && (text.contains("Unknown service") || text.contains("Unknown check")) {
+        Outcome::Applied
+    } else if text.contains(WireText::PERMISSION_DENIED.as_str()) || text.contains(WireText::ACL_NOT_FOUND.as_str()) {
+        Outcome::Denied
+    } else {
+        Outcome::Failed
+    }
+}
