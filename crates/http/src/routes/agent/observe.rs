@@ -1,0 +1,75 @@
+//! Metrics and the log.
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::stream;
+use proconsul_agent::host::LogLevel;
+
+use super::require_agent_read;
+use crate::{json::Style, prelude::*};
+
+const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Consul's streams have no content type.
+const NO_CONTENT_TYPE: &str = "";
+
+pub(super) async fn metrics(request: &Request) -> Result<Response> {
+    require_agent_read(request).await?;
+    let is_named = request.param("format").is_some_and(|format| *format == *"prometheus");
+    if !is_named && !request.header("accept").is_some_and(accepts_prometheus) {
+        return Ok(Response::plain(&request.host().metrics()));
+    }
+    Ok(match request.host().prometheus_metrics() {
+        Some(text) => Response::bytes(PROMETHEUS_TEXT, text),
+        None => Response::bytes("text/plain", "Prometheus is not enabled since its retention time is not positive")
+            .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
+    })
+}
+
+/// True if an `Accept` header names a format of Prometheus. The version `0.4.0`, for `0.0.4`, is the one that Consul looks for.
+fn accepts_prometheus(accept: &[u8]) -> bool {
+    accept.split(|&byte| byte == b',').any(|media| {
+        let mut parts = media.split(|&byte| byte == b';').map(<[u8]>::trim_ascii);
+        let kind = parts.next().unwrap_or_default();
+        kind.eq_ignore_ascii_case(b"application/openmetrics-text")
+            || (kind.eq_ignore_ascii_case(b"text/plain") && parts.next() == Some(b"version=0.4.0"))
+    })
+}
+
+pub(super) async fn stream_metrics(request: &Request) -> Result<Response> {
+    require_agent_read(request).await?;
+    let intervals = stream::unfold(Arc::clone(request.host()), |host| async move {
+        let interval = host.next_metrics().await?;
+        let json: io::Result<Bytes> = Document::plain(&interval).encode_now(Style::Pretty).map_err(io::Error::other);
+        Some((json, host))
+    });
+    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(intervals)))
+}
+
+pub(super) async fn monitor(request: &Request) -> Result<Response> {
+    require_agent_read(request).await?;
+    let name = request.param("loglevel").map_or("INFO".into(), GoStr::to_str_lossy);
+    let level = LogLevel::parse(&name).ok_or_else(|| Error::bad_request(format!("Unknown log level: {name}")))?;
+    let mut lines = request.host().monitor(level, request.has("logjson"))?;
+    let lines = stream::poll_fn(move |cx| lines.poll_recv(cx).map(|line| line.map(Ok)));
+    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(lines)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_media_types_that_consul_knows_select_prometheus() {
+        for (accept, expected) in [
+            ("application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1", true),
+            ("text/html, Application/OpenMetrics-Text", true),
+            ("text/plain; version=0.4.0", true),
+            ("text/plain;version=0.0.4", false),
+            ("text/plain", false),
+            (",;,", false),
+        ] {
+            assert_eq!(accepts_prometheus(accept.as_bytes()), expected, "{accept}");
+        }
+    }
+}
