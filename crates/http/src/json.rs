@@ -26,4 +26,5 @@ mod transcode; // from the wire to JSON
 
 pub use body::{BodyError, Mode, decode, decode_config_entry, decode_over, parse};
 pub use document::{Document, EncodeError, Style, raw};
+pub(crate) use reply::has_items;
 pub use reply::query_meta;

@@ -3,6 +3,9 @@
 pub mod json; // JSON as Go writes and reads it
 
 mod cache; // the cache status of `?cached` queries
+mod clients; // the open connections, and the limits per client
+mod connection; // TLS, HTTP/1 and HTTP/2 on one connection
+mod dispatch; // from a request to its response
 mod error; // errors of handlers, and their HTTP status
 mod listener; // binds, serves and stops the listeners
 mod request; // a request, and Consul's conventions for reading it
@@ -11,6 +14,9 @@ mod routes; // the route table: rows and handlers by area
 mod settings; // settings of the API and its listeners
 mod state; // what all requests share
 mod table; // the types of the route table
+
+#[doc(hidden)]
+pub use {connection::check_head, dispatch::check_url};
 
 pub use listener::{Http, HttpPorts, ListenError};
 pub use routes::routes;

@@ -1,9 +1,25 @@
 //! Binds, serves and stops the listeners.
-use std::io;
+mod accept; // the accept loop
+mod certificates; // the TLS configuration of HTTPS, and its reload
+mod socket; // binds TCP ports and Unix sockets
 
+use std::{fmt, io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 use proconsul_agent::Agent;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
-use crate::{Address, Endpoint, Settings};
+use self::{accept::Acceptor, certificates::Certificates, socket::BoundSocket};
+use crate::{Address, Endpoint, Settings, clients::Clients, state::State};
+
+/// Time that requests in flight get to finish when the server stops.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Interval at which a stopping server looks at its connections.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Reason why the HTTP API cannot start, or cannot take new settings.
 #[derive(Debug, thiserror::Error)]
@@ -23,9 +39,12 @@ pub enum ListenError {
 }
 
 /// Listeners that are bound, and not yet served.
-#[derive(Debug)]
 pub struct HttpPorts {
     endpoints: Vec<Endpoint>,
+    /// The socket of each endpoint.
+    sockets: Vec<BoundSocket>,
+    /// `None` if no endpoint uses TLS.
+    certificates: Option<Arc<Certificates>>,
 }
 
 impl HttpPorts {
@@ -34,7 +53,24 @@ impl HttpPorts {
     /// # Errors
     /// A required endpoint cannot be bound, or the certificates cannot be loaded.
     pub fn bind(settings: &Settings) -> Result<Self, ListenError> {
-        Ok(Self { endpoints: settings.endpoints.clone() })
+        let uses_tls = settings.endpoints.iter().any(|endpoint| endpoint.is_tls);
+        let certificates = uses_tls.then(|| Certificates::load(&settings.tls).map(Arc::new)).transpose()?;
+        let mut ports = Self { endpoints: Vec::new(), sockets: Vec::new(), certificates };
+        for endpoint in &settings.endpoints {
+            match BoundSocket::bind(&endpoint.address, &settings.unix_sockets) {
+                Ok((socket, address)) => {
+                    ports.endpoints.push(Endpoint { address, ..endpoint.clone() });
+                    ports.sockets.push(socket);
+                }
+                Err(ListenError::Bind { address, cause }) if endpoint.is_optional => tracing::warn!(
+                    %address,
+                    error = %cause,
+                    "the HTTP API is not served at its default address: set ports.http to a free port, or to -1"
+                ),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(ports)
     }
 
     /// The bound endpoints, with the ports that the operating system chose.
@@ -43,15 +79,38 @@ impl HttpPorts {
     }
 
     /// Serves the API on the current Tokio runtime, with the agent's backend and host.
-    pub fn serve(self, _agent: Agent, _settings: Settings) -> Http {
-        Http { endpoints: self.endpoints }
+    pub fn serve(self, agent: Agent, settings: Settings) -> Http {
+        let Self { endpoints, sockets, certificates } = self;
+        let request_bytes_max = usize::try_from(settings.kv_max_value_size.max(settings.txn_max_req_len));
+        let clients = Clients::new(settings.max_conns_per_client, request_bytes_max.unwrap_or(usize::MAX));
+        let mut tasks = JoinSet::new();
+        if let (Some(certificates), Some(interval)) = (&certificates, settings.tls_watch_interval) {
+            tasks.spawn(Arc::clone(certificates).watch(interval));
+        }
+        let state = Arc::new(State::new(agent, settings));
+        for (endpoint, socket) in endpoints.iter().zip(sockets) {
+            let protocol = if endpoint.is_tls { "https" } else { "http" };
+            tracing::info!(address = %endpoint.address, protocol, "serving the HTTP API");
+            let certificates = certificates.clone().filter(|_| endpoint.is_tls);
+            tasks.spawn(Acceptor::new(Arc::clone(&state), Arc::clone(&clients), certificates).run(socket));
+        }
+        Http { endpoints, clients, certificates, tasks: Mutex::new(tasks) }
     }
 }
 
-/// The running HTTP API. Dropping it closes the listeners.
-#[derive(Debug)]
+impl fmt::Debug for HttpPorts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpPorts").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
+}
+
+/// The running HTTP API. Dropping it closes the listeners and the connections at once.
 pub struct Http {
     endpoints: Vec<Endpoint>,
+    clients: Arc<Clients>,
+    certificates: Option<Arc<Certificates>>,
+    /// The accept loops, and the watch on the certificates.
+    tasks: Mutex<JoinSet<()>>,
 }
 
 impl Http {
@@ -64,10 +123,47 @@ impl Http {
     ///
     /// # Errors
     /// The certificates cannot be loaded. Nothing is changed then.
-    pub fn reload(&self, _settings: &Settings) -> Result<(), ListenError> {
+    pub fn reload(&self, settings: &Settings) -> Result<(), ListenError> {
+        if let Some(certificates) = &self.certificates {
+            certificates.reload(&settings.tls)?;
+        }
+        self.clients.set_connections_per_client_max(settings.max_conns_per_client);
         Ok(())
     }
 
-    /// Closes the listeners, gives requests in flight a second to finish, and closes the connections.
-    pub async fn stop(&self) {}
+    /// Closes the listeners, gives requests in flight a second to finish, and closes the connections. It does not wait for blocking
+    /// queries.
+    pub async fn stop(&self) {
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
+        tasks.shutdown().await;
+        self.wait_until(|clients| !clients.are_busy()).await;
+        self.clients.close_all();
+        self.wait_until(Clients::are_gone).await;
+    }
+
+    async fn wait_until(&self, condition: fn(&Clients) -> bool) {
+        let waiting = async {
+            while !condition(&self.clients) {
+                sleep(DRAIN_POLL_INTERVAL).await;
+            }
+            // An HTTP/2 response is written by another task, shortly after its request has ended.
+            sleep(DRAIN_POLL_INTERVAL).await;
+        };
+        if timeout(DRAIN_TIME_MAX, waiting).await.is_err() {
+            tracing::debug!("HTTP requests were still in flight when the server stopped");
+        }
+    }
+}
+
+impl Drop for Http {
+    fn drop(&mut self) {
+        self.tasks.get_mut().abort_all();
+        self.clients.close_all();
+    }
+}
+
+impl fmt::Debug for Http {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Http").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
 }

@@ -5,7 +5,7 @@ mod options; // Consul's common parameters: token, datacenter, consistency, bloc
 
 use std::{net::SocketAddr, sync::Arc};
 
-pub(crate) use calls::{consistency_level, decode_reply, retry_at_leader};
+pub(crate) use calls::{consistency_level, decode_reply};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use proconsul_agent::{Agent, Host};
@@ -14,24 +14,49 @@ use proconsul_msgpack::GoStr;
 
 use crate::{
     Settings,
+    clients::Connection,
     error::{Error, Result},
     state::State,
 };
 
+/// Number of headers for which room is made at once.
+const USUAL_RESPONSE_HEADERS: usize = 12;
+
 /// A request, with access to the process that serves it. It also collects the headers of the response.
 pub(crate) struct Request {
     pub(crate) state: Arc<State>,
+    pub(crate) connection: Arc<Connection>,
     /// Address of the client; `None` on a Unix socket.
     pub(crate) peer: Option<SocketAddr>,
     pub(crate) path: GoStr,
     pub(crate) argument: GoStr,
     pub(crate) params: Vec<(GoStr, GoStr)>,
     pub(crate) headers: HeaderMap,
-    pub(crate) body: Mutex<Option<hyper::body::Incoming>>,
+    body: Mutex<body::BodyState>,
     pub(crate) response_headers: Mutex<HeaderMap>,
 }
 
 impl Request {
+    /// Creates a request whose URL is yet to be filled in.
+    pub(crate) fn new(
+        state: Arc<State>,
+        connection: Arc<Connection>,
+        headers: HeaderMap,
+        body: hyper::body::Incoming,
+    ) -> Self {
+        Self {
+            state,
+            peer: connection.peer,
+            connection,
+            path: GoStr::EMPTY,
+            argument: GoStr::EMPTY,
+            params: Vec::new(),
+            headers,
+            body: Mutex::new(body::BodyState::new(body)),
+            response_headers: Mutex::default(),
+        }
+    }
+
     pub(crate) fn settings(&self) -> &Settings {
         &self.state.settings
     }
@@ -110,7 +135,11 @@ impl Request {
     }
 
     fn set_header_value(&self, name: HeaderName, value: HeaderValue) {
-        self.response_headers.lock().insert(name, value);
+        let mut headers = self.response_headers.lock();
+        if headers.is_empty() {
+            headers.reserve(USUAL_RESPONSE_HEADERS);
+        }
+        headers.insert(name, value);
     }
 }
 

@@ -84,6 +84,12 @@ pub fn query_meta(reply: &Bytes) -> Result<QueryMeta, EncodeError> {
     Ok(meta)
 }
 
+/// True if this field of an encoded reply is a list with at least one item. The items are not read.
+pub(crate) fn has_items(reply: &[u8], key: &str) -> Result<bool, EncodeError> {
+    let Some(mut field) = Tokens(reply).find(key)? else { return Ok(false) };
+    Ok(matches!(field.token()?, Token::List(1..)))
+}
+
 /// Returns the last of several values. In a reply with config entries it is the map of the reply's own fields.
 fn last_value(mut from: Tokens<'_>) -> Result<Tokens<'_>, Malformed> {
     loop {

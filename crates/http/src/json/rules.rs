@@ -81,6 +81,7 @@ pub(super) const RULES: &[(&str, Rule)] = &[
     ("ServiceResolver", Rule { first: "ConnectTimeout RequestTimeout", ..STRICT }),
     ("ServiceRouteDestination", Rule { first: "RequestTimeout IdleTimeout", ..STRICT }),
     ("Session", LENIENT),
+    ("TxnCheckDefinition", LENIENT),
     ("Upstream", Rule {
         hidden: "IngressHosts",
         aliases: "destination_type destination_partition destination_namespace destination_peer destination_name local_bind_address \

@@ -1,23 +1,59 @@
 //! Reads the body of a request within its limits.
+use std::{io, mem, time::Duration};
+
 use bytes::Bytes;
 use http::StatusCode;
-use http_body_util::{BodyExt, Limited};
+use http_body::Body;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use proconsul_msgpack::Shaped;
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout};
 
 use super::Request;
 use crate::{
+    clients::{BufferReservation, count_rejection},
     error::{Error, Result},
     json::{self, Mode},
+    response::ByteStream,
 };
 
 /// Largest body of a route that has no limit of its own.
 const BODY_BYTES_MAX: u64 = 16 << 20;
 
+/// Largest body that is read only to keep its HTTP/1 connection open. It is Go's limit.
+const DISCARDED_BYTES_MAX: u64 = 256 << 10;
+
+/// Longest time that a client may send nothing of a body.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Lowest average rate of a body, after a first [`PAUSE_MAX`].
+const BYTES_PER_SECOND_MIN: u64 = 1024;
+
+/// How far the body of a request has been read.
+pub(super) enum BodyState {
+    Unread(Incoming),
+    /// It was read to its end. Its bytes are charged to the client until the request ends.
+    Finished {
+        _reservation: Option<BufferReservation>,
+    },
+    /// It was read in part, or handed on.
+    Taken,
+}
+
+impl BodyState {
+    pub(super) fn new(body: Incoming) -> Self {
+        if body.is_end_stream() { Self::Finished { _reservation: None } } else { Self::Unread(body) }
+    }
+}
+
 impl Request {
     /// The length that the request declares for its body; `None` if the body is chunked. Ask before the body is read.
     pub(crate) fn content_length(&self) -> Option<u64> {
-        self.body.lock().as_ref().map_or(Some(0), |body| http_body::Body::size_hint(body).exact())
+        match &*self.body.lock() {
+            BodyState::Unread(body) => body.size_hint().exact(),
+            _ => Some(0),
+        }
     }
 
     /// Reads the whole body. A second call returns no bytes.
@@ -34,7 +70,96 @@ impl Request {
 
     /// Reads the whole body; `None` if it has more than `bytes_max` bytes.
     pub(crate) async fn body_within(&self, bytes_max: u64) -> Result<Option<Bytes>> {
-        let Some(body) = self.body.lock().take() else { return Ok(Some(Bytes::new())) };
-        Ok(Limited::new(body, bytes_max as usize).collect().await.ok().map(|body| body.to_bytes()))
+        if self.content_length().is_some_and(|length| length > bytes_max) {
+            return Ok(None);
+        }
+        match self.take_body() {
+            // Boxed, so that the future of a handler stays small.
+            Some(reader) => Box::pin(self.collect(reader, bytes_max)).await,
+            None => Ok(Some(Bytes::new())),
+        }
     }
+
+    async fn collect(&self, mut reader: BodyReader, bytes_max: u64) -> Result<Option<Bytes>> {
+        let mut reservation = BufferReservation::new(&self.connection);
+        let mut bytes = Vec::new();
+        while let Some(chunk) = reader.next_chunk().await.map_err(read_error)? {
+            if reader.received_bytes > bytes_max {
+                return Ok(None);
+            }
+            if !reservation.grow_to(bytes.len() + chunk.len()) {
+                let text = "Too many large requests are in flight, try again later";
+                return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, text));
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        *self.body.lock() = BodyState::Finished { _reservation: Some(reservation) };
+        Ok(Some(bytes.into()))
+    }
+
+    /// Takes the body as a stream of any length. It fails if the client is too slow or cuts the body off.
+    pub(crate) fn body_stream(&self) -> ByteStream {
+        Box::pin(futures_util::stream::try_unfold(self.take_body(), |reader| async move {
+            let Some(mut reader) = reader else { return Ok(None) };
+            Ok(reader.next_chunk().await?.map(|chunk| (chunk, Some(reader))))
+        }))
+    }
+
+    /// Reads what the handler has left of a small body. Returns false if the end of the body was not reached, so that no further
+    /// HTTP/1 request can be read from the connection.
+    pub(crate) async fn discard_body(&self) -> bool {
+        let is_unread = match *self.body.lock() {
+            BodyState::Finished { .. } => return true,
+            BodyState::Unread(_) => true,
+            BodyState::Taken => false,
+        };
+        // A client that expects `100 Continue` has not sent its body, and is not asked for it now.
+        is_unread
+            && self.header("expect").is_none()
+            && matches!(self.body_within(DISCARDED_BYTES_MAX).await, Ok(Some(_)))
+    }
+
+    fn take_body(&self) -> Option<BodyReader> {
+        let state = &mut *self.body.lock();
+        match mem::replace(state, BodyState::Taken) {
+            BodyState::Unread(body) => Some(BodyReader { body, received_bytes: 0, waited: Duration::ZERO }),
+            other => {
+                *state = other;
+                None
+            }
+        }
+    }
+}
+
+/// Reads the chunks of a body within the time limits. Only the time spent waiting for the client counts.
+struct BodyReader {
+    body: Incoming,
+    received_bytes: u64,
+    waited: Duration,
+}
+
+impl BodyReader {
+    async fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
+        loop {
+            let earned = PAUSE_MAX + Duration::from_secs(self.received_bytes / BYTES_PER_SECOND_MIN);
+            let started = Instant::now();
+            let Ok(frame) = timeout(earned.saturating_sub(self.waited).min(PAUSE_MAX), self.body.frame()).await else {
+                count_rejection("body_time");
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "The request body arrived too slowly"));
+            };
+            self.waited += started.elapsed();
+            let Some(frame) = frame else { return Ok(None) };
+            let frame = frame.map_err(|_| io::Error::new(io::ErrorKind::UnexpectedEof, "unexpected EOF"))?;
+            if let Ok(chunk) = frame.into_data() {
+                self.received_bytes += chunk.len() as u64;
+                return Ok(Some(chunk));
+            }
+        }
+    }
+}
+
+fn read_error(error: io::Error) -> Error {
+    let status =
+        if error.kind() == io::ErrorKind::TimedOut { StatusCode::REQUEST_TIMEOUT } else { StatusCode::BAD_REQUEST };
+    Error::new(status, error.to_string())
 }

@@ -162,7 +162,7 @@ pub(crate) fn consistency_level(options: &QueryOptions) -> GoStr {
 }
 
 /// Returns true if a reply is staler than the query allows. The options then ask for the leader.
-pub(crate) fn retry_at_leader(options: &mut QueryOptions, meta: &QueryMeta) -> bool {
+fn retry_at_leader(options: &mut QueryOptions, meta: &QueryMeta) -> bool {
     let limit = options.max_stale_duration;
     let is_too_stale = options.allow_stale && limit > GoDuration::ZERO && limit < meta.last_contact;
     if is_too_stale {

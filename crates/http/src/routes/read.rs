@@ -1,4 +1,4 @@
-//! One driver for the reads of the catalog, health, coordinates, prepared queries and the UI.
+//! One driver for the reads of keys, sessions, the catalog, health, coordinates, prepared queries and the UI.
 //!
 //! A route prepares a [`Read`] without waiting, and [`serve`] runs it. So a parked blocking query holds its encoded request and little
 //! else, and the future is compiled once for all of these routes.
@@ -13,14 +13,20 @@ use proconsul_types::WireText;
 
 use crate::{json, prelude::*, request::consistency_level};
 
-type Respond = Box<dyn FnOnce(Bytes, QueryMeta) -> Result<Response> + Send>;
+/// The way from a reply to the response.
+enum Respond {
+    /// Responds with a part of the reply.
+    Select(fn(Bytes) -> Document),
+    /// Looks at the reply cheaply, and may set headers.
+    Inspect(fn(&Request, Bytes) -> Result<Response>),
+    /// Decodes the reply, which is done on the pool if the reply is large.
+    Compute(Box<dyn FnOnce(Bytes, QueryMeta) -> Result<Response> + Send>),
+}
 
 /// A query, with the way from its reply to the response.
 pub(super) struct Read {
     query: Query,
     respond: Respond,
-    /// True if `respond` decodes the reply, which is done on the pool if the reply is large.
-    decodes: bool,
 }
 
 /// A call, and the headers that describe its reply.
@@ -110,7 +116,12 @@ impl Query {
 
     /// Responds with a part of the reply, which is not decoded.
     pub(super) fn select(self, document: fn(Bytes) -> Document) -> Read {
-        Read { query: self, respond: Box::new(move |reply, _| Ok(Response::json(document(reply)))), decodes: false }
+        Read { query: self, respond: Respond::Select(document) }
+    }
+
+    /// Responds with what a function makes of the reply. It runs on the connection's thread, so its work must be small.
+    pub(super) fn respond(self, respond: fn(&Request, Bytes) -> Result<Response>) -> Read {
+        Read { query: self, respond: Respond::Inspect(respond) }
     }
 
     /// As [`Query::select`], with the reply rewritten first if there is a function for that.
@@ -127,13 +138,13 @@ impl Query {
 
     /// Responds with what a function makes of the reply and of the facts in its headers.
     pub(super) fn compute(self, respond: impl FnOnce(Bytes, QueryMeta) -> Result<Response> + Send + 'static) -> Read {
-        Read { query: self, respond: Box::new(respond), decodes: true }
+        Read { query: self, respond: Respond::Compute(Box::new(respond)) }
     }
 }
 
 /// The handler of every route that prepares a [`Read`].
 pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Read>) -> Result<Response> {
-    let Read { query: Query { call, retry, mut level, headers, not_found }, respond, decodes } = prepare(request)?;
+    let Read { query: Query { call, retry, mut level, headers, not_found }, respond } = prepare(request)?;
     let mut outcome = with_meta(request.backend().call_encoded(call).await);
     if let Some(retry) = retry.filter(|retry| retry.0.applies_to(&outcome)) {
         if let Retry::StalerThan(_) = retry.0 {
@@ -153,10 +164,12 @@ pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Rea
     }
     meta.consistency_level = level;
     request.set_meta(&meta);
-    if decodes && reply.len() >= LARGE_REQUEST_BYTES {
-        return Box::pin(run_on_pool(move || respond(reply, meta))).await;
+    match respond {
+        Respond::Select(document) => Ok(Response::json(document(reply))),
+        Respond::Inspect(respond) => respond(request, reply),
+        Respond::Compute(respond) if reply.len() < LARGE_REQUEST_BYTES => respond(reply, meta),
+        Respond::Compute(respond) => Box::pin(run_on_pool(move || respond(reply, meta))).await,
     }
-    respond(reply, meta)
 }
 
 fn with_meta(reply: Result<Bytes, proconsul_backend::CallError>) -> Result<(Bytes, QueryMeta)> {

@@ -1,0 +1,74 @@
+//! The log lines of a request. They have Consul's messages and fields, and never a token.
+use std::{fmt, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use http::Method;
+use percent_encoding::percent_encode;
+use proconsul_structs::GoDuration;
+
+use super::url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError};
+use crate::{error::Error, request::Request};
+
+/// Number of characters of a URL or an error text that are logged.
+const TEXT_CHARS_MAX: usize = 1024;
+
+/// Length from which a token is searched for in other text. A shorter one would match ordinary words.
+const SECRET_BYTES_MIN: usize = 8;
+
+pub(super) fn begun(request: &Request, method: &Method) {
+    if request.has("token") && !request.state.has_warned_of_query_token.swap(true, Relaxed) {
+        let (url, from) = (url(request), Peer(request));
+        tracing::warn!(%url, %from, "a client uses the deprecated token query parameter: send the X-Consul-Token header instead");
+    }
+    if method == Method::GET && request.content_length().is_some_and(|length| length > 0) {
+        tracing::debug!(url = %url(request), from = %Peer(request), "the body of a GET request is ignored");
+    }
+}
+
+pub(super) fn invalid_query(request: &Request, error: &QueryError) {
+    tracing::error!(from = %Peer(request), %error, "Failed to decode query");
+}
+
+pub(super) fn failed(request: &Request, method: &Method, error: &Error) {
+    let text = loggable(request, error.to_string());
+    tracing::error!(%method, url = %url(request), from = %Peer(request), error = %text, "Request error");
+}
+
+pub(super) fn finished(request: &Request, method: &Method, elapsed: Duration) {
+    tracing::debug!(%method, url = %url(request), from = %Peer(request), latency = %GoDuration::from(elapsed), "Request finished");
+}
+
+/// The URL, encoded again from its parts, so that a token is hidden however the client spelt it.
+fn url(request: &Request) -> String {
+    let mut url: String = percent_encode(&request.path, PATH_ESCAPES).collect();
+    for (position, (name, value)) in request.params.iter().enumerate() {
+        url.push(if position == 0 { '?' } else { '&' });
+        url.extend(percent_encode(name, QUERY_ESCAPES));
+        if name.eq_ignore_ascii_case(b"token") {
+            url.push_str("=<hidden>");
+        } else if !value.is_empty() {
+            url.push('=');
+            url.extend(percent_encode(value, QUERY_ESCAPES));
+        }
+    }
+    loggable(request, url)
+}
+
+/// Shortens a text to one line, and hides the request's token wherever the client or an error has repeated it.
+fn loggable(request: &Request, mut text: String) -> String {
+    if let Some(secret) = request.own_token().reveal().to_str().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
+        text = text.replace(secret, "<hidden>");
+    }
+    text.chars().take(TEXT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// The client's address, or `@` for a Unix socket.
+struct Peer<'a>(&'a Request);
+
+impl fmt::Display for Peer<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.peer {
+            Some(peer) => peer.fmt(f),
+            None => f.write_str("@"),
+        }
+    }
+}

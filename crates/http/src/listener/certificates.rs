@@ -1,0 +1,87 @@
+//! The TLS configuration of HTTPS, and its reload.
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use proconsul_tls::{
+    Incoming, LoadError, Policy, Tls,
+    watch::{EVERY_MIN, Look, Watch},
+};
+use rustls::ServerConfig;
+
+use super::ListenError;
+
+/// The certificates of `tls.https`.
+///
+/// `proconsul-tls` loads them in the place of `tls.grpc`, whose rules are the same: the listener dials nothing, and demands a client
+/// certificate only with `verify_incoming`.
+pub(super) struct Certificates {
+    files: Mutex<(Tls, Watch)>,
+    /// `None` if the policy names no certificate.
+    current: ArcSwapOption<ServerConfig>,
+}
+
+impl Certificates {
+    pub(super) fn load(policy: &Policy) -> Result<Self, ListenError> {
+        let tls = read(policy)?;
+        Ok(Self { current: server_config(&tls).into(), files: Mutex::new((tls.clone(), Watch::new(tls))) })
+    }
+
+    /// Applies a policy to new connections. No earlier TLS session is resumed.
+    pub(super) fn reload(&self, policy: &Policy) -> Result<(), ListenError> {
+        let tls = read(policy)?;
+        let mut files = self.files.lock();
+        self.current.store(server_config(&tls));
+        *files = (tls.clone(), Watch::new(tls));
+        Ok(())
+    }
+
+    pub(super) fn server_config(&self) -> Option<Arc<ServerConfig>> {
+        self.current.load_full()
+    }
+
+    /// Reloads the files whenever they change. It never returns.
+    pub(super) async fn watch(self: Arc<Self>, interval: Duration) {
+        loop {
+            tokio::time::sleep(interval.max(EVERY_MIN)).await;
+            let certificates = Arc::clone(&self);
+            if let Err(error) = tokio::task::spawn_blocking(move || certificates.reload_if_changed()).await {
+                tracing::error!(%error, "the certificate files of tls.https were not checked");
+            }
+        }
+    }
+
+    fn reload_if_changed(&self) {
+        let (tls, watch) = &mut *self.files.lock();
+        match watch.look() {
+            Look::Reloaded => {
+                self.current.store(server_config(tls));
+                tracing::info!("HTTPS certificates reloaded: new handshakes use them");
+            }
+            Look::Failed(error) => {
+                let error = in_words(&error);
+                tracing::error!(%error, "HTTPS certificates not reloaded: the old ones stay in use until the files are valid");
+            }
+            Look::Same | Look::Settling | Look::Mended => {}
+        }
+    }
+}
+
+fn read(policy: &Policy) -> Result<Tls, ListenError> {
+    let settings = proconsul_tls::Settings { grpc: policy.clone(), ..Default::default() };
+    let tls = Tls::load(settings).map_err(|error| ListenError::Settings(in_words(&error)))?;
+    if tls.incoming(Incoming::Grpc).is_none() {
+        tracing::warn!("HTTPS has no certificate, so every handshake fails: set cert_file and key_file in tls.https");
+    }
+    Ok(tls)
+}
+
+fn server_config(tls: &Tls) -> Option<Arc<ServerConfig>> {
+    let mut config = ServerConfig::clone(&*tls.incoming(Incoming::Grpc)?);
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Some(Arc::new(config))
+}
+
+fn in_words(error: &LoadError) -> String {
+    format!("tls.https: {}", error.fault)
+}
