@@ -133,7 +133,7 @@ fn series_past_the_bound_are_not_kept_and_said_to_be_missing() {
     }
     let dump = memory.dump();
     assert_eq!(memory.all().len(), SERIES_MAX);
-    assert!(dump.ends_with("\n3 times a series was not kept: 2048 are the most\n"), "{dump}");
+    assert!(dump.ends_with("\n3 times a series was not kept: 4096 are the most\n"), "{dump}");
     // What is kept still counts.
     memory.register_counter(&Key::from_name("n0"), &metadata()).increment(1);
     assert!(memory.dump().contains("counter    n0 2\n"));
@@ -180,8 +180,23 @@ fn what_a_server_emits_stands_in_the_table() {
         "acl.dry_run.",
         "log.",
     ];
+    // Those of a whole node are checked by the tests of the binary.
+    let nodes = [
+        "acl.blocked.",
+        "api.",
+        "dns.",
+        "host.",
+        "leaf-certs.",
+        "members.",
+        "runtime.",
+        "state.",
+        "telemetry.",
+        "version",
+    ];
     let is_missing = |name: &&str| {
-        !seen.contains(name) && !routers.contains(name) && !clusters.iter().any(|prefix| name.starts_with(prefix))
+        !seen.contains(name)
+            && !routers.contains(name)
+            && !clusters.iter().chain(&nodes).any(|prefix| name.starts_with(prefix))
     };
     let missing: Vec<_> = metric::METRICS.iter().map(|row| row.name).filter(is_missing).collect();
     assert!(missing.is_empty(), "nobody emits {missing:?}: {}", memory.dump());

@@ -104,6 +104,12 @@ impl ServerHost {
         set(&metric::STATE_NODES, usage.nodes as f64);
         set(&metric::STATE_SERVICES, usage.services as f64);
         set(&metric::STATE_SERVICE_INSTANCES, usage.service_instances as f64);
+        if self.server.raft().is_none() {
+            // A server in memory has neither elections nor autopilot. It is the healthy leader of a cluster of one.
+            metrics::gauge!(metric::SERVER_IS_LEADER.name).set(1);
+            metrics::gauge!(metric::AUTOPILOT_HEALTHY.name).set(1);
+            metrics::gauge!(metric::AUTOPILOT_FAILURE_TOLERANCE.name).set(0);
+        }
         if let Some(pool) = self.server.lan() {
             for (row, role) in [(&metric::MEMBERS_CLIENTS, "node"), (&metric::MEMBERS_SERVERS, "consul")] {
                 let members = pool.members_with_tag("role", role);
