@@ -14,6 +14,7 @@ mod decode; // proconsul decode
 mod descriptors; // servers that run out of file descriptors
 mod doctor; // proconsul doctor
 mod grpc_proxy; // proconsul grpc-proxy
+mod http_recordings; // the HTTP API, compared with recordings of Consul
 mod limits; // rate limits
 mod manual; // the commands of the README and of the manual
 mod peer; // faulty servers

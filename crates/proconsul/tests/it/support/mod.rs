@@ -13,6 +13,7 @@ use std::{
 use serde_json::Value;
 use tokio::net::TcpSocket;
 
+pub(crate) mod http;
 pub(crate) mod raw;
 
 /// Time limit for any one step, on a busy machine.

@@ -1,0 +1,73 @@
+//! The HTTP API, compared with recordings of Consul; see tests/golden/http/README.md.
+mod agent; // the server of a scenario
+mod normal; // replaces values that differ from run to run
+mod run; // runs a scenario
+mod scenario; // the files' format
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    thread,
+};
+
+use proconsul_http::{Permission, Route};
+
+use self::scenario::{Scenario, Step};
+use crate::support::BINARY;
+
+/// Servers that run at one time. They mostly wait.
+const PARALLEL: usize = 4;
+
+fn files() -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/http");
+    let all = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    all.filter(|file| file.extension().is_some_and(|extension| extension == "http")).collect()
+}
+
+#[test]
+fn replay() {
+    let consul = env::var_os("PROCONSUL_RECORD_FROM").map(PathBuf::from);
+    let (binary, records) = (consul.as_deref().unwrap_or(Path::new(BINARY)), consul.is_some());
+    let mut files = files();
+    if let Ok(names) = env::var("PROCONSUL_SCENARIOS") {
+        files.retain(|file| names.split(',').any(|name| file.file_stem().unwrap() == name));
+    }
+    assert!(!files.is_empty(), "no scenario is selected");
+    let failures: Vec<String> = thread::scope(|scope| {
+        let share = |first| files.iter().skip(first).step_by(PARALLEL).flat_map(|file| run::run(binary, file, records));
+        let threads: Vec<_> =
+            (0..PARALLEL).map(|first| scope.spawn(move || share(first).collect::<Vec<_>>())).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    assert!(failures.is_empty(), "{} responses differ:\n{}", failures.len(), failures.join("\n"));
+}
+
+/// Returns the row that serves a step: the one with the longest fixed part that fits.
+fn route_of(step: &Step) -> Option<&'static Route> {
+    let path = step.target.split('?').next()?;
+    let fits = |route: &&Route| {
+        let (fixed, has_argument) = route.path.split_once('{').map_or((route.path, false), |(fixed, _)| (fixed, true));
+        let last = route.path.rsplit_once('}').map_or("", |(_, last)| last);
+        if has_argument { path.starts_with(fixed) && path.ends_with(last) } else { path == fixed }
+    };
+    let fixed_len = |route: &&Route| route.path.split(['{', '}']).step_by(2).map(str::len).sum::<usize>();
+    proconsul_http::routes().filter(|route| route.verb.as_str() == step.verb).filter(fits).max_by_key(fixed_len)
+}
+
+#[test]
+fn every_route_has_a_recording_and_refuses_a_caller_without_its_permission() {
+    let scenarios = files().into_iter().map(|file| Scenario::parse(&fs::read_to_string(file).unwrap()).unwrap());
+    let steps: Vec<_> = scenarios.flat_map(|scenario| scenario.steps).map(|step| (route_of(&step), step)).collect();
+    let mut missing = Vec::new();
+    for route in proconsul_http::routes() {
+        let mut own = steps.iter().filter(|(its, _)| its.is_some_and(|its| std::ptr::eq(its, route)));
+        let shows_refusal = |step: &Step| {
+            let is_refused = step.expected.first().is_some_and(|status| !status.starts_with('2'));
+            step.option("denied").is_some() && (is_refused || !matches!(route.permission, Permission::Required(_)))
+        };
+        if !own.any(|(_, step)| route.permission == Permission::None || shows_refusal(step)) {
+            missing.push(format!("{} {}", route.verb.as_str(), route.path));
+        }
+    }
+    assert!(missing.is_empty(), "these routes have no recording, or none that is marked `denied`: {missing:#?}");
+}
