@@ -5,6 +5,7 @@ mod start; // assembly of a server
 use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use proconsul_admin::{Address, Recorded, Token};
+use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
 use proconsul_grpc::{Deps, Health, Surfaces};
 use proconsul_layers::{RequestLimits, RequestRates};
@@ -90,6 +91,7 @@ pub struct Server {
     /// Says that the server has left its pools because an operator asked for it.
     left: Arc<Notify>,
     health: Health,
+    dns: Arc<Answerer<ServerBackend>>,
     /// Task that keeps `health` up to date; `None`: it never changes.
     reporting: Option<JoinHandle<()>>,
     /// Tasks that run the leader tasks, and that evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
@@ -181,6 +183,12 @@ impl Server {
             cluster: self.cluster.clone(),
             left: Arc::clone(&self.left),
         }
+    }
+
+    /// Answerer of the gRPC DNS service, for the DNS ports of the same process.
+    #[doc(hidden)]
+    pub fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
+        &self.dns
     }
 
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.

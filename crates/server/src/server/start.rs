@@ -61,7 +61,7 @@ impl Server {
         let registration = watch::Sender::new(founding::by_agent(&basis.own_node(&canonical_id(&storage.id))));
         let own = registration.subscribe();
         let leader_tasks = tasks::start_leading(&basis, &storage, &membership, &backend, &grpc, events, own).await;
-        let health = grpc.health.clone();
+        let (health, dns) = (grpc.health.clone(), Arc::clone(grpc.dns()));
         let listeners = Listeners::serve(&basis, &setup, sockets, &storage, &membership, &backend, grpc)?;
 
         let background_tasks = tasks::start_background(&basis, &backend, leader_tasks);
@@ -100,6 +100,7 @@ impl Server {
             cluster,
             left,
             health,
+            dns,
             reporting,
             background_tasks,
             supervisor,
