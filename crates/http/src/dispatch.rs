@@ -2,6 +2,7 @@
 mod body; // the body of a response, as hyper takes it
 mod gzip; // compresses responses
 mod log; // the log lines of a request
+mod profiles; // the paths of Go's profiles
 mod router; // finds the rows of a path
 mod url; // paths and queries as Go reads them
 
@@ -85,6 +86,8 @@ pub(crate) fn respond(
 enum Target {
     /// To the rows of the router's pattern with this index.
     Pattern(usize),
+    /// To the paths of Go's profiles.
+    Profiles,
     /// Nowhere, because it has this response.
     Settled(Box<Response>),
 }
@@ -119,6 +122,10 @@ fn find_target(request: &mut Request, method: &Method, uri: &Uri, version: Versi
             }
         },
         Destination::Redirect(path) => Target::Settled(Box::new(redirect(request, method, path, uri.query()))),
+        Destination::None if request.path.starts_with(profiles::PATH.as_bytes()) => {
+            request.params = url::parse_query(uri.query().unwrap_or_default()).unwrap_or_default();
+            Target::Profiles
+        }
         Destination::None => {
             request.response_headers.get_mut().clone_from(&request.state.configured_headers);
             match request.path.to_str_lossy() {
@@ -174,6 +181,7 @@ impl Exchange {
     async fn run(self: Box<Self>, target: Target, in_flight: InFlight) -> HttpResponse {
         let (pattern, result) = match target {
             Target::Settled(response) => (None, Ok(*response)),
+            Target::Profiles => (None, Ok(Box::pin(profiles::respond(&self.request)).await)),
             Target::Pattern(index) => {
                 let pattern = self.request.state.router.pattern(index);
                 log::begun(&self.request, &self.method);
@@ -272,7 +280,11 @@ impl Exchange {
             }
             Content::Bytes(content_type, bytes) => (Some(content_type), bytes),
             Content::Stream(content_type, chunks) => {
-                return Ok((response.status, Some(content_type), ResponseBody::stream(chunks)));
+                return Ok((
+                    response.status,
+                    Some(content_type).filter(|it| !it.is_empty()),
+                    ResponseBody::stream(chunks),
+                ));
             }
         };
         Ok((response.status, content_type, ResponseBody::bytes(bytes)))

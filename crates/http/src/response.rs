@@ -77,7 +77,7 @@ impl Response {
     }
 
     /// Status 200 with a body of unknown length. The headers are sent at once. The stream is dropped when the client goes or the server
-    /// stops.
+    /// stops. An empty content type is not sent.
     pub(crate) fn stream(content_type: &'static str, chunks: ByteStream) -> Self {
         Self::ok(Content::Stream(HeaderValue::from_static(content_type), chunks))
     }

@@ -19,11 +19,12 @@ pub(super) async fn metrics(request: &Request) -> Result<Response> {
     if !is_named && !request.header("accept").is_some_and(accepts_prometheus) {
         return Ok(Response::plain(&request.host().metrics()));
     }
-    Ok(match request.host().prometheus_metrics() {
-        Some(text) => Response::bytes(PROMETHEUS_TEXT, text),
-        None => Response::bytes("text/plain", "Prometheus is not enabled since its retention time is not positive")
-            .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
-    })
+    let Some(text) = request.host().prometheus_metrics() else {
+        // Consul's status is 200 here, without a body.
+        request.set_header("x-consul-reason", "Prometheus is not enabled since its retention time is not positive");
+        return Ok(Response::empty());
+    };
+    Ok(Response::bytes(PROMETHEUS_TEXT, text))
 }
 
 /// True if an `Accept` header names a format of Prometheus. The version `0.4.0`, for `0.0.4`, is the one that Consul looks for.
