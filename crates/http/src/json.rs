@@ -14,6 +14,7 @@
 mod assign; // from parsed JSON to the wire
 mod body; // entry points for request bodies
 mod document; // entry points for responses
+mod go_errors; // names and texts in Go's errors
 mod omitted; // the table of `omitempty`
 mod parse; // the syntax of JSON
 mod plan; // shapes combined with their rules
@@ -28,3 +29,6 @@ pub use body::{BodyError, Mode, decode, decode_config_entry, decode_over, parse}
 pub use document::{Document, EncodeError, Style, raw};
 pub(crate) use reply::has_items;
 pub use reply::query_meta;
+
+#[cfg(test)]
+mod tests;

@@ -9,10 +9,10 @@ use base64::{
 };
 use proconsul_msgpack::{GoStr, Time, Value};
 use proconsul_structs::GoDuration;
-use proconsul_types::{GoQuoted, fold};
 
 use super::{
     BodyError,
+    go_errors::{go_name, go_path, go_type, kind_of, time_error},
     parse::Json,
     plan::{Field, Plan, Structure, lists},
     rules::{GO_TYPES, UnknownFields, row},
@@ -35,19 +35,20 @@ pub(super) fn assign(
     let result = decoder.value(plan, json, target);
     decoder.finish(result).map_err(|fault| match fault {
         Fault::Other(error) => error,
-        Fault::Type { found, expected, field } => {
-            let place = field.map_or("Go value".into(), |field| format!("Go struct field {field}"));
+        Fault::Type { found, expected, structure, path } => {
+            let place = if path.is_empty() { "Go value".into() } else { format!("Go struct field {structure}{path}") };
             BodyError::Invalid(format!("json: cannot unmarshal {found} into {place} of type {expected}"))
         }
     })
 }
 
 enum Fault {
-    /// A value of the wrong type. `field` is `Structure.Path.To.Field`.
+    /// A value of the wrong type. `path` has a dot before each field, and is empty outside any structure.
     Type {
         found: String,
         expected: String,
-        field: Option<String>,
+        structure: String,
+        path: String,
     },
     Other(BodyError),
 }
@@ -76,7 +77,9 @@ impl<'p> Decoder<'p> {
             }
             (_, Json::Null) => {}
             (Plan::Optional(inner), _) => self.value(inner, json, target)?,
-            (Plan::Any, _) => *target = untyped(json).map_err(|number| self.type_fault(number, "float64".into()))?,
+            (Plan::Any, _) => {
+                *target = untyped(json).map_err(|number| self.type_fault(number, "float64".into(), ""))?
+            }
             (Plan::Bool, Json::Bool(truth)) => *target = Value::Bool(*truth),
             (Plan::Text(_), Json::String(text)) => *target = Value::Str(GoStr::from(&**text)),
             (Plan::Int { .. } | Plan::Float { .. }, Json::Number(literal)) => match number(plan, literal) {
@@ -108,10 +111,7 @@ impl<'p> Decoder<'p> {
                 let mut own = Self::new(structure.rule.decoder.unwrap_or(self.unknown));
                 let result = own.structure(plan, structure, json, target);
                 own.finish(result).map_err(|fault| match fault {
-                    // Go replaces the place of the error with that of the outer decoder.
-                    Fault::Type { found, expected, field } => {
-                        Fault::Type { found, expected, field: self.field().or(field) }
-                    }
+                    Fault::Type { found, expected, path, .. } => self.type_fault(found, expected, &path),
                     other => other,
                 })?;
             }
@@ -156,7 +156,7 @@ impl<'p> Decoder<'p> {
             }
         }
         match structure.name {
-            "CheckType" | "CheckDefinition" => default_h2ping_tls(&mut fields, &mut aliased),
+            "CheckType" => default_h2ping_tls(&mut fields, &mut aliased),
             "Session" if members.iter().any(|(key, json)| same_key("LockDelay", key) && *json != Json::Null) => {
                 if let Value::Int(delay @ ..LOCK_DELAY_NANOS_MIN) = slot(&mut fields, "LockDelay") {
                     *delay = delay.wrapping_mul(1_000_000_000);
@@ -202,19 +202,17 @@ impl<'p> Decoder<'p> {
                     std::ptr::eq(structure.fields[structure.position(name.as_bytes())?].plan().content(), plan);
                 row(GO_TYPES, &format!("{}.{name}", structure.name)).filter(|_| is_whole_field)
             });
-            decoder.type_fault(found.into(), named.map_or_else(|| go_type(plan), String::from))
+            decoder.type_fault(found.into(), named.map_or_else(|| go_type(plan), String::from), "")
         });
     }
 
-    fn type_fault(&self, found: String, expected: String) -> Fault {
-        Fault::Type { found, expected, field: self.field() }
-    }
-
-    /// Names the current field as Go does. A structure with its own decoder is read through a type without a name.
-    fn field(&self) -> Option<String> {
-        let (innermost, _) = self.path.last()?;
-        let start = if innermost.rule.decoder.is_some() { String::new() } else { go_name(innermost.name) };
-        Some(self.path.iter().fold(start, |path, (_, name)| path + "." + name))
+    /// Describes a value of the wrong type at the current field, or at `inner_path` below it.
+    fn type_fault(&self, found: String, expected: String, inner_path: &str) -> Fault {
+        // A structure with its own decoder is read through a type without a name.
+        let innermost = self.path.last().filter(|(structure, _)| structure.rule.decoder.is_none());
+        let structure = innermost.map(|(structure, _)| go_name(structure.name)).unwrap_or_default();
+        let path: String = self.path.iter().map(|(structure, name)| go_path(structure, name)).collect();
+        Fault::Type { found, expected, structure, path: path + inner_path }
     }
 }
 
@@ -245,8 +243,13 @@ fn invalid(text: String) -> Fault {
 
 /// Compares a name with a key of the body without regard to case.
 fn same_key(name: &str, key: &str) -> bool {
-    name.eq_ignore_ascii_case(key)
-        || (key.len() <= 3 * name.len() && !key.is_ascii() && fold::same(name.as_bytes(), key.as_bytes()))
+    // The long s and the Kelvin sign are the only other letters that fold to ASCII.
+    let fold = |letter: char| match letter {
+        '\u{17f}' => 's',
+        '\u{212a}' => 'k',
+        letter => letter.to_ascii_lowercase(),
+    };
+    name.chars().map(fold).eq(key.chars().map(fold))
 }
 
 fn take_entries(value: &mut Value) -> Vec<(GoStr, Value)> {
@@ -318,21 +321,6 @@ fn time(json: &Json<'_>) -> Result<Value, String> {
     Ok(Value::Str(binary[..length].into()))
 }
 
-/// Names the first part of RFC 3339 that the text lacks, as Go does.
-fn time_error(text: &str) -> String {
-    const PARTS: [&str; 11] = ["2006", "-", "01", "-", "02", "T", "15", ":", "04", ":", "05"];
-    let mut rest = text;
-    let lacks = |part: &&&str| {
-        let fits = |start: &&str| {
-            if part.len() == 1 { start == *part } else { start.bytes().all(|byte| byte.is_ascii_digit()) }
-        };
-        rest.get(..part.len()).filter(fits).inspect(|start| rest = &rest[start.len()..]).is_none()
-    };
-    let part = PARTS.iter().find(lacks).unwrap_or(&"Z07:00");
-    let (text, rest) = (GoQuoted(text), GoQuoted(rest));
-    format!("parsing time {text} as \"2006-01-02T15:04:05Z07:00\": cannot parse {rest} as \"{part}\"")
-}
-
 /// Decodes base64, in which line breaks do not count. The error is the offset that Go reports.
 fn decode_base64(text: &str) -> Result<Vec<u8>, usize> {
     BASE64.decode(text).or_else(|_| BASE64.decode(text.replace(['\r', '\n'], ""))).map_err(|error| {
@@ -343,40 +331,4 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, usize> {
             _ => text.len() - text.len() % 4,
         })
     })
-}
-
-pub(super) fn kind_of(json: &Json<'_>) -> &'static str {
-    match json {
-        Json::Null => "null",
-        Json::Bool(_) => "bool",
-        Json::Number(_) => "number",
-        Json::String(_) => "string",
-        Json::Array(_) => "array",
-        Json::Object(_) => "object",
-    }
-}
-
-fn go_type(plan: &Plan) -> String {
-    match plan {
-        Plan::Bool => "bool".into(),
-        Plan::Int { bits: 64, signed: true } => "int".into(),
-        Plan::Int { bits, signed } => format!("{}int{bits}", if *signed { "" } else { "u" }),
-        Plan::Float { bits } => format!("float{bits}"),
-        Plan::Text(None) => "string".into(),
-        Plan::Text(Some(name)) | Plan::Struct(Structure { name, .. }) => format!("structs.{}", go_name(name)),
-        Plan::Bytes => "[]uint8".into(),
-        Plan::Time => "time.Time".into(),
-        Plan::Duration => "time.Duration".into(),
-        Plan::Optional(inner) | Plan::Nested(inner) => go_type(inner),
-        Plan::List(item) => format!("[]{}", go_type(item)),
-        Plan::Map(value) | Plan::Pairs(value) => format!("map[string]{}", go_type(value)),
-        Plan::Any | Plan::OneOf(_) | Plan::Sequence(..) => "interface {}".into(),
-    }
-}
-
-/// Converts the name of a type in Rust to its name in Go, which has acronyms in capitals.
-fn go_name(name: &str) -> String {
-    let acronyms =
-        [("Acl", "ACL"), ("CaConf", "CAConf"), ("Dns", "DNS"), ("Http", "HTTP"), ("Jwt", "JWT"), ("Kv", "KV")];
-    acronyms.into_iter().fold(name.into(), |name, (rust, go)| name.replace(rust, go))
 }

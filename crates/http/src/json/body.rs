@@ -6,7 +6,8 @@ use proconsul_types::GoQuoted;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    assign::{assign, kind_of, untyped},
+    assign::{assign, untyped},
+    go_errors::kind_of,
     parse::{Json, first_value},
     plan::Plan,
     rules::UnknownFields,
@@ -125,7 +126,12 @@ pub fn parse(body: &[u8]) -> Result<serde_json::Value, BodyError> {
 }
 
 /// Converts a body to msgpack. It is not generic, so it is compiled once.
-fn to_wire(shape: fn() -> Shape, base: Option<&[u8]>, body: &[u8], mode: Mode) -> Result<Vec<u8>, BodyError> {
+pub(super) fn to_wire(
+    shape: fn() -> Shape,
+    base: Option<&[u8]>,
+    body: &[u8],
+    mode: Mode,
+) -> Result<Vec<u8>, BodyError> {
     let (plan, json) = (Plan::of(shape), first_value(body)?);
     let mut value = match (base, plan) {
         (Some(base), _) => from_slice(base).map_err(invalid)?,

@@ -45,11 +45,6 @@ pub(super) const RULES: &[(&str, Rule)] = &[
     ("AclToken", Rule { bytes_as_text: "Hash", ..STRICT }),
     ("CaConfiguration", Rule { hidden: "ClusterID", aliases: "force_without_cross_signing", ..STRICT }),
     ("CaRoot", Rule { hidden: "RotatedOutAt", ..PLAIN }),
-    ("CheckDefinition", Rule {
-        aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
-                  tcp_use_tls grpc_use_tls h2ping_use_tls service_id disable_redirects",
-        ..STRICT
-    }),
     ("CheckType", Rule {
         aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
                   tcp_use_tls grpc_use_tls h2ping_use_tls",
@@ -96,7 +91,6 @@ pub(super) const KINDS: &[(&str, &str)] =
 
 /// Go's names of types, where an error shows one that does not follow from the shape: `Structure.Key` and the name.
 pub(super) const GO_TYPES: &[(&str, &str)] = &[
-    ("CheckDefinition.ID", "types.CheckID"),
     ("CheckType.CheckID", "types.CheckID"),
     ("DeregisterRequest.CheckID", "types.CheckID"),
     ("HealthCheck.CheckID", "types.CheckID"),

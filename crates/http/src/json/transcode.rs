@@ -5,7 +5,7 @@
 //! costs far less than skipping over msgpack to find the fields first. Maps are sorted by key in the same way.
 use std::ops::Range;
 
-use proconsul_msgpack::{DEPTH_MAX, OneOf, Time};
+use proconsul_msgpack::{OneOf, Time};
 use proconsul_structs::GoDuration;
 
 use super::{
@@ -19,6 +19,9 @@ type Written = Result<(), EncodeError>;
 
 /// Nil on the wire. A field that a reply lacks is read from here, which gives its zero value.
 pub(super) const NIL: &[u8] = &[0xc0];
+
+/// Nesting of a reply, at most. A reply wraps stored values, so it may be deeper than any request.
+const DEPTH_MAX: u16 = 2 * proconsul_msgpack::DEPTH_MAX;
 
 /// Marks a field that has not been seen, as opposed to one that was left out.
 const UNSEEN: Range<usize> = usize::MAX..usize::MAX;
