@@ -68,6 +68,11 @@ pub(super) fn token(to: &mut Settings, value: &Value, field: fn(&mut AclTokens) 
     Ok(())
 }
 
+pub(super) fn registration_token(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.node.registration_token = Token::new(text(value));
+    Ok(())
+}
+
 pub(super) fn default_policy(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.features.acl.default_allow = match text(value) {
         "allow" | "" => true,

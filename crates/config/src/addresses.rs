@@ -15,6 +15,7 @@ use proconsul_sockaddr::{Flags, Machine, Network, expand};
 use super::{
     error::{Place, PlacedProblem, Warning},
     gossip::Gossip,
+    ports::ClientAddresses,
     settings::{Settings, entries, text},
     tls::Placed,
     tree::{Node, Value},
@@ -82,7 +83,7 @@ impl Addresses {
         self.by_key.values().chain(lists).any(|placed| placed.value.contains("{{") || is_any(&placed.value))
     }
 
-    /// Expands all addresses and sets them in the configuration of the server and of gossip.
+    /// Expands all addresses, sets them in the configuration of the server and of gossip, and returns those of the other ports.
     pub(super) fn take(
         &self,
         machine: &Machine,
@@ -90,25 +91,20 @@ impl Addresses {
         gossip: &mut Gossip,
         problems: &mut Vec<PlacedProblem>,
         warnings: &mut Vec<Warning>,
-    ) {
+    ) -> ClientAddresses {
         let mut here = Expansion { by_key: &self.by_key, lists: &self.lists, machine, problems, warnings };
         if let Some(bind) = here.bind() {
             server.bind_addr = bind;
         }
         server.advertise = Advertise { tagged: self.tagged.clone(), ..here.advertise(server.bind_addr) };
-        here.grpc(server);
+        let client = here.client_ports(server);
         here.pools(server, gossip);
-        if here.expand("addresses.dns").is_some_and(|all| all.iter().any(|at| matches!(at, ListenAt::Unix(_)))) {
-            here.problem("addresses.dns", "cannot be a unix socket: write an IP address");
-        }
-        for key in ["addresses.http", "addresses.https"] {
-            here.expand(key);
-        }
         for placed in self.lists.get("recursors").into_iter().flatten() {
             if let Err(text) = check_recursor(&placed.value, machine) {
                 problems.push(PlacedProblem::new(&placed.place, &placed.key, text));
             }
         }
+        client
     }
 }
 
@@ -276,23 +272,29 @@ impl Expansion<'_> {
         None
     }
 
-    /// Sets the addresses that the gRPC ports listen on.
-    fn grpc(&mut self, server: &mut Config) {
+    /// Sets the addresses that the gRPC ports listen on, and returns those of the HTTP, HTTPS and DNS ports.
+    fn client_ports(&mut self, server: &mut Config) -> ClientAddresses {
         let client = self.ips("client_addr");
         if client.as_ref().is_some_and(Vec::is_empty)
             && let Some(placed) = self.by_key.get("client_addr")
         {
             let text =
-                "gives no address: the gRPC ports are off, unless addresses.grpc and addresses.grpc_tls say where"
+                "gives no address: the HTTP, HTTPS, DNS and gRPC ports are off, unless the addresses block says where"
                     .to_owned();
             let (file, line) = (placed.place.file.to_path_buf(), placed.place.line);
             self.warnings.push(Warning { file, line, key: placed.key.clone(), text, harmful: true });
         }
-        let client = client.map(|ips| ips.into_iter().map(ListenAt::Ip).collect::<Vec<_>>());
-        let mut own = |key: &str| self.expand(key).filter(|own| !own.is_empty()).or_else(|| client.clone());
+        let places = client.as_ref().map(|ips| ips.iter().copied().map(ListenAt::Ip).collect::<Vec<_>>());
+        let mut own = |key: &str| self.expand(key).filter(|own| !own.is_empty()).or_else(|| places.clone());
         let (plain, tls) = (own("addresses.grpc"), own("addresses.grpc_tls"));
+        let [http, https, dns] = ["addresses.http", "addresses.https", "addresses.dns"]
+            .map(|key| own(key).unwrap_or_else(|| vec![ListenAt::Ip(Ipv4Addr::LOCALHOST.into())]));
+        if dns.iter().any(|at| matches!(at, ListenAt::Unix(_))) {
+            self.problem("addresses.dns", "cannot be a unix socket: write an IP address");
+        }
         place(plain, &mut server.grpc, &mut server.grpc_addr, &mut server.grpc_listen);
         place(tls, &mut server.grpc_tls, &mut server.grpc_tls_addr, &mut server.grpc_tls_listen);
+        ClientAddresses { client, http, https, dns }
     }
 }
 

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 use super::{
     definitions,
     duration::{self, DurationError},
-    error::{PROBLEMS_SHOWN_MAX, Place, Problem, Warning},
+    error::{PROBLEMS_SHOWN_MAX, Place, PlacedProblem, Problem, Warning},
     keys::{Effect, Key, Keys, Kind},
     nearest,
     settings::{Note, Settings},
@@ -17,9 +17,15 @@ pub(super) struct Checker<'a> {
     pub(super) settings: &'a mut Settings,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<Warning>,
+    /// Effect of the enclosing block, which holds for those of its keys that have none of their own.
+    inherited: Effect,
 }
 
-impl Checker<'_> {
+impl<'a> Checker<'a> {
+    pub(super) fn new(file: &'a Path, settings: &'a mut Settings) -> Self {
+        Self { file, settings, problems: Vec::new(), warnings: Vec::new(), inherited: Effect::None }
+    }
+
     /// Checks an object by the keys it may have. `path`: its path in the file; `table`: its path in the table of keys.
     pub(super) fn object(&mut self, keys: &'static Keys, path: &str, table: &str, node: &Node) {
         let Value::Map(entries) = &node.value else {
@@ -79,13 +85,28 @@ impl Checker<'_> {
     }
 
     fn key(&mut self, key: &'static Key, path: &str, table: &str, node: &Node) {
+        match (key.kind, &node.value) {
+            (_, Value::Null) => return,
+            (Kind::Table(_) | Kind::Named(_) | Kind::TextMap, Value::List(items)) if items.len() == 1 => {
+                return self.key(key, path, table, &Node { line: node.line, value: items[0].value.clone() });
+            }
+            _ => {}
+        }
+        let (outer, problems) = (self.inherited, self.problems.len());
+        self.inherited = if matches!(key.effect, Effect::None) { outer } else { key.effect };
+        self.value(key, path, table, node);
+        self.inherited = outer;
+        // A definition of a service or check is set as a whole, once its keys are valid.
+        if key.kind.below().is_some() && matches!(key.effect, Effect::Sets(..)) && self.problems.len() == problems {
+            self.leaf(key, path, table, node);
+        }
+    }
+
+    /// Checks that a value is of its key's kind, and descends into it.
+    fn value(&mut self, key: &'static Key, path: &str, table: &str, node: &Node) {
         let line = node.line;
         let value = &node.value;
         match (key.kind, value) {
-            (_, Value::Null) => {}
-            (Kind::Table(_) | Kind::Named(_) | Kind::TextMap, Value::List(items)) if items.len() == 1 => {
-                self.key(key, path, table, &Node { line, value: items[0].value.clone() });
-            }
             (Kind::Table(keys), Value::Map(_)) => self.object(keys, path, table, node),
             (Kind::Table(keys), Value::Blocks(blocks)) => self.object(keys, path, table, &blocks[0]),
             (Kind::Tables(keys), Value::List(items) | Value::Blocks(items)) => {
@@ -96,12 +117,12 @@ impl Checker<'_> {
             (Kind::Tables(keys), Value::Map(_)) => self.object(keys, &format!("{path}[0]"), table, node),
             (Kind::Named(keys), Value::Map(_)) => self.named(keys, path, table, node),
             (Kind::Named(keys), Value::Blocks(blocks)) => blocks.iter().for_each(|b| self.named(keys, path, table, b)),
-            (Kind::Texts | Kind::TextMap, _) if texts(key.kind, value) => self.leaf(key, path, node),
+            (Kind::Texts | Kind::TextMap, _) if texts(key.kind, value) => self.leaf(key, path, table, node),
             // Consul's reader of HCL 1 cannot tell a value from a list of one, so it takes either.
             (_, Value::List(items)) if items.len() == 1 && key.kind.takes(&items[0].value) => {
-                self.leaf(key, path, &Node { line, value: items[0].value.clone() });
+                self.leaf(key, path, table, &Node { line, value: items[0].value.clone() });
             }
-            (kind, value) if kind.takes(value) => self.leaf(key, path, node),
+            (kind, value) if kind.takes(value) => self.leaf(key, path, table, node),
             (kind, value) => {
                 let meaning =
                     if let Effect::Sets(_, meaning) = key.effect { format!(" ({meaning})") } else { String::new() };
@@ -113,10 +134,6 @@ impl Checker<'_> {
                 };
                 self.problem(line, path, text);
             }
-        }
-        // A table's keys give warnings of their own, except where the whole table is without effect.
-        if key.kind.below().is_some() && (matches!(key.effect, Effect::Enterprise) || !key.moved.is_empty()) {
-            self.warn(key, path, node);
         }
     }
 
@@ -135,12 +152,28 @@ impl Checker<'_> {
         }
     }
 
-    fn leaf(&mut self, key: &'static Key, path: &str, node: &Node) {
+    fn leaf(&mut self, key: &'static Key, path: &str, table: &str, node: &Node) {
+        let mut is_on = node.value.is_on();
+        // The setters of the other keys report this with their own words.
+        let checks_syntax = key.was_ignored || !matches!(key.effect, Effect::Sets(..));
+        if let (Kind::Duration, Value::Text(text), true) = (key.kind, &node.value, checks_syntax) {
+            match duration::parse(text) {
+                // The value may be a misplaced secret, so it is not shown.
+                Err(error @ DurationError::Go(_)) => return self.problem(node.line, path, error.to_string()),
+                duration => is_on = duration != Ok(std::time::Duration::ZERO),
+            }
+        }
         if let Effect::Sets(set, _) = key.effect {
             self.settings.place = Place { file: Arc::from(self.file), line: node.line };
             path.clone_into(&mut self.settings.key);
-            if let Err(text) = set(self.settings, &node.value) {
-                self.problem(node.line, path, text);
+            match set(self.settings, &node.value) {
+                Ok(()) => self.settings.fingerprints.record(key, table, &node.value),
+                Err(text) if key.was_ignored && self.settings.is_lenient() => {
+                    let problem = PlacedProblem::new(&self.settings.place, path, text);
+                    self.warnings.push(Warning::not_in_effect(problem.clone()));
+                    self.settings.skipped.push(problem);
+                }
+                Err(text) => self.problem(node.line, path, text),
             }
             self.settings.set.push((self.settings.place.clone(), path.to_owned()));
             for Note { text, harmful } in std::mem::take(&mut self.settings.notes) {
@@ -166,26 +199,23 @@ impl Checker<'_> {
         if let Effect::Refused(text) = key.effect {
             return self.problem(node.line, path, text.to_owned());
         }
-        let mut is_on = node.value.is_on();
-        if let (Kind::Duration, Value::Text(text)) = (key.kind, &node.value) {
-            match duration::parse(text) {
-                // The value may be a misplaced secret, so it is not shown.
-                Err(error @ DurationError::Go(_)) => return self.problem(node.line, path, error.to_string()),
-                duration => is_on = duration != Ok(std::time::Duration::ZERO),
-            }
-        }
         if matches!(key.effect, Effect::ClientOnly) && is_on {
             let text = "can only be used on a client. Remove it from a server's files".to_owned();
             return self.problems.push(Problem { line: node.line, key: path.to_owned(), text, fits_client: true });
         }
-        self.warn(key, path, node);
+        let asked = if key.default.is_empty() { is_on } else { !is_default(key, &node.value) };
+        self.warn(key, path, node, asked);
     }
 
-    fn warn(&mut self, key: &'static Key, path: &str, node: &Node) {
-        let asked = node.value.is_on() && !is_default(key, &node.value);
+    /// Warns of a key without effect. `asked`: its value would make Consul behave otherwise than by default.
+    fn warn(&mut self, key: &'static Key, path: &str, node: &Node, asked: bool) {
         let moved =
             if key.moved.is_empty() { String::new() } else { format!(" (Consul's name for it is now {})", key.moved) };
-        let (mut text, harmful) = match key.effect {
+        let (mut text, harmful) = match self.inherited {
+            // It is a part of a definition, which is set as a whole.
+            Effect::Sets(..) => return,
+            Effect::Needless(reason) => (format!("is not needed: {reason}{moved}"), false),
+            Effect::Enterprise if asked => (format!("is NOT IN EFFECT: it is Consul Enterprise's{moved}"), true),
             Effect::Harmful(missing) if asked => (format!("is NOT IN EFFECT: {missing}{moved}"), true),
             Effect::Enterprise => (format!("is Consul Enterprise's and has no effect{moved}"), false),
             Effect::Obsolete => (format!("has no effect; Consul ignores it too, remove it{moved}"), false),
@@ -243,6 +273,9 @@ fn is_default(key: &Key, value: &Value) -> bool {
         Value::Bool(yes) => key.default == yes.to_string(),
         Value::Int(number) => key.default == number.to_string(),
         Value::Float(number) => key.default == number.to_string(),
+        Value::Text(text) if matches!(key.kind, Kind::Duration) => {
+            duration::parse(key.default) == duration::parse(text)
+        }
         Value::Text(text) => key.default == text,
         _ => false,
     }

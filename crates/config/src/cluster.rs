@@ -70,6 +70,9 @@ impl Settings {
     /// Sets the mode and its defaults, before any file is read.
     pub(super) fn enter(&mut self, mode: Mode) {
         self.cluster.mode = mode;
+        if mode == Mode::Dev && self.is_agent {
+            self.enter_agent_dev();
+        }
         if mode == Mode::Clustered {
             self.server.grpc = PortAt::Off;
             // Servers find each other by gossip, so none runs without it.
@@ -217,7 +220,7 @@ fn negative(number: i64) -> String {
 }
 
 /// Name of this machine, from the kernel's file on Linux and from uname(1) elsewhere.
-fn host_name() -> Option<String> {
+pub(super) fn host_name() -> Option<String> {
     let uname = |_| Command::new("uname").arg("-n").output().map(|output| output.stdout);
     let name = String::from_utf8(fs::read("/proc/sys/kernel/hostname").or_else(uname).ok()?).ok()?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())

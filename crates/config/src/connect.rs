@@ -51,7 +51,6 @@ fn stored(value: &Value) -> Stored {
 pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>, warnings: &mut Vec<Warning>) {
     settings.features.connect_disabled &= !settings.features.connect.auto_encrypt;
     let connect = &settings.features.connect;
-    let last_set = |prefix: &str| settings.set.iter().rfind(|(_, key)| key.to_lowercase().starts_with(prefix));
     let mut warn = |(place, key): &(Place, String), text: String| {
         warnings.push(Warning {
             file: place.file.to_path_buf(),
@@ -61,7 +60,7 @@ pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>,
             harmful: true,
         });
     };
-    if let Some(set @ (place, key)) = last_set("connect.ca_") {
+    if let Some(set @ (place, key)) = settings.last_set("connect.ca_") {
         if let Err(fault) = connect.check() {
             problems.push(PlacedProblem::new(place, key, format!("is refused: {fault}")));
         } else if let Err(fault) = connect.first_configuration() {
@@ -71,7 +70,7 @@ pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>,
     }
     if connect.auto_encrypt
         && !settings.server.tls.internal_rpc.verify_incoming
-        && let Some(set) = last_set("auto_encrypt.allow_tls")
+        && let Some(set) = settings.last_set("auto_encrypt.allow_tls")
     {
         warn(
             set,

@@ -9,7 +9,7 @@ use std::{
 use proconsul_tls::{Expiry, Fault, Place as Listener, Settings as TlsSettings, Tls};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-use super::{ConfigError, Loaded, PlacedProblem, Warning};
+use super::{ConfigError, Loaded, Mode, PlacedProblem, Warning};
 
 impl Loaded {
     /// Does the same as [`check_certificates`](Self::check_certificates), but only warns of files that cannot be opened on this machine,
@@ -58,6 +58,7 @@ impl Loaded {
             return Err(ConfigError::Together { problems });
         }
         self.without_unmet_switches(&mut here);
+        self.check_https(Mode::Validate)?;
         self.check(here)
     }
 

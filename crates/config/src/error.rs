@@ -239,6 +239,12 @@ pub struct Warning {
 }
 
 impl Warning {
+    /// Warns that a key is ignored because of this problem.
+    pub(super) fn not_in_effect(problem: PlacedProblem) -> Self {
+        let text = format!("is NOT IN EFFECT: it {}", problem.text);
+        Self { text, harmful: true, ..problem.into() }
+    }
+
     /// Warns of a file that is not read because of its name, in a directory of configuration files.
     pub(super) fn unread_file(file: PathBuf) -> Self {
         let text = "is not read: its name ends neither in .hcl nor in .json, and there is no --config-format";

@@ -1,4 +1,4 @@
-//! Flags of `server` that set a key. A flag is treated as a file with this one key: checks, templates and warnings are the same.
+//! Flags of `server` and `agent` that set a key. A flag is treated as a file with this one key: checks, templates and warnings are the same.
 //!
 //! Source: Consul 1.21.4, names and kinds of `agent/config/flags.go`.
 use std::{ffi::OsString, path::Path, sync::Arc};
@@ -63,20 +63,13 @@ pub static FLAGS: &[Flag] = &[
     flag("bind", "bind_addr", "IP", "Address to listen on, or a template such as {{ GetPrivateIP }}"),
     flag("advertise", "advertise_addr", "IP", "Address at which others reach this server"),
     flag("advertise-wan", "advertise_addr_wan", "IP", "Address at which other datacenters reach it"),
-    flag("client", "client_addr", "IP", "Address of the gRPC ports"),
+    flag("client", "client_addr", "IP", "Address of the HTTP, HTTPS, DNS and gRPC ports"),
+    flag("http-port", "ports.http", "PORT", "HTTP API port; -1: none. Default: 8500, if free"),
+    flag("https-port", "ports.https", "PORT", "HTTPS API port; -1: none, which is the default"),
+    flag("dns-port", "ports.dns", "PORT", "DNS port; -1: none. Default: 8600, if free"),
     flag("server-port", "ports.server", "PORT", "Server port; 0: the operating system chooses"),
-    flag(
-        "grpc-port",
-        "ports.grpc",
-        "PORT",
-        "gRPC port; -1: none, 0: the operating system chooses. Default: none; with --dev 8502, if free",
-    ),
-    flag(
-        "grpc-tls-port",
-        "ports.grpc_tls",
-        "PORT",
-        "gRPC port with TLS; -1: none, 0: the operating system chooses. Default: 8503, if free",
-    ),
+    flag("grpc-port", "ports.grpc", "PORT", "gRPC port; -1: none. Default: none; with --dev 8502, if free"),
+    flag("grpc-tls-port", "ports.grpc_tls", "PORT", "gRPC port with TLS; -1: none. Default: 8503, if free"),
     flag(
         "admin-port",
         "ports.admin",
@@ -110,7 +103,7 @@ pub static FLAGS: &[Flag] = &[
         "retry-join",
         "retry_join",
         "HOST",
-        "Member to join at the start, until one responds; may be given more than once",
+        "Member to join at the start, or exec=COMMAND that prints members; may be given more than once",
     ),
     flag("retry-interval", "retry_interval", "DURATION", "Time between two attempts to join"),
     flag("retry-max", "retry_max", "NUMBER", "Attempts to join after which the server stops; 0: no limit"),
@@ -140,12 +133,7 @@ pub static FLAGS: &[Flag] = &[
         "NETWORK",
         "Network that members may have addresses in; may be given more than once",
     ),
-    flag(
-        "serf-wan-port",
-        "ports.serf_wan",
-        "PORT",
-        "WAN gossip port; -1: none, 0: the operating system chooses. Default: 8302, if free",
-    ),
+    flag("serf-wan-port", "ports.serf_wan", "PORT", "WAN gossip port; -1: none. Default: 8302, if free"),
     flag("serf-wan-bind", "serf_wan", "IP", "Address of the WAN gossip port. Default: --bind"),
     flag(
         "serf-wan-allowed-cidrs",
@@ -167,25 +155,47 @@ pub static FLAGS: &[Flag] = &[
         "LEVEL",
         "trace, debug, info, warn or error; also a filter of the tracing-subscriber kind",
     ),
-    no_effect("allow-write-http-from", "http_config.allow_write_http_from"),
-    no_effect("auto-reload-config", "auto_reload_config"),
-    no_effect("check_output_max_size", "check_output_max_size"),
-    no_effect("disable-host-node-id", "disable_host_node_id"),
-    no_effect("dns-port", "ports.dns"),
-    no_effect("enable-local-script-checks", "enable_local_script_checks"),
-    no_effect("enable-script-checks", "enable_script_checks"),
-    no_effect("http-port", "ports.http"),
-    no_effect("https-port", "ports.https"),
-    no_effect("log-file", "log_file"),
-    no_effect("log-json", "log_json"),
-    no_effect("log-rotate-bytes", "log_rotate_bytes"),
-    no_effect("log-rotate-duration", "log_rotate_duration"),
-    no_effect("log-rotate-max-files", "log_rotate_max_files"),
-    no_effect("pid-file", "pid_file"),
+    flag("log-json", "log_json", "BOOL", "Write the log as JSON, one object a line"),
+    flag("log-file", "log_file", "PATH", "File, or directory with a trailing slash, that the log is also written to"),
+    flag("log-rotate-bytes", "log_rotate_bytes", "NUMBER", "Size at which the log file is rotated"),
+    flag(
+        "log-rotate-duration",
+        "log_rotate_duration",
+        "DURATION",
+        "Age at which the log file is rotated. Default: 24h",
+    ),
+    flag("log-rotate-max-files", "log_rotate_max_files", "NUMBER", "Rotated log files to keep; 0: all, -1: none"),
+    flag("syslog", "enable_syslog", "BOOL", "Also write the log to syslog"),
+    flag("pid-file", "pid_file", "FILE", "File that holds the process ID while the server runs"),
+    flag("auto-reload-config", "auto_reload_config", "BOOL", "Reload when a configuration file changes"),
+    flag(
+        "disable-host-node-id",
+        "disable_host_node_id",
+        "BOOL",
+        "With =false, derive a new node ID from the machine's ID",
+    ),
+    flag(
+        "allow-write-http-from",
+        "http_config.allow_write_http_from",
+        "NETWORK",
+        "Network from which the HTTP API accepts writes; may be given more than once. Default: all",
+    ),
+    flag(
+        "enable-script-checks",
+        "enable_script_checks",
+        "BOOL",
+        "Allow script checks from files and from the HTTP API",
+    ),
+    flag(
+        "enable-local-script-checks",
+        "enable_local_script_checks",
+        "BOOL",
+        "Allow script checks from configuration files",
+    ),
+    flag("check_output_max_size", "check_output_max_size", "BYTES", "Size at which the output of a check is truncated"),
     no_effect("protocol", "protocol"),
     no_effect("recursor", "recursors"),
     no_effect("segment", "segment"),
-    no_effect("syslog", "enable_syslog"),
     no_effect("ui", "ui_config.enabled"),
     no_effect("ui-content-path", "ui_config.content_path"),
     no_effect("ui-dir", "ui_config.dir"),
@@ -250,6 +260,8 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 #[doc(hidden)]
 pub struct Flags {
     pub mode: Mode,
+    /// The command is `agent`, which follows Consul where `server` differs.
+    pub is_agent: bool,
     /// Environment variables that are set: name, flag and value. They win over files, and flags win over them.
     pub variables: Vec<(&'static str, &'static Flag, String)>,
     /// Each flag with its values, in the order given.
@@ -277,7 +289,7 @@ impl Flags {
             self.variables.iter().map(|(name, flag, value)| ((*name).to_owned(), flag, std::slice::from_ref(value)));
         let flags = self.set.iter().map(|(flag, given)| (format!("--{}", flag.name), flag, given.as_slice()));
         for (name, flag, given) in variables.chain(flags) {
-            let mut checker = Checker { file: Path::new(&name), settings, problems: Vec::new(), warnings: Vec::new() };
+            let mut checker = Checker::new(Path::new(&name), settings);
             checker.object(&TOP, "", "", &flag.document(given));
             let place = Place { file: Arc::from(Path::new(&name)), line: 0 };
             problems.extend(checker.problems.into_iter().map(|one| PlacedProblem::new(&place, &one.key, one.text)));

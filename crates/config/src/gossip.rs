@@ -46,7 +46,7 @@ pub(super) struct Gossip {
     pub(super) leave: LeaveOn,
     /// Way through mesh gateways to other datacenters.
     pub(super) gateways: Gateways,
-    /// Cloud auto-join strings, which keep a server from starting.
+    /// Cloud auto-join strings, which are skipped.
     pub(super) cloud_joins: Vec<PlacedProblem>,
     pub(super) bootstrap_expect: u32,
     /// `encrypt`, if it was set; `None` inside: the text is no key.
@@ -236,7 +236,7 @@ pub(super) fn allowed(
 }
 
 /// Parses an address with the length of its prefix, which Consul requires.
-fn network(text: &str) -> Option<Network> {
+pub(super) fn network(text: &str) -> Option<Network> {
     let (_, prefix) = text.split_once('/')?;
     let network: proconsul_sockaddr::Network = text.parse().ok()?;
     prefix

@@ -8,12 +8,21 @@ mod blocks; // keys of the blocks below it
 #[cfg(test)]
 mod docs; // the generated tables in docs/
 mod gossip; // keys of gossip_lan and gossip_wan
+mod http; // the blocks of the HTTP API
 mod services; // definitions of services and checks, which an agent's files may have, too
+mod telemetry; // the `telemetry` block
 mod tls; // keys of the tls stanza
 
 use super::{settings::Set, tree::Value};
 
 pub(super) use agent::TOP;
+
+// Reasons that several keys without effect share.
+const NO_CLIENT_AGENT: &str = "it configures a client agent, and proconsul runs servers only";
+const NO_UI: &str = "proconsul serves no web UI";
+const NO_XDS: &str = "proconsul does not serve Envoy's configuration (xDS)";
+const NO_UPDATE_CHECK: &str = "proconsul never checks for updates";
+const ONE_LOG_STORE: &str = "it tunes Consul's Raft log stores, and proconsul has its own";
 
 /// Keys of one object.
 #[derive(Debug)]
@@ -30,6 +39,8 @@ pub(super) struct Key {
     pub(super) effect: Effect,
     /// Check of a key that sets nothing: refuses values with which Consul would not start, or adds a note.
     pub(super) check: Option<Set>,
+    /// Released versions ignored the key, and started with any value. `server` therefore only warns of a value that the setter refuses.
+    pub(super) was_ignored: bool,
     /// Key that replaces this deprecated one; empty if it is current.
     pub(super) moved: &'static str,
     /// Other names that Consul accepts for it.
@@ -64,10 +75,12 @@ pub(super) enum Kind {
 pub(super) enum Effect {
     /// Sets a value: the setter, and the key's meaning for the docs.
     Sets(Set, &'static str),
-    /// No effect.
+    /// A block whose keys have effects of their own, or a key that has the effect of its block.
     None,
-    /// No effect, although operators who set it rely on it; the text says what is missing.
+    /// No effect, although it changes what Consul does; the text says what is missing.
     Harmful(&'static str),
+    /// No effect, and no client or operator could observe one; the text gives the reason.
+    Needless(&'static str),
     /// Key of Consul Enterprise; Consul's community edition ignores it as well.
     Enterprise,
     /// Consul ignores it as well.
@@ -80,7 +93,7 @@ pub(super) enum Effect {
 
 /// Row without default, effect or aliases.
 const fn key(name: &'static str, kind: Kind) -> Key {
-    Key { name, kind, default: "", effect: Effect::None, check: None, moved: "", aliases: &[] }
+    Key { name, kind, default: "", effect: Effect::None, check: None, was_ignored: false, moved: "", aliases: &[] }
 }
 
 impl Key {
@@ -91,6 +104,21 @@ impl Key {
 
     const fn sets(mut self, set: Set, meaning: &'static str) -> Self {
         self.effect = Effect::Sets(set, meaning);
+        self
+    }
+
+    /// As [`sets`](Self::sets), for a key that released versions ignored.
+    const fn applies(self, set: Set, meaning: &'static str) -> Self {
+        self.sets(set, meaning).formerly_ignored()
+    }
+
+    const fn formerly_ignored(mut self) -> Self {
+        self.was_ignored = true;
+        self
+    }
+
+    const fn needless(mut self, reason: &'static str) -> Self {
+        self.effect = Effect::Needless(reason);
         self
     }
 

@@ -3,16 +3,18 @@
 mod acl; // setters of the `acl` block
 mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
+mod agent; // the node's own services, checks and watches; rules of the command `agent`
 mod auto_config; // auto_config.authorization
 mod check; // checks a file's content by the table of keys
 mod cluster; // keys, defaults and rules of a server without --dev
 mod connect; // setters for the certificate authority
-mod definitions; // rules for definitions of services and checks
+mod definitions; // definitions of services, checks and watches
 mod dns; // setters for the keys of dns_config
 mod duration; // durations in Go's notation
 mod elsewhere; // certificates on another machine
 mod entries; // config entries in files
 mod error; // errors and warnings
+mod fields; // setters that copy a value
 mod files; // list of files, their language and their text
 mod flags; // flags that set a key
 mod from_hcl; // HCL to a tree
@@ -20,18 +22,24 @@ mod from_hcl2; // HCL 2 to a tree
 mod from_json; // JSON to a tree
 mod gateways; // setters for the way through mesh gateways
 mod gossip; // gossip: setters, and the configuration of the pools
+mod http; // setters for the keys of the HTTP API
 mod keys; // the table of keys, which defines loading, errors, warnings and the reference pages
 mod nearest; // the known key nearest to a misspelt one
-mod node; // setters for the keys about this node
+mod node; // the keys about this node
 mod peering; // the `peering` and `locality` blocks
+mod ports; // the HTTP, HTTPS and DNS ports
+mod reload; // keys that a reload applies
 mod settings; // setters for the other keys in effect
 mod start; // from a loaded configuration to the arguments that start a server
+mod telemetry; // setters for the log and the metrics
 mod tls; // the tls stanza
 mod tree; // a file's content, in any language
 
 use std::path::{Path, PathBuf};
 
+use proconsul_agent::watches::Watch;
 use proconsul_server::{Config, Features, GossipConfig};
+use proconsul_telemetry::{LogSettings, MetricsSettings};
 use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, Tls};
 
 pub use {
@@ -40,6 +48,8 @@ pub use {
     error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning},
     files::{FILE_BYTES_MAX, Format},
     gossip::LeaveOn,
+    node::NodeSettings,
+    ports::{DNS_PORT_DEFAULT, HTTP_PORT_DEFAULT},
 };
 // For the command line of the `proconsul` binary.
 #[doc(hidden)]
@@ -73,6 +83,23 @@ pub struct Loaded {
     pub log_level: String,
     /// Settings of the admin listeners.
     pub admin: Admin,
+    /// The node's own services and checks.
+    pub agent: proconsul_agent::Settings,
+    /// `watches`.
+    pub watches: Vec<Watch>,
+    /// Listeners and settings of the HTTP API.
+    pub http: proconsul_http::Settings,
+    /// Listeners and recursors of DNS. The settings of responses are in [`Loaded::server`].
+    pub dns: proconsul_dns::ListenerSettings,
+    /// Level and outputs of the log.
+    pub log: LogSettings,
+    /// The `telemetry` block.
+    pub metrics: MetricsSettings,
+    /// Settings of the node that belong to none of its parts.
+    pub node: NodeSettings,
+    /// The configuration is that of the command `agent`, which does not start where Consul does not. `server` starts with whatever a
+    /// released version started with, and warns of the parts that it runs without.
+    pub is_agent: bool,
     /// Warnings, in the order of the files.
     pub warnings: Vec<Warning>,
     /// The files set `server = true`.
@@ -81,6 +108,7 @@ pub struct Loaded {
     tls: tls::Stanza,
     /// Cloud auto-join strings.
     cloud_joins: Vec<PlacedProblem>,
+    fingerprints: reload::Fingerprints,
 }
 
 /// Reads a server's configuration as `proconsul server` does, and checks that a server can start with it.
@@ -89,7 +117,7 @@ pub struct Loaded {
 /// `PROCONSUL_MIXED_CLUSTER_ROLE` wins over the files. Nothing is written.
 ///
 /// # Errors
-/// Any error of [`load`], [`Loaded::check_joins`] or [`Loaded::check_certificates`].
+/// Any error of [`load`] or [`Loaded::check_certificates`].
 pub fn read(paths: &[PathBuf], mode: Mode) -> Result<Loaded, ConfigError> {
     read_with(paths, Flags { mode, ..Flags::default() })
 }
@@ -100,9 +128,9 @@ pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigEr
     if flags.mode == Mode::Clustered {
         flags.read_environment(std::env::var_os);
     }
-    let loaded = load_with(paths, &flags, Config::dev())?;
-    loaded.check_joins()?;
+    let mut loaded = load_with(paths, &flags, Config::dev())?;
     loaded.check_certificates()?;
+    loaded.check_https(flags.mode)?;
     Ok(loaded)
 }
 
@@ -134,6 +162,7 @@ pub fn load_with(paths: &[PathBuf], flags: &Flags, base: Config) -> Result<Loade
 #[doc(hidden)]
 pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<ConfigError>) {
     let mut settings = Settings::new(base);
+    settings.is_agent = flags.is_agent;
     settings.enter(flags.mode);
     let mut warnings = Vec::new();
     let mut errors = Vec::new();
@@ -152,12 +181,20 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
     flags.apply(&mut settings, &mut warnings, &mut errors);
     let mut problems = Vec::new();
     settings.server.tls = settings.tls.build(&mut problems);
+    if settings.is_agent {
+        settings.finish_agent_command(&mut problems);
+    }
     settings.default_bind();
     settings.expand_addresses(&mut problems, &mut warnings);
     settings.gossip.check_ports(&settings.server, &mut problems);
     auto_config::check(&settings, &mut problems);
     connect::finish(&mut settings, &mut problems, &mut warnings);
     gateways::check(&settings, &mut problems);
+    settings.finish_ports();
+    settings.finish_http(&mut warnings);
+    settings.finish_agent(&mut problems, &mut warnings);
+    settings.log.level.clone_from(&settings.log_level);
+    settings.metrics.data_dir.clone_from(&settings.admin.data_dir);
     let cluster = settings.clustered(&mut problems, &mut warnings);
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });
@@ -176,18 +213,27 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
             leave,
             log_level,
             admin,
+            agent: settings.agent,
+            watches: settings.watches,
+            http: settings.http,
+            dns: settings.dns,
+            log: settings.log,
+            metrics: settings.metrics,
+            node: settings.node,
+            is_agent: settings.is_agent,
             warnings,
             is_server,
             tls,
             cloud_joins,
+            fingerprints: settings.fingerprints,
         },
         errors,
     )
 }
 
 impl Loaded {
-    /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] does
-    /// not check this, so that tools can still read the files of Consul's servers.
+    /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] and
+    /// [`read`] only warn of them, and a server joins the other entries.
     ///
     /// # Errors
     /// There are cloud auto-join strings. The error lists them all.
@@ -268,7 +314,7 @@ fn apply(
         Format::Json => from_json::parse(text),
     };
     let root = parsed.map_err(|syntax| ConfigError::Syntax { file: file.to_owned(), syntax })?;
-    let mut checker = check::Checker { file, settings, problems: Vec::new(), warnings: Vec::new() };
+    let mut checker = check::Checker::new(file, settings);
     checker.object(&keys::TOP, "", "", &root);
     warnings.append(&mut checker.warnings);
     if !checker.problems.is_empty() {

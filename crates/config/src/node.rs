@@ -1,8 +1,14 @@
-//! Setters for the keys about this node.
+//! The keys about this node.
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+};
+
+use proconsul_structs::Token;
 use proconsul_types::is_uuid;
 
 use super::{
-    settings::{Settings, entries, text},
+    settings::{Settings, entries, float, text},
     tree::Value,
 };
 
@@ -10,6 +16,51 @@ use super::{
 const PAIRS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 512;
+
+/// Settings of a node that belong to none of its parts.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// `client_addr`, expanded.
+    pub client_addresses: Vec<IpAddr>,
+    /// `pid_file`.
+    pub pid_file: Option<PathBuf>,
+    /// `auto_reload_config`.
+    pub auto_reload_config: bool,
+    /// `disable_host_node_id`.
+    pub disable_host_node_id: bool,
+    /// `enable_agent_tls_for_checks`.
+    pub enable_agent_tls_for_checks: bool,
+    /// `server_name`; empty: the node's name.
+    pub server_name: String,
+    /// `acl.tokens.config_file_service_registration`.
+    pub registration_token: Token,
+    /// `limits.rpc_rate`, in calls per second; `None`: no limit.
+    pub rpc_rate: Option<f64>,
+    /// `limits.rpc_max_burst`.
+    pub rpc_max_burst: u32,
+}
+
+impl Default for NodeSettings {
+    fn default() -> Self {
+        Self {
+            client_addresses: vec![Ipv4Addr::LOCALHOST.into()],
+            pid_file: None,
+            auto_reload_config: false,
+            disable_host_node_id: true,
+            enable_agent_tls_for_checks: false,
+            server_name: String::new(),
+            registration_token: Token::default(),
+            rpc_rate: None,
+            rpc_max_burst: 1000,
+        }
+    }
+}
+
+pub(super) fn rpc_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.node.rpc_rate = Some(float(value)?).filter(|rate| *rate >= 0.0);
+    Ok(())
+}
 
 pub(super) fn node_name(to: &mut Settings, value: &Value) -> Result<(), String> {
     let name = text(value).trim();

@@ -1,8 +1,10 @@
 //! Setters for the keys in effect. Each function belongs to one row of the table in `keys`.
 use std::{path::PathBuf, time::Duration};
 
+use proconsul_agent::watches::Watch;
 use proconsul_server::{Config, Features, LimitMode, PortAt};
 use proconsul_sockaddr::Machine;
+use proconsul_telemetry::{LogSettings, MetricsSettings};
 
 use super::{
     addresses::Addresses,
@@ -11,6 +13,9 @@ use super::{
     duration::{self, DurationError},
     error::{Place, PlacedProblem, Warning},
     gossip::Gossip,
+    node::NodeSettings,
+    ports::ClientPorts,
+    reload::Fingerprints,
     tls::{CurrentFile, Placed, Stanza},
     tree::{Entry, Value},
 };
@@ -30,6 +35,22 @@ pub(super) struct Settings {
     pub(super) cluster: Cluster,
     pub(super) log_level: String,
     pub(super) admin: Admin,
+    pub(super) agent: proconsul_agent::Settings,
+    pub(super) watches: Vec<Watch>,
+    pub(super) http: proconsul_http::Settings,
+    pub(super) dns: proconsul_dns::ListenerSettings,
+    pub(super) log: LogSettings,
+    pub(super) metrics: MetricsSettings,
+    pub(super) node: NodeSettings,
+    /// The HTTP, HTTPS and DNS ports.
+    pub(super) ports: ClientPorts,
+    /// `enable_local_script_checks`, if it was set.
+    pub(super) local_script_checks: Option<bool>,
+    pub(super) fingerprints: Fingerprints,
+    /// Invalid values that were only warned of.
+    pub(super) skipped: Vec<PlacedProblem>,
+    /// The command is `agent`.
+    pub(super) is_agent: bool,
     /// The files set `server = true`.
     pub(super) is_server: bool,
     /// Keys that hold addresses.
@@ -70,6 +91,18 @@ impl Settings {
             cluster: Cluster::default(),
             log_level: LOG_LEVEL_DEFAULT.to_owned(),
             admin: Admin::default(),
+            agent: proconsul_agent::Settings::default(),
+            watches: Vec::new(),
+            http: proconsul_http::Settings::default(),
+            dns: proconsul_dns::ListenerSettings::default(),
+            log: LogSettings::default(),
+            metrics: MetricsSettings::default(),
+            node: NodeSettings::default(),
+            ports: ClientPorts::default(),
+            local_script_checks: None,
+            fingerprints: Fingerprints::default(),
+            skipped: Vec::new(),
+            is_agent: false,
             is_server: false,
             addresses: Addresses::default(),
             grpc_port: None,
@@ -99,7 +132,7 @@ impl Settings {
                 Machine::default()
             }
         };
-        self.addresses.take(&machine, &mut self.server, &mut self.gossip, problems, warnings);
+        self.ports.addresses = self.addresses.take(&machine, &mut self.server, &mut self.gossip, problems, warnings);
         self.warn_of_grpc_ports(warnings);
     }
 
@@ -134,6 +167,32 @@ impl Settings {
     /// True if the file that is being read has set this key.
     pub(super) fn file_has_set(&self, key: &str) -> bool {
         self.set.iter().any(|(place, set)| place.file == self.place.file && set.eq_ignore_ascii_case(key))
+    }
+
+    /// Place and name of the last key that was set and whose path begins with `prefix`.
+    pub(super) fn last_set(&self, prefix: &str) -> Option<&(Place, String)> {
+        self.set.iter().rfind(|(_, key)| key.to_lowercase().starts_with(prefix))
+    }
+
+    /// True if an invalid value of a key that released versions ignored is only a warning, so that their configurations still start.
+    pub(super) fn is_lenient(&self) -> bool {
+        !self.is_agent && self.cluster.mode != Mode::Validate
+    }
+
+    /// Reports invalid values of keys that released versions ignored, at the last key that begins with `prefix`.
+    pub(super) fn refuse(
+        &self,
+        prefix: &str,
+        text: String,
+        problems: &mut Vec<PlacedProblem>,
+        warnings: &mut Vec<Warning>,
+    ) {
+        let Some((place, key)) = self.last_set(prefix) else { return };
+        if self.is_lenient() {
+            warnings.push(Warning::not_in_effect(PlacedProblem::new(place, key, text)));
+        } else {
+            problems.push(PlacedProblem::new(place, key, text));
+        }
     }
 
     pub(super) fn note(&mut self, text: String) {
@@ -203,6 +262,9 @@ impl Settings {
 pub(super) fn server_mode(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.is_server = matches!(value, Value::Bool(true));
     let reason = "is false, as in a client's files, and this is always a server, which would get a vote: set it to true if you want that";
+    if to.is_agent {
+        return Ok(()); // it has its own error for a client agent
+    }
     to.dev_only((!to.is_server).then_some(reason));
     if !to.is_server {
         to.note("is false, and has no effect: this is always a server".to_owned());
@@ -369,7 +431,7 @@ pub(super) fn int(value: &Value) -> Result<i64, String> {
 }
 
 /// Reads a number, whole or not.
-fn float(value: &Value) -> Result<f64, String> {
+pub(super) fn float(value: &Value) -> Result<f64, String> {
     match value {
         Value::Int(number) => Ok(*number as f64),
         Value::Float(number) => Ok(*number),

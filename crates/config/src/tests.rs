@@ -11,6 +11,7 @@ use super::{admin::AdminPort, *};
 
 mod acl; // the acl block
 mod addresses; // keys that hold addresses
+mod agent; // HTTP, own services and checks, log and metrics
 mod auto_config;
 mod cluster; // a server without --dev
 mod connect; // the certificate authority
@@ -217,7 +218,7 @@ fn every_key_in_effect_is_set_from_either_language() {
         let sets = |key: &keys::Key| matches!(key.effect, keys::Effect::Sets(..)) && key.moved.is_empty();
         keys::all().iter().all(|(_, key)| !sets(key) || text.contains(key.name))
     };
-    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL].concat();
+    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL, agent::AGENT_HCL].concat();
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
     assert!(
         texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{blocks}"))),
@@ -250,7 +251,12 @@ fn defaults_in_the_table_are_those_of_the_server() {
         let mut names = path.rsplit('.');
         let leaf = format!("{} = {value}", names.next().unwrap_or_default());
         text += &names.fold(leaf, |inner, table| format!("{table} = {{ {inner} }}"));
-        let Loaded { server, mut gossip, leave, log_level, admin, .. } = hcl(&text).unwrap();
+        let Loaded { server, mut gossip, leave, log_level, admin, agent, mut http, log, metrics, node, .. } =
+            hcl(&text).unwrap();
+        let unset = hcl("").unwrap();
+        http.endpoints.iter_mut().for_each(|endpoint| endpoint.is_optional = true);
+        assert_eq!((http, log, metrics), (unset.http, unset.log, unset.metrics), "{path}");
+        assert_eq!(format!("{agent:?} {node:?}"), format!("{:?} {:?}", unset.agent, unset.node), "{path}");
         // The default of these ports is optional, but a port that is set must be free.
         let base = match path.as_str() {
             "ports.grpc" => Config { grpc: PortAt::At(GRPC_PORT_DEFAULT), ..base.clone() },
@@ -430,26 +436,29 @@ fn values_are_taken_as_consul_takes_them() {
 
 #[test]
 fn a_key_without_meaning_here_is_a_warning_that_names_it() {
-    let text = "disable_update_check = true\nacl {\n  enabled = true\n  tokens {\n    config_file_service_registration = \"s3cret\"\n  }\n}\n\
-                auto_encrypt {\n  allow_tls = true\n}\n\n\ntranslate_wan_addrs = true\nbootstrap_expect = 3\n\
+    let text = "disable_update_check = true\nacl {\n  enabled = true\n  tokens {\n    managed_service_provider { secret_id = \"s3cret\" }\n  }\n}\n\
+                auto_encrypt {\n  allow_tls = true\n}\n\n\nui = true\nbootstrap_expect = 3\n\
                 acl_token = \"s3cret\"\nsegment = \"x\"\nnode_name = \"under_score\"\nacl_enforce_version_8 = true\n";
     let loaded = hcl(text).unwrap();
     assert_eq!(
         warned(&loaded),
         [
             (1, "disable_update_check", false),
-            (5, "acl.tokens.config_file_service_registration", false),
-            (13, "translate_wan_addrs", false),
+            (5, "acl.tokens.managed_service_provider[0].secret_id", true),
+            (13, "ui", true),
             (14, "bootstrap_expect", true),
             (15, "acl_token", false),
-            (16, "segment", false),
+            (16, "segment", true),
             (17, "node_name", false),
             (18, "acl_enforce_version_8", false),
             (9, "auto_encrypt.allow_tls", true),
         ]
     );
     let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
-    assert!(told[0].ends_with("a.hcl:1: disable_update_check is known, but has no effect"), "{told:?}");
+    assert!(
+        told[0].ends_with("a.hcl:1: disable_update_check is not needed: proconsul never checks for updates"),
+        "{told:?}"
+    );
     assert!(told.iter().any(|text| text.contains("Use the 'acl.tokens.default' field instead")), "{told:?}");
     assert!(told.iter().all(|text| !text.contains("s3cret")), "a secret is not told");
 }
@@ -459,7 +468,7 @@ fn what_is_switched_off_or_left_at_its_default_is_no_harm() {
     let text = "acl {\n  enabled = false\n  default_policy = \"allow\"\n}\nencrypt = \"\"\n\
                 bootstrap_expect = 0\nlimits {\n  rpc_rate = -1\n}\nauto_encrypt {\n  tls = false\n  allow_tls = false\n}\n";
     let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.warnings.len(), 3, "{:?}", loaded.warnings);
+    assert_eq!(loaded.warnings.len(), 2, "{:?}", loaded.warnings);
     assert!(loaded.warnings.iter().all(|warning| !warning.harmful), "{:?}", loaded.warnings);
 }
 

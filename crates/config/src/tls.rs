@@ -41,6 +41,7 @@ pub(super) struct Stanza {
     pub(super) defaults: Listener,
     pub(super) internal_rpc: Listener,
     pub(super) grpc: Listener,
+    pub(super) https: Listener,
 }
 
 /// Values in the file that is being read: `file` from its `tls` stanza, `old` from deprecated keys at its top level.
@@ -95,6 +96,7 @@ impl Stanza {
             defaults: self.defaults.or(fallback.defaults),
             internal_rpc: self.internal_rpc.or(fallback.internal_rpc),
             grpc: self.grpc.or(fallback.grpc),
+            https: self.https.or(fallback.https),
         }
     }
 
@@ -104,11 +106,12 @@ impl Stanza {
         *self = file.or(old).or(std::mem::take(self));
     }
 
-    /// Name and place of the key that gives a listener (`internal_rpc`, `grpc`) its value: in its own stanza or in the defaults.
+    /// Name and place of the key that gives a listener (`internal_rpc`, `grpc`, `https`) its value: in its own stanza or in the defaults.
     pub(super) fn place(&self, listener: &str, key: &str) -> Option<(&str, &Place)> {
         let own = match listener {
             "internal_rpc" => &self.internal_rpc,
             "grpc" => &self.grpc,
+            "https" => &self.https,
             _ => &self.defaults,
         };
         own.place(key).or_else(|| self.defaults.place(key))
@@ -137,6 +140,11 @@ impl Stanza {
         let mut grpc = self.policy(&self.grpc);
         grpc.use_auto_cert = yes(&self.grpc.use_auto_cert, &None);
         TlsSettings { internal_rpc, grpc, ..TlsSettings::default() }
+    }
+
+    /// Builds the policy of the HTTPS port.
+    pub(super) fn https(&self) -> Policy {
+        self.policy(&self.https)
     }
 
     /// Builds the part of a policy that all listeners have.
@@ -199,8 +207,13 @@ impl Stanza {
     pub(super) fn problem(&self, error: &LoadError, settings: &TlsSettings, summary: &str) -> PlacedProblem {
         let listener = error.place.as_str();
         let policy = if listener == "grpc" { &settings.grpc } else { &settings.internal_rpc };
-        let key = key_of(&error.fault, policy);
-        let text = format!("{summary}: {}", error.fault);
+        self.problem_of(listener, &error.fault, policy, summary)
+    }
+
+    /// As [`problem`](Self::problem), for a listener by its name.
+    pub(super) fn problem_of(&self, listener: &str, fault: &Fault, policy: &Policy, summary: &str) -> PlacedProblem {
+        let key = key_of(fault, policy);
+        let text = format!("{summary}: {fault}");
         if let Some((key, place)) = self.place(listener, key) {
             return PlacedProblem::new(place, key, text);
         }

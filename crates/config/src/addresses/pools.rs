@@ -3,7 +3,11 @@ use proconsul_server::Config;
 use proconsul_sockaddr::expand;
 
 use super::Expansion;
-use crate::{error::PlacedProblem, gossip::Gossip, tls::Placed};
+use crate::{
+    error::{PlacedProblem, Warning},
+    gossip::Gossip,
+    tls::Placed,
+};
 
 impl Expansion<'_> {
     /// Sets the addresses that the pools are bound to, tell others and join.
@@ -39,16 +43,34 @@ impl Expansion<'_> {
         config.primary_gateways = addresses;
     }
 
-    /// Expands the members to join, which may be host names. Cloud auto-join strings are put into `cloud`.
+    /// Expands the members to join, which may be host names. An `exec=` entry stays as it is, for the server runs it at each
+    /// attempt. Cloud auto-join strings are put into `cloud`.
     fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
-        let mut members = Vec::new();
+        let (mut members, takes_commands) = (Vec::new(), key.starts_with("retry_join"));
         for placed in self.lists.get(key).into_iter().flatten() {
             let problem = |text| PlacedProblem::new(&placed.place, &placed.key, text);
+            // This comes first, as the arguments of a discovery tool may have `provider=` too.
+            if let Some(command) = placed.value.trim_start().strip_prefix("exec=") {
+                if takes_commands && !command.trim().is_empty() {
+                    members.push(format!("exec={command}"));
+                } else {
+                    let text =
+                        "has an exec= entry, which needs a command, and works in retry_join and retry_join_wan only";
+                    self.warnings.push(Warning::not_in_effect(problem(text.to_owned())));
+                }
+                continue;
+            }
             if placed.value.contains("provider=") {
-                // The string may have credentials, so it is not shown. Consul's clients and servers take it.
-                let text = "has a cloud auto-join string (provider=...), which this server cannot look up: write DNS names or \
-                            addresses, or a configuration file that the cloud's own tooling fills with them";
-                cloud.push(PlacedProblem { fits_client: true, ..problem(text.to_owned()) });
+                // The string may have credentials, so it is not shown.
+                let remedy = if takes_commands {
+                    "write \"exec=COMMAND\" with a discovery tool that prints the addresses, or DNS names or addresses"
+                } else {
+                    "write DNS names or addresses"
+                };
+                let skipped =
+                    problem(format!("has a cloud auto-join string (provider=...), which is skipped: {remedy}"));
+                self.warnings.push(Warning::not_in_effect(skipped.clone()));
+                cloud.push(PlacedProblem { fits_client: true, ..skipped });
                 continue;
             }
             match expand(&placed.value, self.machine) {

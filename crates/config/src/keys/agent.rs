@@ -2,18 +2,21 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
+    NO_CLIENT_AGENT, NO_UI, NO_UPDATE_CHECK, NO_XDS, ONE_LOG_STORE,
     acl::{ACL, older},
     blocks::{
         ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
-        DNS_CONFIG, HTTP_CONFIG, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE,
-        REPORTING, RPC, SEGMENT, TELEMETRY, UI_CONFIG, UNIX_SOCKETS, XDS,
+        DNS_CONFIG, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE, REPORTING, RPC,
+        SEGMENT, UI_CONFIG, XDS,
     },
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
+    http::{HTTP_CONFIG, UNIX_SOCKETS},
     key,
     services::{CHECK, SERVICE},
+    telemetry::TELEMETRY,
     tls::TLS,
 };
-use crate::{acl, addresses, cluster, dns, gossip, node, settings as set, tls};
+use crate::{acl, addresses, agent, cluster, dns, fields, gossip, node, settings as set, telemetry, tls};
 
 /// Meaning, in the docs, of a deprecated key.
 const OLD_NAME: &str = "deprecated";
@@ -43,16 +46,16 @@ pub(crate) static TOP: Keys = Keys(&[
         cluster::bootstrap_expect,
         "servers without data bootstrap a cluster once this many have joined each other",
     ),
-    key("cache", Table(&CACHE)),
-    key("check", Table(&CHECK)),
-    key("check_output_max_size", Int).default("4096"),
-    key("check_update_interval", Duration).default("5m"),
-    key("checks", Tables(&CHECK)),
+    key("cache", Table(&CACHE)).harmful(NO_CLIENT_AGENT),
+    key("check", Table(&CHECK)).applies(agent::checks, "a health check of this node, with [these keys](#services-and-checks)"),
+    key("check_output_max_size", Int).default("4096").applies(agent::check_output_max_size, "size in bytes at which the output of a check is truncated"),
+    key("check_update_interval", Duration).default("5m").applies(|to, value| fields::time(to, value, |all| &mut all.agent.check_update_interval), "time for which a change of a check's output alone is not written to the catalog; 0: it is written at once"),
+    key("checks", Tables(&CHECK)).applies(agent::checks, "health checks of this node"),
     key("client_addr", Text).default("127.0.0.1").sets(
         |to, value| addresses::store(to, "client_addr", value),
-        "IP addresses of the gRPC ports, separated by spaces",
+        "IP addresses of the HTTP, HTTPS, DNS and gRPC ports, separated by spaces",
     ),
-    key("cloud", Table(&CLOUD)),
+    key("cloud", Table(&CLOUD)).harmful("proconsul does not connect to HCP"),
     key("config_entries", Table(&CONFIG_ENTRIES)),
     key("auto_encrypt", Table(&AUTO_ENCRYPT)),
     key("connect", Table(&CONNECT)),
@@ -74,24 +77,24 @@ pub(crate) static TOP: Keys = Keys(&[
         .default("300s")
         .sets(set::default_query_time, "wait time of a blocking query that specifies none"),
     key("default_intention_policy", Text).sets(crate::entries::default_intention_policy, "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy"),
-    key("disable_anonymous_signature", Bool),
-    key("disable_coordinates", Bool).default("false"),
-    key("disable_host_node_id", Bool).default("true"),
-    key("disable_http_unprintable_char_filter", Bool),
+    key("disable_anonymous_signature", Bool).needless(NO_UPDATE_CHECK),
+    key("disable_coordinates", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.disable_coordinates), "do not report this node's network coordinate"),
+    key("disable_host_node_id", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.node.disable_host_node_id), "false: a node without an ID derives it from the machine's ID, as Consul does"),
+    key("disable_http_unprintable_char_filter", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.http.disable_unprintable_char_filter), "accept HTTP paths with unprintable characters"),
     key("disable_keyring_file", Bool).default("false").sets(
         |to, value| gossip::switch(to, value, |all| &mut all.disable_keyring_file),
         "do not persist gossip keys that are installed at run time; `--dev` never persists them",
     ),
-    key("disable_remote_exec", Bool).default("true"),
-    key("disable_update_check", Bool),
-    key("discard_check_output", Bool),
-    key("discovery_max_stale", Duration),
-    key("enable_agent_tls_for_checks", Bool),
-    key("enable_central_service_config", Bool).default("true"),
-    key("enable_debug", Bool),
-    key("enable_script_checks", Bool),
-    key("enable_local_script_checks", Bool),
-    key("enable_syslog", Bool),
+    key("disable_remote_exec", Bool).default("true").harmful("proconsul never runs the commands of `consul exec`"),
+    key("disable_update_check", Bool).needless(NO_UPDATE_CHECK),
+    key("discard_check_output", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.discard_check_output), "do not store the output of checks"),
+    key("discovery_max_stale", Duration).default("0s").applies(|to, value| fields::time(to, value, |all| &mut all.http.discovery_max_stale), "above zero: catalog and health queries of the HTTP API may be this stale by default"),
+    key("enable_agent_tls_for_checks", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.node.enable_agent_tls_for_checks), "HTTPS, gRPC and HTTP/2 checks use the CA and the certificate of `tls.internal_rpc`"),
+    key("enable_central_service_config", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.enable_central_service_config), "merge `proxy-defaults` and `service-defaults` into this node's proxies"),
+    key("enable_debug", Bool).harmful("proconsul has no Go profiles to serve at /debug/pprof"),
+    key("enable_script_checks", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks), "allow script and Docker checks, also from the HTTP API: without ACLs, every client can then run commands"),
+    key("enable_local_script_checks", Bool).applies(agent::local_script_checks, "allow script and Docker checks in configuration files. Default: `enable_script_checks`"),
+    key("enable_syslog", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.log.syslog), "also write the log to syslog"),
     key("encrypt", Text)
         .sets(gossip::encrypt, "gossip encryption key: 16, 24 or 32 bytes in base64. Default: gossip is not encrypted"),
     key("encrypt_verify_incoming", Bool)
@@ -100,7 +103,7 @@ pub(crate) static TOP: Keys = Keys(&[
     key("encrypt_verify_outgoing", Bool)
         .default("true")
         .sets(gossip::verify_outgoing, "encrypt outgoing gossip if a key is set"),
-    key("experiments", Texts),
+    key("experiments", Texts).harmful("proconsul has none of Consul's experimental features"),
     key("gossip_lan", Table(&GOSSIP_LAN)),
     key("gossip_wan", Table(&GOSSIP_WAN)),
     key("http_config", Table(&HTTP_CONFIG)),
@@ -114,11 +117,11 @@ pub(crate) static TOP: Keys = Keys(&[
     key("log_level", Text)
         .default("info")
         .sets(set::log_level, "lowest level that is logged: trace, debug, info, warn or error"),
-    key("log_json", Bool),
-    key("log_file", Text),
-    key("log_rotate_duration", Duration),
-    key("log_rotate_bytes", Int),
-    key("log_rotate_max_files", Int),
+    key("log_json", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.log.json), "write the log as JSON, one object a line"),
+    key("log_file", Text).applies(|to, value| fields::path(to, value, |all| &mut all.log.file), "file that the log is also written to; with a trailing slash, its directory"),
+    key("log_rotate_duration", Duration).applies(|to, value| fields::time(to, value, |all| &mut all.log.rotate_duration), "age at which the log file is rotated. Default: 24h"),
+    key("log_rotate_bytes", Int).applies(|to, value| fields::count(to, value, |all| &mut all.log.rotate_bytes), "size at which the log file is rotated. Default: no limit"),
+    key("log_rotate_max_files", Int).applies(|to, value| fields::integer(to, value, |all| &mut all.log.rotate_max_files), "rotated log files that are kept; -1: none. Default: all"),
     key("max_query_time", Duration)
         .default("600s")
         .sets(set::max_query_time, "longest wait time of a blocking query"),
@@ -131,7 +134,7 @@ pub(crate) static TOP: Keys = Keys(&[
     key("node_name", Text).default("proconsul").sets(node::node_name, "name of this node"),
     key("peering", Table(&PEERING)),
     key("performance", Table(&PERFORMANCE)),
-    key("pid_file", Text),
+    key("pid_file", Text).applies(|to, value| fields::path(to, value, |all| &mut all.node.pid_file), "file that holds the process ID while the server runs"),
     key("ports", Table(&PORTS)),
     key("primary_datacenter", Text).sets(
         cluster::primary_datacenter,
@@ -141,8 +144,8 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| addresses::store_all(to, "primary_gateways", value),
         "mesh gateways of the primary datacenter, each with its port; a secondary datacenter joins through them",
     ),
-    key("primary_gateways_interval", Duration).default("30s"),
-    key("protocol", Int).default("2"),
+    key("primary_gateways_interval", Duration).default("30s").needless("`primary_gateways` are fixed addresses, whose names are resolved at each connection"),
+    key("protocol", Int).default("2").harmful("members see version 2, which works with every supported Consul"),
     key("raft_protocol", Int).default("3").sets(
         cluster::raft_protocol,
         "Raft protocol version; only 3 is supported",
@@ -178,7 +181,7 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| gossip::switch(to, value, |all| &mut all.rejoin_after_leave),
         "a server that left its cluster rejoins it at its next start",
     ),
-    key("auto_reload_config", Bool),
+    key("auto_reload_config", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config), "[reload](running.md#reloading) when a configuration file changes"),
     key("retry_interval", Duration).default("30s").sets(
         |to, value| gossip::retry_interval(to, value, |all| &mut all.lan),
         "time between attempts to join the LAN pool; 0: the default",
@@ -188,7 +191,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(|to, value| gossip::retry_interval(to, value, |all| &mut all.wan), "time between attempts to join the WAN pool; 0: the default"),
     key("retry_join", Texts).sets(
         |to, value| addresses::store_all(to, "retry_join", value),
-        "LAN members to join at the start; retried until one responds",
+        "LAN members to join at the start, or [`exec=COMMAND`](running.md#joining); retried until one responds",
     ),
     key("retry_max", Int).default("0").sets(
         |to, value| gossip::factor(to, value, |all| &mut all.lan.retry_join.attempts_max),
@@ -214,50 +217,50 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("serf_wan", Text)
         .sets(|to, value| addresses::store(to, "serf_wan", value), "address that `ports.serf_wan` listens on. Default: `bind_addr`"),
-    key("server", Bool).default("true").sets(set::server_mode, "proconsul is always a server. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`"),
-    key("server_name", Text),
+    key("server", Bool).default("true").sets(set::server_mode, "proconsul is always a server, and `agent` requires this key or `-dev`. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`"),
+    key("server_name", Text).applies(|to, value| fields::string(to, value, |all| &mut all.node.server_name), "TLS server name of checks with `enable_agent_tls_for_checks` that name none. Default: the node's name"),
     key("server_rejoin_age_max", Duration).default("168h").sets(
         cluster::rejoin_age_max,
         "a server that was offline for longer [does not start](data-directory.md#faults); at least 6h",
     ),
-    key("service", Table(&SERVICE)),
-    key("services", Tables(&SERVICE)),
+    key("service", Table(&SERVICE)).applies(agent::services, "a service of this node, with [these keys](#services-and-checks)"),
+    key("services", Tables(&SERVICE)).applies(agent::services, "services of this node"),
     key("session_ttl_min", Duration)
         .default("10s")
         .sets(set::session_ttl_min, "shortest TTL of a session; 0: the default"),
     key("skip_leave_on_interrupt", Bool)
         .default("true")
         .sets(gossip::skip_leave_on_interrupt, "on SIGINT the server stops without leaving its cluster"),
-    key("syslog_facility", Text).default("LOCAL0"),
+    key("syslog_facility", Text).default("LOCAL0").applies(telemetry::syslog_facility, "facility of the messages to syslog"),
     key("tls", Table(&TLS)),
     key("tagged_addresses", TextMap)
         .sets(addresses::tagged, "additional addresses of this node in the catalog, under names that you choose"),
     key("telemetry", Table(&TELEMETRY)),
-    key("translate_wan_addrs", Bool),
-    key("xds", Table(&XDS)),
-    key("ui", Bool),
-    key("ui_content_path", Text),
-    key("ui_dir", Text),
-    key("ui_config", Table(&UI_CONFIG)),
+    key("translate_wan_addrs", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs), "give the WAN addresses of nodes and services in other datacenters"),
+    key("xds", Table(&XDS)).harmful(NO_XDS),
+    key("ui", Bool).harmful(NO_UI),
+    key("ui_content_path", Text).harmful(NO_UI),
+    key("ui_dir", Text).harmful(NO_UI),
+    key("ui_config", Table(&UI_CONFIG)).harmful(NO_UI),
     key("unix_sockets", Table(&UNIX_SOCKETS)),
-    key("watches", Free),
+    key("watches", Free).applies(agent::watches, "queries whose changes are handed to a command or an HTTP endpoint"),
     key("rpc", Table(&RPC)),
     key("raft_logstore", Table(&RAFT_LOGSTORE)),
-    key("use_streaming_backend", Bool),
-    key("snapshot_agent", Free),
-    key("ae_interval", Duration),
-    key("check_deregister_interval_min", Duration),
-    key("check_reap_interval", Duration),
-    key("consul", Table(&CONSUL)),
-    key("revision", Text),
-    key("segment_limit", Int).default("64"),
-    key("segment_name_limit", Int),
-    key("sync_coordinate_interval_min", Duration),
-    key("sync_coordinate_rate_target", Float),
-    key("version", Text),
-    key("version_prerelease", Text),
-    key("version_metadata", Text),
-    key("build_date", Free),
+    key("use_streaming_backend", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.http.use_streaming_backend), "selects the value of `X-Consul-Query-Backend` for health queries; the results are the same"),
+    key("snapshot_agent", Free).obsolete(),
+    key("ae_interval", Duration).obsolete(),
+    key("check_deregister_interval_min", Duration).obsolete(),
+    key("check_reap_interval", Duration).obsolete(),
+    key("consul", Table(&CONSUL)).obsolete(),
+    key("revision", Text).obsolete(),
+    key("segment_limit", Int).default("64").enterprise(),
+    key("segment_name_limit", Int).obsolete(),
+    key("sync_coordinate_interval_min", Duration).obsolete(),
+    key("sync_coordinate_rate_target", Float).obsolete(),
+    key("version", Text).obsolete(),
+    key("version_prerelease", Text).obsolete(),
+    key("version_metadata", Text).obsolete(),
+    key("build_date", Free).obsolete(),
     key("audit", Table(&AUDIT)).enterprise(),
     key("read_replica", Bool).or(&["non_voting_server"]).sets(
         |to, value| cluster::switch(to, value, |all| &mut all.read_replica),
@@ -303,7 +306,9 @@ pub(crate) static TOP: Keys = Keys(&[
     key("verify_incoming", Bool)
         .sets(tls::old_verify_incoming, "deprecated; does not apply to the gRPC port")
         .moved("tls.defaults.verify_incoming"),
-    key("verify_incoming_https", Bool).moved("tls.https.verify_incoming"),
+    key("verify_incoming_https", Bool)
+.sets(|to, value| tls::switch(to, value, |from| &mut from.old.https.verify_incoming), OLD_NAME)
+.moved("tls.https.verify_incoming"),
     key("verify_incoming_rpc", Bool)
         .sets(|to, value| tls::switch(to, value, |from| &mut from.old.internal_rpc.verify_incoming), OLD_NAME)
         .moved("tls.internal_rpc.verify_incoming"),
@@ -320,6 +325,6 @@ pub(crate) static TOP: Keys = Keys(&[
     key("start_join_wan", Texts)
         .sets(|to, value| addresses::store_all(to, "retry_join_wan", value), OLD_NAME)
         .moved("retry_join_wan"),
-    key("raft_boltdb", Table(&OLD_RAFT_BOLTDB)).moved("raft_logstore.boltdb"),
+    key("raft_boltdb", Table(&OLD_RAFT_BOLTDB)).moved("raft_logstore.boltdb").needless(ONE_LOG_STORE),
     key("acl_enforce_version_8", Free).obsolete(),
 ]);

@@ -2,14 +2,27 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
-    key,
+    NO_CLIENT_AGENT, NO_XDS, ONE_LOG_STORE, key,
 };
-use crate::{addresses, auto_config, cluster, connect, dns, gateways, gossip, peering, settings as set};
+use crate::{
+    addresses,
+    agent::{self, RangeEnd},
+    auto_config, cluster, connect, dns, fields, gateways, gossip, node, peering, ports, settings as set,
+};
 
 pub(super) static ADDRESSES: Keys = Keys(&[
-    key("dns", Text).checked(|to, value| addresses::store(to, "addresses.dns", value)),
-    key("http", Text).checked(|to, value| addresses::store(to, "addresses.http", value)),
-    key("https", Text).checked(|to, value| addresses::store(to, "addresses.https", value)),
+    key("dns", Text).sets(
+        |to, value| addresses::store(to, "addresses.dns", value),
+        "IP addresses of the DNS port, in place of `client_addr`",
+    ),
+    key("http", Text).sets(
+        |to, value| addresses::store(to, "addresses.http", value),
+        "addresses of the HTTP port, in place of `client_addr`; also unix sockets",
+    ),
+    key("https", Text).sets(
+        |to, value| addresses::store(to, "addresses.https", value),
+        "addresses of the HTTPS port, in place of `client_addr`; also unix sockets",
+    ),
     key("grpc", Text).sets(
         |to, value| addresses::store(to, "addresses.grpc", value),
         "addresses of the gRPC port, in place of `client_addr`; also unix sockets (`unix:///run/grpc.sock`)",
@@ -21,12 +34,12 @@ pub(super) static ADDRESSES: Keys = Keys(&[
 ]);
 
 pub(super) static AUTO_CONFIG: Keys = Keys(&[
-    key("enabled", Bool),
-    key("intro_token", Text),
-    key("intro_token_file", Text),
-    key("server_addresses", Texts),
-    key("dns_sans", Texts),
-    key("ip_sans", Texts),
+    key("enabled", Bool).harmful(NO_CLIENT_AGENT),
+    key("intro_token", Text).harmful(NO_CLIENT_AGENT),
+    key("intro_token_file", Text).harmful(NO_CLIENT_AGENT),
+    key("server_addresses", Texts).harmful(NO_CLIENT_AGENT),
+    key("dns_sans", Texts).harmful(NO_CLIENT_AGENT),
+    key("ip_sans", Texts).harmful(NO_CLIENT_AGENT),
     key("authorization", Table(&AUTHORIZATION)),
 ]);
 
@@ -73,8 +86,8 @@ pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)
 
 pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
     key("tls", Bool).client_only(),
-    key("dns_san", Texts),
-    key("ip_san", Texts),
+    key("dns_san", Texts).harmful(NO_CLIENT_AGENT),
+    key("ip_san", Texts).harmful(NO_CLIENT_AGENT),
     key("allow_tls", Bool)
         .default("false")
         .sets(connect::allow_tls, "issue TLS certificates to agents from the mesh's CA; implies `connect.enabled`"),
@@ -91,7 +104,7 @@ pub(super) static CONNECT: Keys = Keys(&[
     key("enable_mesh_gateway_wan_federation", Bool)
         .default("false")
         .sets(gateways::enable, "send WAN gossip through mesh gateways; needs the certificates of `tls.internal_rpc`"),
-    key("test_ca_leaf_root_change_spread", Duration),
+    key("test_ca_leaf_root_change_spread", Duration).obsolete(),
 ]);
 
 pub(super) static DNS_CONFIG: Keys = Keys(&[
@@ -125,21 +138,19 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
     key("prefer_namespace", Bool).enterprise(),
 ]);
 
-pub(super) static HTTP_CONFIG: Keys = Keys(&[
-    key("block_endpoints", Texts),
-    key("allow_write_http_from", Texts),
-    key("response_headers", TextMap),
-    key("use_cache", Bool),
-    key("max_header_bytes", Int),
-]);
-
 pub(super) static LIMITS: Keys = Keys(&[
     key("grpc_max_conns_per_client", Int).default("100").sets(
         set::grpc_max_conns_per_client,
         "connections to each gRPC port that one client address may hold; 0: no limit. Consul has the key since 2.0.3",
     ),
-    key("http_max_conns_per_client", Int).default("200"),
-    key("https_handshake_timeout", Duration).default("5s"),
+    key("http_max_conns_per_client", Int).default("200").applies(
+        |to, value| fields::count(to, value, |all| &mut all.http.max_conns_per_client),
+        "connections to the HTTP API that one client address may hold; 0: no limit",
+    ),
+    key("https_handshake_timeout", Duration).default("5s").applies(
+        |to, value| fields::time(to, value, |all| &mut all.http.https_handshake_timeout),
+        "time in which a new HTTPS connection must begin its first request",
+    ),
     key("request_limits", Table(&REQUEST_LIMITS)),
     key("rpc_client_timeout", Duration).default("60s").sets(
         set::rpc_client_timeout,
@@ -149,19 +160,30 @@ pub(super) static LIMITS: Keys = Keys(&[
         set::rpc_handshake_timeout,
         "time in which a new connection to the server port must select its protocol; 0: no limit",
     ),
-    key("rpc_max_burst", Int).default("1000"),
+    key("rpc_max_burst", Int).default("1000").applies(
+        |to, value| fields::count(to, value, |all| &mut all.node.rpc_max_burst),
+        "RPCs that may be made at once within `limits.rpc_rate`",
+    ),
     key("rpc_max_conns_per_client", Int).default("100").sets(
         set::rpc_max_conns_per_client,
         "connections to the server port that one client address may hold; 0: no limit",
     ),
-    key("rpc_rate", Float).default("-1").harmful("calls are not limited"),
-    key("kv_max_value_size", Uint).default("524288"),
-    key("txn_max_req_len", Uint).default("524288"),
+    key("rpc_rate", Float)
+        .default("-1")
+        .applies(node::rpc_rate, "RPCs per second that this node's HTTP API and agent may make; negative: no limit"),
+    key("kv_max_value_size", Uint).default("524288").applies(
+        |to, value| fields::count(to, value, |all| &mut all.http.kv_max_value_size),
+        "largest value of a key that the HTTP API accepts, in bytes",
+    ),
+    key("txn_max_req_len", Uint).default("524288").applies(
+        |to, value| fields::count(to, value, |all| &mut all.http.txn_max_req_len),
+        "largest transaction that the HTTP API accepts, in bytes",
+    ),
 ]);
 
 pub(super) static PEERING: Keys = Keys(&[
     key("enabled", Bool).default("true").sets(peering::enabled, "allow cluster peering"),
-    key("test_allow_peer_registrations", Bool),
+    key("test_allow_peer_registrations", Bool).obsolete(),
 ]);
 
 pub(super) static LOCALITY: Keys = Keys(&[
@@ -181,15 +203,21 @@ pub(super) static PERFORMANCE: Keys = Keys(&[
         set::rpc_hold_timeout,
         "time for which an RPC is held while there is no leader, and retried if that is safe",
     ),
-    key("grpc_keepalive_interval", Duration).default("30s"),
-    key("grpc_keepalive_timeout", Duration).default("20s"),
-    key("enable_xds_load_balancing", Bool).default("true"),
+    key("grpc_keepalive_interval", Duration).default("30s").harmful("idle gRPC connections are pinged every 30s"),
+    key("grpc_keepalive_timeout", Duration).default("20s").harmful("a gRPC client has 20s to answer a ping"),
+    key("enable_xds_load_balancing", Bool).default("true").harmful(NO_XDS),
 ]);
 
 pub(super) static PORTS: Keys = Keys(&[
-    key("dns", Int).default("8600"),
-    key("http", Int).default("8500"),
-    key("https", Int).default("-1"),
+    key("dns", Int).default("8600").applies(
+|to, value| ports::set(to, value, |ports| &mut ports.dns),
+"DNS port, UDP and TCP; [0](#port-0) or -1: none. If the default port is in use, the server runs without it"),
+    key("http", Int).default("8500").applies(
+|to, value| ports::set(to, value, |ports| &mut ports.http),
+"HTTP API port; [0](#port-0) or -1: none. If the default port is in use, the server runs without it"),
+    key("https", Int).default("-1").applies(
+|to, value| ports::set(to, value, |ports| &mut ports.https),
+"HTTPS API port, configured by `tls.https`; [0](#port-0) or -1: none"),
     key("serf_lan", Int).default("8301").sets(
         gossip::lan_port,
         "LAN gossip port, TCP and UDP; 0: the operating system chooses. If the default port is in use, `--dev` runs without LAN gossip",
@@ -215,40 +243,12 @@ pub(super) static PORTS: Keys = Keys(&[
         "proconsul only: port of the [admin listener](#the-admin-listener) on 127.0.0.1; -1: none, 0: the operating system \
          chooses. If the default port is in use, the server runs without it",
     ),
-    key("proxy_min_port", Int).default("20000"),
-    key("proxy_max_port", Int).default("20255"),
-    key("sidecar_min_port", Int).default("21000"),
-    key("sidecar_max_port", Int).default("21255"),
-    key("expose_min_port", Int).default("21500"),
-    key("expose_max_port", Int).default("21755"),
-]);
-
-pub(super) static TELEMETRY: Keys = Keys(&[
-    key("circonus_api_app", Text),
-    key("circonus_api_token", Text),
-    key("circonus_api_url", Text),
-    key("circonus_broker_id", Text),
-    key("circonus_broker_select_tag", Text),
-    key("circonus_check_display_name", Text),
-    key("circonus_check_force_metric_activation", Text),
-    key("circonus_check_id", Text),
-    key("circonus_check_instance_id", Text),
-    key("circonus_check_search_tag", Text),
-    key("circonus_check_tags", Text),
-    key("circonus_submission_interval", Text),
-    key("circonus_submission_url", Text),
-    key("disable_hostname", Bool),
-    key("disable_per_tenancy_usage_metrics", Bool),
-    key("enable_host_metrics", Bool),
-    key("dogstatsd_addr", Text),
-    key("dogstatsd_tags", Texts),
-    key("retry_failed_connection", Bool).default("true"),
-    key("filter_default", Bool).default("true"),
-    key("prefix_filter", Texts).default("[]"),
-    key("metrics_prefix", Text).default("consul"),
-    key("prometheus_retention_time", Duration),
-    key("statsd_address", Text),
-    key("statsite_address", Text),
+    key("proxy_min_port", Int).default("20000").obsolete(),
+    key("proxy_max_port", Int).default("20255").obsolete(),
+    key("sidecar_min_port", Int).default("21000").applies(|to, value| agent::port_range(to, value, RangeEnd::SidecarMin), "lowest port that is assigned to a sidecar service; 0: none is assigned"),
+    key("sidecar_max_port", Int).default("21255").applies(|to, value| agent::port_range(to, value, RangeEnd::SidecarMax), "highest port that is assigned to a sidecar service"),
+    key("expose_min_port", Int).default("21500").applies(|to, value| agent::port_range(to, value, RangeEnd::ExposeMin), "lowest port that is assigned to a check which a proxy exposes"),
+    key("expose_max_port", Int).default("21755").applies(|to, value| agent::port_range(to, value, RangeEnd::ExposeMax), "highest port that is assigned to a check which a proxy exposes"),
 ]);
 
 pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).default("250")]);
@@ -264,10 +264,8 @@ pub(super) static UI_CONFIG: Keys = Keys(&[
     key("dashboard_url_templates", TextMap),
 ]);
 
-pub(super) static UNIX_SOCKETS: Keys = Keys(&[key("group", Text), key("mode", Text), key("user", Text)]);
-
 pub(super) static RPC: Keys = Keys(&[
-    key("enable_streaming", Bool),
+    key("enable_streaming", Bool).default("true").harmful("the streaming service of the server port is always on"),
     key("http2_preface", Bool).default("true").sets(
         set::http2_preface,
         "proconsul only: serve internal gRPC to HTTP/2 clients of the server port, detected by the preface or by ALPN `h2`; \
@@ -276,11 +274,11 @@ pub(super) static RPC: Keys = Keys(&[
 ]);
 
 pub(super) static RAFT_LOGSTORE: Keys = Keys(&[
-    key("backend", Text),
-    key("disable_log_cache", Bool),
-    key("verification", Table(&RAFT_VERIFICATION)),
-    key("boltdb", Table(&RAFT_BOLTDB)),
-    key("wal", Table(&RAFT_WAL)),
+    key("backend", Text).needless(ONE_LOG_STORE),
+    key("disable_log_cache", Bool).needless(ONE_LOG_STORE),
+    key("verification", Table(&RAFT_VERIFICATION)).harmful("proconsul checksums every log entry, and compares the servers' state stores instead (raft_store_check_interval)"),
+    key("boltdb", Table(&RAFT_BOLTDB)).needless(ONE_LOG_STORE),
+    key("wal", Table(&RAFT_WAL)).needless(ONE_LOG_STORE),
 ]);
 
 pub(super) static CONSUL: Keys = Keys(&[
@@ -320,7 +318,7 @@ static REQUEST_LIMITS: Keys = Keys(&[
     key("mode", Text).default("disabled").sets(
         set::request_limits_mode,
         "action on net/rpc and gRPC requests above the rates: `disabled` (none), `permissive` (count and log) or `enforcing` \
-         (also reject). SIGHUP reloads `request_limits`",
+         (also reject)",
     ),
     key("read_rate", Float).default("-1").sets(
         set::request_limits_read_rate,
@@ -368,7 +366,7 @@ static AUTHORIZER: Keys = Keys(&[
         auto_config::assertions,
         "selectors that the claims must all satisfy; `${node}` is the node name that the agent requests",
     ),
-    key("allow_reuse", Bool),
+    key("allow_reuse", Bool).obsolete(),
     key("jwt_supported_algs", Texts).sets(
         |to, value| auto_config::list(to, value, "JWTSupportedAlgs"),
         "accepted signing algorithms; applies with `oidc_discovery_url` only",

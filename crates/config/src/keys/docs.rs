@@ -4,7 +4,7 @@ use std::{collections::HashMap, fs, path::PathBuf};
 use proconsul_server::Config;
 
 use super::{Effect, Key, Keys, Kind, TOP, all};
-use crate::{FLAGS, Form};
+use crate::{FLAGS, Form, reload::RELOADED};
 
 fn page(name: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs")).join(name)
@@ -15,6 +15,12 @@ fn the_tables_in_the_docs_are_those_of_the_keys() {
     for (file, name, table) in [
         ("configuration.md", "keys in effect", in_effect()),
         ("configuration.md", "flags", flags()),
+        ("configuration.md", "keys of definitions", definitions()),
+        (
+            "running.md",
+            "reloaded keys",
+            RELOADED.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ") + ".\n",
+        ),
         ("ignored-keys.md", "keys without effect", without_effect()),
         ("ignored-keys.md", "flags without effect", flags_without_effect()),
     ] {
@@ -56,6 +62,19 @@ fn in_effect() -> String {
     text
 }
 
+/// Lists the keys of a service and of a check.
+fn definitions() -> String {
+    let all = all();
+    let row = |block: &str| {
+        let below = all.iter().filter_map(|(path, _)| path.strip_prefix(block)?.strip_prefix('.'));
+        let names: Vec<String> = below.filter(|name| !name.contains('.')).map(|name| format!("`{name}`")).collect();
+        format!("| `{block}` | {} |\n", names.join(", "))
+    };
+    let blocks =
+        ["service", "service.connect", "service.proxy", "service.proxy.upstreams", "service.proxy.expose", "check"];
+    "| block | keys |\n|---|---|\n".to_owned() + &blocks.map(row).concat()
+}
+
 fn flags() -> String {
     let mut text = "| flag | key |\n|---|---|\n".to_owned();
     for flag in FLAGS.iter().filter(|flag| !flag.help.is_empty()) {
@@ -72,12 +91,18 @@ fn flags_without_effect() -> String {
 
 fn without_effect() -> String {
     let mut text = "| key | type | Consul's default | note |\n|---|---|---|---|\n".to_owned();
-    rows(&TOP, "", &mut HashMap::new(), &mut text);
+    rows(&TOP, "", Effect::None, &mut HashMap::new(), &mut text);
     text
 }
 
 /// Appends the rows of `keys` and of the keys below them. A table that occurs in several places is written once; the others refer to it.
-fn rows(keys: &'static Keys, path: &str, written: &mut HashMap<*const Keys, String>, text: &mut String) {
+fn rows(
+    keys: &'static Keys,
+    path: &str,
+    inherited: Effect,
+    written: &mut HashMap<*const Keys, String>,
+    text: &mut String,
+) {
     written.insert(keys, path.to_owned());
     for key in keys.0 {
         let path = if path.is_empty() { key.name.to_owned() } else { format!("{path}.{}", key.name) };
@@ -85,11 +110,13 @@ fn rows(keys: &'static Keys, path: &str, written: &mut HashMap<*const Keys, Stri
         let same = below
             .and_then(|below| written.get(&std::ptr::from_ref(below)))
             .map(|first| format!("keys as in `{first}`"));
-        let note = match key.effect {
+        let effect = if matches!(key.effect, Effect::None) { inherited } else { key.effect };
+        let note = match effect {
             Effect::Sets(..) => continue,
             Effect::None => String::new(),
             Effect::Harmful(missing) => format!("**{missing}**"),
-            Effect::Enterprise => "Consul Enterprise only".to_owned(),
+            Effect::Needless(reason) => format!("not needed: {reason}"),
+            Effect::Enterprise => "**Consul Enterprise only**".to_owned(),
             Effect::Obsolete => "Consul ignores it too".to_owned(),
             Effect::Refused(why) => format!("an error: {why}"),
             Effect::ClientOnly => "an error: for client agents only".to_owned(),
@@ -98,12 +125,12 @@ fn rows(keys: &'static Keys, path: &str, written: &mut HashMap<*const Keys, Stri
         let aliases = key.aliases.iter().map(|alias| format!("also `{alias}`"));
         let notes = std::iter::once(note).chain(moved).chain(same.clone()).chain(aliases);
         let notes: Vec<String> = notes.filter(|note| !note.is_empty()).collect();
-        // A block without a note needs no row besides those of its keys.
-        if below.is_none() || !notes.is_empty() {
+        // A block needs no row besides those of its keys, which repeat its effect.
+        if below.is_none() || same.is_some() || !key.moved.is_empty() {
             *text += &row(&path, key, &notes.join("; "));
         }
         if let Some(below) = below.filter(|_| same.is_none()) {
-            rows(below, &path, written, text);
+            rows(below, &path, effect, written, text);
         }
     }
 }

@@ -131,16 +131,16 @@ static GRPC: Keys = Keys(&[
     ),
 ]);
 
-/// HTTPS port of the HTTP API, which this server does not have: none of these keys has an effect.
+/// HTTPS port of the HTTP API.
 static HTTPS: Keys = Keys(&[
-    key("ca_file", Text),
-    key("ca_path", Text),
-    key("cert_file", Text),
-    key("key_file", Text),
-    key("tls_min_version", Text).default("TLSv1_2"),
-    key("tls_cipher_suites", Text),
-    key("verify_incoming", Bool),
-    key("verify_outgoing", Bool),
+    row!(https, ca_file).formerly_ignored(),
+    row!(https, ca_path).formerly_ignored(),
+    row!(https, cert_file).formerly_ignored(),
+    row!(https, key_file).formerly_ignored(),
+    row!(https, tls_min_version).formerly_ignored(),
+    row!(https, tls_cipher_suites).formerly_ignored(),
+    row!(https, verify_incoming, "require mTLS on the HTTPS port").formerly_ignored(),
+    key("verify_outgoing", Bool).needless("watches call the HTTP API within the process"),
     key("verify_server_hostname", Bool).refused(HOSTNAME_IS_RPC),
     key("use_auto_cert", Bool).refused(AUTO_CERT_IS_GRPC),
 ]);

@@ -150,14 +150,15 @@ fn members_and_networks_of_all_files_are_joined() {
 }
 
 #[test]
-fn a_cloud_auto_join_string_keeps_only_a_server_from_starting() {
-    let text = "retry_join = [\n  \"10.0.0.1\",\n  \"provider=aws secret_access_key=s3cret\",\n]\n";
+fn a_cloud_auto_join_string_is_skipped_and_a_command_is_kept() {
+    let text = "retry_join = [\n  \"10.0.0.1\",\n  \"provider=aws secret_access_key=s3cret\",\n  \"exec=discover provider=aws\",\n]\n";
     let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.1"]);
+    assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.1", "exec=discover provider=aws"]);
+    assert_eq!(warned(&loaded), [(3, "retry_join", true)]);
     let problems = loaded.check_joins().expect_err("nobody looks it up").problems();
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
     assert!(told.len() == 1 && told[0].contains("a.hcl:3: retry_join has a cloud auto-join string"), "{told:?}");
-    assert!(told[0].contains("write DNS names or addresses") && !told[0].contains("s3cret"), "{told:?}");
+    assert!(told[0].contains("exec=COMMAND") && !told[0].contains("s3cret"), "{told:?}");
     assert!(problems[0].fits_client);
     assert!(hcl("retry_join = [\"10.0.0.1\"]").unwrap().check_joins().is_ok());
 }

@@ -184,17 +184,11 @@ fn the_stanza_wins_over_old_names_of_its_file_and_a_later_file_over_both() {
 }
 
 #[test]
-fn https_is_accepted_and_has_no_effect() {
-    let text =
-        "tls {\n https {\n  cert_file = \"c\"\n  verify_incoming = true\n  tls_min_version = \"TLSv1_1\"\n }\n}\n";
-    let loaded = hcl(text).unwrap();
-    let expected = [
-        (3, "tls.https.cert_file", false),
-        (4, "tls.https.verify_incoming", false),
-        (5, "tls.https.tls_min_version", false),
-    ];
-    assert_eq!(warned(&loaded), expected);
-    assert_eq!(loaded.server.tls, proconsul_tls::Settings::default());
+fn https_has_its_own_policy_over_the_defaults() {
+    let loaded = hcl("tls { defaults { ca_file = \"ca\", cert_file = \"all\" }, https { cert_file = \"own\" } }\nverify_incoming_https = true").unwrap();
+    let (ca_file, cert_file) = (Some("ca".into()), Some("own".into()));
+    assert_eq!(loaded.http.tls, Policy { ca_file, cert_file, verify_incoming: true, ..Policy::default() });
+    assert!(!loaded.server.tls.internal_rpc.verify_incoming);
 }
 
 #[test]

@@ -1,0 +1,95 @@
+//! Setters for the keys of the HTTP API, and the check of its certificates.
+use proconsul_http::Network;
+use proconsul_tls::{Fault, Settings as TlsSettings, Tls, watch};
+
+use super::{
+    ConfigError, Loaded, Mode,
+    error::{PlacedProblem, Warning},
+    fields::texts,
+    settings::{Settings, entries, text},
+    tree::{Entry, Value},
+};
+
+/// Blocks whose keys restrict who may use the HTTP API. The API stays off if one of their values was skipped as invalid.
+const RESTRICTIONS: [&str; 3] = ["http_config.allow_write_http_from", "tls.https.", "unix_sockets."];
+
+/// Setter of `http_config.allow_write_http_from`. The networks of all files are joined.
+pub(super) fn allow_write_from(to: &mut Settings, value: &Value) -> Result<(), String> {
+    for written in texts(value) {
+        let network = Network::parse(written.trim())
+            .ok_or_else(|| format!("has {written:?}, an invalid cidr: write a network such as \"10.0.0.0/8\""))?;
+        to.http.allow_write_from.push(network);
+    }
+    Ok(())
+}
+
+/// Setter of `http_config.response_headers`. A later file replaces single headers.
+pub(super) fn response_headers(to: &mut Settings, value: &Value) -> Result<(), String> {
+    for Entry { name, node } in entries(value) {
+        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+        if name.is_empty() || !name.bytes().all(is_token) {
+            to.note(format!("has {name:?}, which is skipped: it is not a valid header name"));
+            continue;
+        }
+        // Go's server sends a line end in a value as a space.
+        let value = text(&node.value).replace(char::is_control, " ").trim().to_owned();
+        to.http.response_headers.retain(|(earlier, _)| !earlier.eq_ignore_ascii_case(name));
+        to.http.response_headers.push((name.clone(), value));
+    }
+    Ok(())
+}
+
+pub(super) fn socket_mode(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let mode = text(value);
+    if !mode.is_empty() && !u32::from_str_radix(mode, 8).is_ok_and(|bits| bits <= 0o7777) {
+        return Err(format!("is {mode:?}: write the permission bits in octal, such as \"0660\""));
+    }
+    mode.clone_into(&mut to.http.unix_sockets.mode);
+    Ok(())
+}
+
+impl Settings {
+    /// Copies the values that the HTTP API shares with the server.
+    pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
+        let http = &mut self.http;
+        http.always_pretty = self.cluster.mode == Mode::Dev;
+        http.tls = self.tls.https();
+        http.tls_watch_interval = Some(watch::EVERY);
+        let is_restriction = |skipped: &&PlacedProblem| {
+            RESTRICTIONS.iter().any(|block| skipped.key.to_ascii_lowercase().starts_with(block))
+        };
+        if let Some(PlacedProblem { place, key, .. }) = self.skipped.iter().find(is_restriction) {
+            http.endpoints.clear();
+            let text = "restricts the HTTP API, which therefore stays off until the value is valid".to_owned();
+            warnings.push(Warning { harmful: true, ..PlacedProblem::new(place, key, text).into() });
+        }
+    }
+}
+
+impl Loaded {
+    /// Reads the certificates of the HTTPS port, if it is on.
+    ///
+    /// Released versions had no such port, so `server` starts without it if they are unusable. `validate` only warns of a file that it
+    /// cannot open, and of a switch that needs a file which no key names.
+    pub(super) fn check_https(&mut self, mode: Mode) -> Result<(), ConfigError> {
+        if !self.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
+            return Ok(());
+        }
+        let alone = TlsSettings { grpc: self.http.tls.clone(), ..TlsSettings::default() };
+        let Err(error) = Tls::load(self.named(alone)) else { return Ok(()) };
+        let problem = self.tls.problem_of("https", &error.fault, &self.http.tls, "cannot be used for HTTPS");
+        let may_be_elsewhere = matches!(
+            error.fault,
+            Fault::Unreadable { .. } | Fault::IncomingWithoutCa | Fault::IncomingWithoutCertificate
+        );
+        match mode {
+            Mode::Validate if may_be_elsewhere => self.warnings.push(problem.into()),
+            Mode::Dev | Mode::Clustered if !self.is_agent => {
+                self.http.endpoints.retain(|endpoint| !endpoint.is_tls);
+                self.warnings.push(Warning::not_in_effect(problem));
+            }
+            _ => return Err(ConfigError::Together { problems: vec![problem] }),
+        }
+        Ok(())
+    }
+}

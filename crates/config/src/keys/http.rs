@@ -1,0 +1,41 @@
+//! Keys of the blocks `http_config` and `unix_sockets`.
+use super::{
+    Keys,
+    Kind::{Bool, Int, Text, TextMap, Texts},
+    key,
+};
+use crate::{
+    fields::{count, list, string, switch},
+    http,
+};
+
+pub(super) static HTTP_CONFIG: Keys = Keys(&[
+    key("block_endpoints", Texts).applies(
+        |to, value| list(to, value, |all| &mut all.http.block_endpoints),
+        "prefixes of paths that the HTTP API rejects with status 403",
+    ),
+    key("allow_write_http_from", Texts).applies(
+        http::allow_write_from,
+        "networks from which the HTTP API accepts writes, for example `127.0.0.0/8`. Default: all",
+    ),
+    key("response_headers", TextMap).applies(http::response_headers, "headers that are added to every HTTP response"),
+    key("use_cache", Bool)
+        .default("true")
+        .applies(|to, value| switch(to, value, |all| &mut all.http.use_cache), "false: the HTTP API ignores `?cached`"),
+    key("max_header_bytes", Int).applies(
+        |to, value| count(to, value, |all| &mut all.http.max_header_bytes),
+        "largest size of the head of an HTTP request. Default: 1 MiB",
+    ),
+]);
+
+pub(super) static UNIX_SOCKETS: Keys = Keys(&[
+    key("group", Text).applies(
+        |to, value| string(to, value, |all| &mut all.http.unix_sockets.group),
+        "numeric group ID of the HTTP API's unix sockets",
+    ),
+    key("mode", Text).applies(http::socket_mode, "permission bits of the HTTP API's unix sockets, in octal"),
+    key("user", Text).applies(
+        |to, value| string(to, value, |all| &mut all.http.unix_sockets.user),
+        "name or numeric ID of the owner of the HTTP API's unix sockets",
+    ),
+]);

@@ -1,0 +1,75 @@
+//! Keys of the `telemetry` block.
+use super::{
+    Key, Keys,
+    Kind::{Bool, Duration, Text, Texts},
+    key,
+};
+use crate::{
+    fields::{list, optional, string, switch, time},
+    telemetry,
+};
+
+const fn circonus(name: &'static str) -> Key {
+    key(name, Text).harmful("proconsul sends no metrics to Circonus")
+}
+
+pub(super) static TELEMETRY: Keys = Keys(&[
+    circonus("circonus_api_app"),
+    circonus("circonus_api_token"),
+    circonus("circonus_api_url"),
+    circonus("circonus_broker_id"),
+    circonus("circonus_broker_select_tag"),
+    circonus("circonus_check_display_name"),
+    circonus("circonus_check_force_metric_activation"),
+    circonus("circonus_check_id"),
+    circonus("circonus_check_instance_id"),
+    circonus("circonus_check_search_tag"),
+    circonus("circonus_check_tags"),
+    circonus("circonus_submission_interval"),
+    circonus("circonus_submission_url"),
+    key("disable_hostname", Bool).default("false").applies(
+        |to, value| switch(to, value, |all| &mut all.metrics.disable_hostname),
+        "leave the host name out of the names of gauges",
+    ),
+    key("disable_per_tenancy_usage_metrics", Bool).enterprise(),
+    key("enable_host_metrics", Bool).default("false").applies(
+        |to, value| switch(to, value, |all| &mut all.metrics.enable_host_metrics),
+        "record the machine's CPU, memory and disk usage",
+    ),
+    key("dogstatsd_addr", Text).applies(
+        |to, value| optional(to, value, |all| &mut all.metrics.dogstatsd_addr),
+        "DogStatsD server that receives the metrics: `HOST:PORT` (UDP) or `unix://PATH`",
+    ),
+    key("dogstatsd_tags", Texts).applies(
+        |to, value| list(to, value, |all| &mut all.metrics.dogstatsd_tags),
+        "tags of every metric that is sent to DogStatsD, each as `NAME:VALUE`",
+    ),
+    key("retry_failed_connection", Bool).default("true").applies(
+        |to, value| switch(to, value, |all| &mut all.metrics.retry_failed_connection),
+        "keep trying a sink whose name does not resolve at the start",
+    ),
+    key("filter_default", Bool).default("true").applies(
+        |to, value| switch(to, value, |all| &mut all.metrics.filter_default),
+        "publish the metrics that no rule of `prefix_filter` matches",
+    ),
+    key("prefix_filter", Texts).applies(
+        telemetry::prefix_filter,
+        "rules that allow (`+consul.raft`) or block (`-consul.http`) metrics by prefix; the longest match wins",
+    ),
+    key("metrics_prefix", Text).default("consul").applies(
+        |to, value| string(to, value, |all| &mut all.metrics.metrics_prefix),
+        "first word of every metric's name",
+    ),
+    key("prometheus_retention_time", Duration).default("0s").applies(
+        |to, value| time(to, value, |all| &mut all.metrics.prometheus_retention_time),
+        "any duration above zero turns on Prometheus's format at `/v1/agent/metrics`",
+    ),
+    key("statsd_address", Text).applies(
+        |to, value| optional(to, value, |all| &mut all.metrics.statsd_address),
+        "statsd server that receives the metrics over UDP, `HOST:PORT`",
+    ),
+    key("statsite_address", Text).applies(
+        |to, value| optional(to, value, |all| &mut all.metrics.statsite_address),
+        "statsite server that receives the metrics over TCP, `HOST:PORT`",
+    ),
+]);

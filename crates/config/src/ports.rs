@@ -1,0 +1,120 @@
+//! The HTTP, HTTPS and DNS ports.
+use std::net::{IpAddr, SocketAddr};
+
+use proconsul_http::{Address, Endpoint};
+use proconsul_server::{ListenAt, PortAt};
+
+use super::{
+    settings::{Settings, int},
+    tree::Value,
+};
+
+/// Default of `ports.http`.
+pub const HTTP_PORT_DEFAULT: u16 = 8500;
+/// Default of `ports.dns`.
+pub const DNS_PORT_DEFAULT: u16 = 8600;
+
+/// The ports while they are being loaded.
+#[derive(Debug, Default)]
+pub(super) struct ClientPorts {
+    pub(super) http: Requested,
+    pub(super) https: Requested,
+    pub(super) dns: Requested,
+    pub(super) addresses: ClientAddresses,
+}
+
+/// Addresses of the ports: `addresses.*`, or else `client_addr`.
+#[derive(Debug, Default)]
+pub(super) struct ClientAddresses {
+    /// `client_addr`, if it is set.
+    pub(super) client: Option<Vec<IpAddr>>,
+    pub(super) http: Vec<ListenAt>,
+    pub(super) https: Vec<ListenAt>,
+    pub(super) dns: Vec<ListenAt>,
+}
+
+/// Value of a port's key. The meaning of 0 depends on other keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Requested {
+    #[default]
+    Unset,
+    Off,
+    Zero {
+        by_flag: bool,
+    },
+    Port(u16),
+}
+
+pub(super) fn set(
+    to: &mut Settings,
+    value: &Value,
+    field: fn(&mut ClientPorts) -> &mut Requested,
+) -> Result<(), String> {
+    // A value that `server` only warns of must not leave the default port open.
+    *field(&mut to.ports) = Requested::Off;
+    *field(&mut to.ports) = match int(value)? {
+        ..0 => Requested::Off,
+        0 => Requested::Zero { by_flag: to.by_flag },
+        port => Requested::Port(
+            u16::try_from(port).map_err(|_| format!("is {port}: a port is between 1 and 65535, or -1 for none"))?,
+        ),
+    };
+    Ok(())
+}
+
+impl Settings {
+    /// True if the operating system chooses the server port. Consul refuses that, so no deployment of Consul relies on the other
+    /// ports of such a server. It is one of several in a test, and must not take a well-known port by default.
+    pub(super) fn has_ephemeral_ports(&self) -> bool {
+        self.server.server_port == 0
+    }
+
+    fn resolve(&self, requested: Requested, default: Option<u16>) -> PortAt {
+        match (requested, default) {
+            (Requested::Port(port), _) => PortAt::At(port),
+            (Requested::Zero { by_flag }, _) if self.has_ephemeral_ports() || (by_flag && !self.is_agent) => {
+                PortAt::At(0)
+            }
+            (Requested::Unset, Some(_)) if self.has_ephemeral_ports() => PortAt::IfFree(0),
+            (Requested::Unset, Some(port)) => PortAt::IfFree(port),
+            (Requested::Off | Requested::Zero { .. } | Requested::Unset, _) => PortAt::Off,
+        }
+    }
+
+    /// Sets the listeners of HTTP, HTTPS and DNS, once the addresses are expanded.
+    pub(super) fn finish_ports(&mut self) {
+        let ClientPorts { http, https, dns, addresses } = std::mem::take(&mut self.ports);
+        if let Some(client) = addresses.client {
+            self.node.client_addresses = client;
+        }
+        for (requested, default, places, endpoint) in [
+            (http, Some(HTTP_PORT_DEFAULT), addresses.http, Endpoint::http as fn(Address) -> Endpoint),
+            (https, None, addresses.https, Endpoint::https),
+        ] {
+            let Some((port, is_default)) = number(self.resolve(requested, default)) else { continue };
+            self.http.endpoints.extend(places.into_iter().map(|place| {
+                let is_optional = is_default && matches!(place, ListenAt::Ip(_));
+                let mut endpoint = endpoint(match place {
+                    ListenAt::Ip(ip) => Address::Tcp(SocketAddr::new(ip, port)),
+                    ListenAt::Unix(path) => Address::Unix(path),
+                });
+                endpoint.is_optional = is_optional;
+                endpoint
+            }));
+        }
+        if let Some((port, is_default)) = number(self.resolve(dns, Some(DNS_PORT_DEFAULT))) {
+            let address = |place| if let ListenAt::Ip(ip) = place { Some(SocketAddr::new(ip, port)) } else { None };
+            self.dns.addresses = addresses.dns.into_iter().filter_map(address).collect();
+            self.dns.is_optional = is_default;
+        }
+    }
+}
+
+/// Number of a port that is on, and whether it is a default that nobody asked for.
+fn number(port: PortAt) -> Option<(u16, bool)> {
+    match port {
+        PortAt::Off => None,
+        PortAt::At(port) => Some((port, false)),
+        PortAt::IfFree(port) => Some((port, true)),
+    }
+}

@@ -1,0 +1,264 @@
+//! The HTTP API, the node's own services and checks, the log, the metrics, and the command `agent`.
+use proconsul_structs::GoDuration;
+
+use super::*;
+use crate::keys::{Effect, Keys, TOP};
+
+pub(super) const AGENT_HCL: &str = r#"
+addresses { http = "127.0.0.2 unix:///run/http.sock", https = "127.0.0.3", dns = "127.0.0.4 ::1" }
+ports {
+  http = 1, https = 2, dns = 3
+  sidecar_min_port = 10, sidecar_max_port = 11, expose_min_port = 0, expose_max_port = 0
+}
+http_config {
+  block_endpoints = ["/v1/kv"], allow_write_http_from = ["10.0.0.0/8"], use_cache = false, max_header_bytes = 4
+  response_headers { X-A = "b\r\nX-C: d" }
+}
+unix_sockets { user = "u", group = "5", mode = "0660" }
+limits {
+  http_max_conns_per_client = 6, https_handshake_timeout = "7s", kv_max_value_size = 8, txn_max_req_len = 9
+  rpc_rate = 2.5, rpc_max_burst = 12
+}
+disable_http_unprintable_char_filter = true, translate_wan_addrs = true, discovery_max_stale = "13s"
+use_streaming_backend = false
+check_output_max_size = 14, check_update_interval = "15s", discard_check_output = true, disable_coordinates = true
+enable_script_checks = true, enable_local_script_checks = false, enable_central_service_config = false
+enable_agent_tls_for_checks = true, server_name = "name", disable_host_node_id = false
+pid_file = "a.pid", auto_reload_config = true
+acl { tokens { config_file_service_registration = "s3cret" } }
+log_json = true, log_file = "logs/", log_rotate_bytes = 16, log_rotate_duration = "17s", log_rotate_max_files = -1
+enable_syslog = true, syslog_facility = "daemon"
+telemetry {
+  disable_hostname = true, enable_host_metrics = true, filter_default = false, retry_failed_connection = false
+  prefix_filter = ["+a", "-b"], metrics_prefix = "p", prometheus_retention_time = "18s"
+  statsd_address = "a:1", statsite_address = "b:2", dogstatsd_addr = "c:3", dogstatsd_tags = ["d:e"]
+}
+services { name = "web" }
+checks { name = "alive", ttl = "1s" }
+watches { type = "key", key = "a", args = ["true"] }
+"#;
+
+/// Loads a text, and flags of the form `name value`, as `agent` or as `server` reads them with `-dev`.
+fn read(is_agent: bool, text: &str, flags: &[&str]) -> Result<Loaded, ConfigError> {
+    let flag = |given: &&str| {
+        let (name, value) = given.split_once(' ').unwrap();
+        (FLAGS.iter().find(|flag| flag.name == name).unwrap(), vec![value.to_owned()])
+    };
+    let (set, fragments) = (flags.iter().map(flag).collect(), vec![text.to_owned()]);
+    read_with(&[], Flags { is_agent, set, fragments, ..Flags::default() })
+}
+
+/// Lists the HTTP and DNS listeners; a default that may be taken has a question mark.
+fn listeners(loaded: &Loaded) -> String {
+    let mark = |is_optional| if is_optional { "?" } else { "" };
+    let http = loaded.http.endpoints.iter();
+    let http =
+        http.map(|at| format!("{} {}{}", if at.is_tls { "https" } else { "http" }, at.address, mark(at.is_optional)));
+    let dns = loaded.dns.addresses.iter().map(|at| format!("dns {at}{}", mark(loaded.dns.is_optional)));
+    http.chain(dns).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn every_key_reaches_its_setting() {
+    let loaded = hcl(AGENT_HCL).unwrap();
+    assert_eq!(warned(&loaded), []);
+    assert_eq!(
+        listeners(&loaded),
+        "http 127.0.0.2:1, http unix:///run/http.sock, https 127.0.0.3:2, dns 127.0.0.4:3, dns [::1]:3"
+    );
+    let Loaded { http, agent, node, log, metrics, watches, .. } = loaded;
+    let times = [
+        http.https_handshake_timeout,
+        http.discovery_max_stale,
+        agent.check_update_interval,
+        log.rotate_duration,
+        metrics.prometheus_retention_time,
+    ];
+    assert_eq!(times, [7, 13, 15, 17, 18].map(Duration::from_secs));
+    assert_eq!([http.max_header_bytes, http.max_conns_per_client, agent.check_output_max_size], [4, 6, 14]);
+    assert_eq!([http.kv_max_value_size, http.txn_max_req_len, log.rotate_bytes], [8, 9, 16]);
+    assert_eq!((node.rpc_rate, node.rpc_max_burst, log.rotate_max_files), (Some(2.5), 12, -1));
+    assert_eq!((agent.sidecar_ports, agent.expose_ports), (10..=11, -1..=-1));
+    let sockets = &http.unix_sockets;
+    let texts = [&sockets.user, &sockets.group, &sockets.mode, &node.server_name, &log.syslog_facility];
+    assert_eq!(texts, ["u", "5", "0660", "name", "DAEMON"]);
+    let lists = [http.block_endpoints, metrics.allowed_prefixes, metrics.blocked_prefixes, metrics.dogstatsd_tags];
+    assert_eq!(lists, [["/v1/kv"], ["a"], ["b"], ["d:e"]]);
+    let sinks =
+        [metrics.statsd_address, metrics.statsite_address, metrics.dogstatsd_addr, Some(metrics.metrics_prefix)];
+    assert_eq!(sinks.map(Option::unwrap), ["a:1", "b:2", "c:3", "p"]);
+    assert_eq!([node.pid_file, log.file], [Some("a.pid".into()), Some("logs/".into())]);
+    assert_eq!(http.response_headers, [("X-A".to_owned(), "b  X-C: d".to_owned())], "a value cannot add a header");
+    assert_eq!(http.allow_write_from[0].to_string(), "10.0.0.0/8");
+    assert_eq!(node.registration_token, proconsul_structs::Token::new("s3cret"));
+    let turned_on = [
+        http.disable_unprintable_char_filter,
+        http.translate_wan_addrs,
+        agent.discard_check_output,
+        agent.disable_coordinates,
+        agent.enable_script_checks,
+        node.enable_agent_tls_for_checks,
+        node.auto_reload_config,
+        log.json,
+        log.syslog,
+        metrics.disable_hostname,
+        metrics.enable_host_metrics,
+    ];
+    assert_eq!(turned_on, [true; 11]);
+    let turned_off = [
+        http.use_cache,
+        http.use_streaming_backend,
+        agent.enable_local_script_checks,
+        agent.enable_central_service_config,
+        node.disable_host_node_id,
+        metrics.filter_default,
+        metrics.retry_failed_connection,
+    ];
+    assert_eq!(turned_off, [false; 7]);
+    assert_eq!([agent.services.len(), agent.checks.len(), watches.len()], [1; 3]);
+}
+
+#[test]
+fn a_port_of_zero_is_off_wherever_consul_would_run() {
+    let zeros = ["http-port 0", "https-port 0", "dns-port 0"];
+    let chosen = "http 127.0.0.1:0, https 127.0.0.1:0, dns 127.0.0.1:0";
+    for (is_agent, text, flags, expected) in [
+        (true, "", &[][..], "http 127.0.0.1:8500?, dns 127.0.0.1:8600?"),
+        (false, "client_addr = \"::1\"", &["dns-port 8600"], "http [::1]:8500?, dns [::1]:8600"),
+        (false, "ports { http = 0, https = 0, dns = 0 }", &[], ""),
+        (true, "", &zeros, ""),
+        (false, "", &zeros, chosen),
+        (true, "ports { server = 0 }", &zeros, chosen),
+        (true, "ports { server = 0, http = 0, https = 0, dns = 0 }", &[], chosen),
+        (true, "ports { server = 0 }", &[], "http 127.0.0.1:0?, dns 127.0.0.1:0?"),
+        (true, "ports { server = 0, http = -1, dns = -1 }", &[], ""),
+    ] {
+        assert_eq!(listeners(&read(is_agent, text, flags).unwrap()), expected, "{is_agent} {text} {flags:?}");
+    }
+    assert_eq!(read(true, "", &["grpc-port 0"]).unwrap().server.grpc, PortAt::Off);
+    assert_eq!(read(true, "", &["grpc-port 0", "server-port 0"]).unwrap().server.grpc, PortAt::At(0));
+}
+
+#[test]
+fn values_that_released_versions_ignored_stop_agent_and_not_server() {
+    let dns = "dns 127.0.0.1:8600?";
+    let both = "http 127.0.0.1:8500?, dns 127.0.0.1:8600?";
+    for (text, fault, left) in [
+        ("ports { http = 70000 }", "is 70000", dns),
+        ("http_config { allow_write_http_from = [\"10.0.0.1\"] }", "an invalid cidr", dns),
+        ("unix_sockets { mode = \"rw\" }", "in octal", dns),
+        ("tls { https { tls_min_version = \"TLSv1_0\" } }", "older than TLS 1.2", dns),
+        ("ports { https = 1 }\ntls { https { verify_incoming = true } }", "cannot be used for HTTPS", both),
+        ("check_output_max_size = 0", "must be positive", both),
+        ("ports { sidecar_max_port = 1 }", "smaller than ports.sidecar_min_port", both),
+        ("watches = [{ type = \"key\", args = [\"true\"] }]", "an invalid watch", both),
+        ("check { ttl = \"1s\", header = 1 }", "of the wrong form", both),
+    ] {
+        let error = read(true, text, &[]).expect_err(text).to_string();
+        assert!(error.contains(fault), "{text}: {error}");
+        let loaded = read(false, text, &[]).unwrap();
+        let warning = &loaded.warnings[0].text;
+        assert!(warning.starts_with("is NOT IN EFFECT") && warning.contains(fault), "{text}: {warning}");
+        assert_eq!(listeners(&loaded), left, "{text}");
+    }
+}
+
+#[test]
+fn agent_runs_servers_only() {
+    let clustered = |text: &str| {
+        let fragments = vec![format!("data_dir = \"data\"\nbind_addr = \"::1\"\n{text}")];
+        read_with(&[], Flags { mode: Mode::Clustered, is_agent: true, fragments, ..Flags::default() })
+    };
+    for refused in [clustered(""), clustered("server = false"), read(true, "server = false", &[])] {
+        let error = refused.unwrap_err().to_string();
+        assert!(error.contains("add -server or -dev") && error.lines().count() == 1, "{error}");
+    }
+    assert_eq!(clustered("server = true").unwrap().log.level, "info");
+    let dev = read(true, "", &[]).unwrap();
+    assert_eq!((dev.log.level.as_str(), dev.agent.enable_script_checks), ("debug", false));
+}
+
+#[test]
+fn definitions_get_the_defaults_that_consul_gives_them_in_files() {
+    let text = r#"
+        service {
+          name = "web", token = "t1", weights { warning = 0 }
+          tagged_addresses "lan" { port = 1 }
+          tagged_addresses "wan" { port = 2 }
+          check { id = "last", h2ping = "a:1", interval = "1s", failures_before_critical = 3 }
+          checks { http = "http://a", interval = "2s", header { A = ["b"] } }
+          connect { sidecar_service { proxy { upstreams { destination_name = "db", local_bind_port = 3 } } } }
+        }
+        check { id = "own", service_id = "web", token = "t2", args = ["a", "b"], interval = "1s" }
+    "#;
+    let agent = load_texts(&[("a.hcl", text), ("b.json", r#"{"service": {"name": "db"}}"#)]).unwrap().agent;
+    let [web, db] = &agent.services[..] else { panic!("{:?}", agent.services) };
+    assert!(db.name == "db" && web.token == proconsul_structs::Token::new("t1"));
+    assert_eq!(web.weights.as_ref().map(|weights| (weights.passing, weights.warning)), Some((1, 0)));
+    assert_eq!(web.tagged_addresses.iter().flatten().map(|(_, at)| at.port).collect::<Vec<_>>(), [1, 2]);
+    let [first, last] = web.checks.as_deref().unwrap() else { panic!("{web:?}") };
+    assert!(
+        first.interval == GoDuration::from(Duration::from_secs(2)) && first.header.is_some() && !first.h2ping_use_tls
+    );
+    assert!(last.check_id == "last" && last.h2ping_use_tls && last.failures_before_warning == 3, "{last:?}");
+    let sidecar = web.connect.as_ref().and_then(|connect| connect.sidecar_service.as_ref()).unwrap();
+    assert!(
+        sidecar.proxy.as_ref().and_then(|proxy| proxy.upstreams.as_ref()).unwrap()[0].destination_type == "service"
+    );
+    let own = &agent.checks[0];
+    assert!(own.check.check_id == "own" && own.service_id == "web" && own.token == proconsul_structs::Token::new("t2"));
+    assert_eq!((own.check.script_args.as_ref().map(Vec::len), own.check.output_max_size), (Some(2), 4096));
+}
+
+#[test]
+fn script_checks_that_anybody_may_register_are_warned_of() {
+    assert_eq!(warned(&hcl("enable_script_checks = true").unwrap()), [(1, "enable_script_checks", true)]);
+    let loaded = hcl("enable_script_checks = true\nacl { enabled = true }").unwrap();
+    assert!(loaded.warnings.is_empty() && loaded.agent.enable_local_script_checks);
+}
+
+#[test]
+fn only_changed_keys_that_no_reload_applies_need_a_restart() {
+    let old = hcl("ports { http = 1, dns = 2 }\nretry_join = [\"a\"]\nlog_level = \"warn\"\npid_file = \"a\"").unwrap();
+    let new = "\nretry_join = [\"a\"]\nports { dns = 2, http = 3 }\nacl_token = \"t\"\nui = true\nservice { name = \"a\" }\n\
+               limits { rpc_rate = 1, kv_max_value_size = 1 }";
+    assert_eq!(old.keys_needing_restart(&hcl(new).unwrap()), ["limits.kv_max_value_size", "pid_file", "ports.http"]);
+    let all = keys::all();
+    assert!(reload::RELOADED.iter().all(|key| all.iter().any(|(path, _)| path == key)));
+}
+
+#[test]
+fn a_key_that_would_change_consul_and_does_nothing_here_is_not_in_effect() {
+    for (text, is_reported) in [
+        ("ui_config { enabled = true }", true),
+        ("ui_config { enabled = false }", false),
+        ("cloud { resource_id = \"a\" }", true),
+        ("telemetry { circonus_api_token = \"a\" }", true),
+        ("audit { enabled = true }", true),
+        ("disable_remote_exec = false", true),
+        ("disable_remote_exec = true", false),
+        ("performance { grpc_keepalive_interval = \"1s\" }", true),
+        ("performance { grpc_keepalive_interval = \"0.5m\" }", false),
+        ("disable_update_check = true", false),
+        ("ae_interval = \"1s\"", false),
+    ] {
+        let warnings = hcl(text).unwrap().warnings;
+        let [warning] = &warnings[..] else { panic!("{text}: {warnings:?}") };
+        assert_eq!((warning.harmful, warning.text.contains("NOT IN EFFECT")), (is_reported, is_reported), "{text}");
+    }
+}
+
+#[test]
+fn every_key_has_an_effect_or_a_reason_for_none() {
+    fn undecided(keys: &Keys, found: &mut Vec<&'static str>) {
+        for key in keys.0.iter().filter(|key| matches!(key.effect, Effect::None)) {
+            match key.kind.below() {
+                Some(keys) => undecided(keys, found),
+                None => found.push(key.name),
+            }
+        }
+    }
+    let mut found = Vec::new();
+    undecided(&TOP, &mut found);
+    assert_eq!(found, [""; 0]);
+}
