@@ -63,12 +63,22 @@ pub(crate) fn respond(
     connection: &Arc<Connection>,
     request: http::Request<Incoming>,
 ) -> (ResponseFuture, bool) {
+    let (parts, body) = request.into_parts();
+    respond_to(state, connection, parts, Some(body))
+}
+
+/// As [`respond`], for a request that may have no body at all.
+pub(crate) fn respond_to(
+    state: &Arc<State>,
+    connection: &Arc<Connection>,
+    parts: http::request::Parts,
+    body: Option<Incoming>,
+) -> (ResponseFuture, bool) {
     let Some(mut in_flight) = connection.begin() else {
         let closing = plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server has too many open connections");
         return (Box::pin(std::future::ready(closing)), false);
     };
-    let (parts, body) = request.into_parts();
-    let has_body = !http_body::Body::is_end_stream(&body);
+    let has_body = body.as_ref().is_some_and(|body| !http_body::Body::is_end_stream(body));
     let accepts_gzip = parts.headers.get(ACCEPT_ENCODING).is_some_and(|value| gzip::is_accepted(value.as_bytes()));
     let mut request = Request::new(Arc::clone(state), Arc::clone(connection), parts.headers, body);
     let target = find_target(&mut request, &parts.method, &parts.uri, parts.version);

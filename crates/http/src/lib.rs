@@ -7,6 +7,7 @@ mod clients; // the open connections, and the limits per client
 mod connection; // TLS, HTTP/1 and HTTP/2 on one connection
 mod dispatch; // from a request to its response
 mod error; // errors of handlers, and their HTTP status
+mod in_process; // the API for the node's own watches
 mod listener; // binds, serves and stops the listeners
 mod request; // a request, and Consul's conventions for reading it
 mod response; // a response, before it is encoded and compressed

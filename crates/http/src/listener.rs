@@ -6,14 +6,14 @@ mod socket; // binds TCP ports and Unix sockets
 use std::{fmt, io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_agent::Agent;
+use proconsul_agent::{Agent, watches::WatchApi};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 
 use self::{accept::Acceptor, certificates::Certificates, socket::BoundSocket};
-use crate::{Address, Endpoint, Settings, clients::Clients, state::State};
+use crate::{Address, Endpoint, Settings, clients::Clients, in_process::InProcess, state::State};
 
 /// Time that requests in flight get to finish when the server stops.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ impl HttpPorts {
             let certificates = certificates.clone().filter(|_| endpoint.is_tls);
             tasks.spawn(Acceptor::new(Arc::clone(&state), Arc::clone(&clients), certificates).run(socket));
         }
-        Http { endpoints, clients, certificates, tasks: Mutex::new(tasks) }
+        Http { endpoints, state, clients, certificates, tasks: Mutex::new(tasks) }
     }
 }
 
@@ -107,6 +107,7 @@ impl fmt::Debug for HttpPorts {
 /// The running HTTP API. Dropping it closes the listeners and the connections at once.
 pub struct Http {
     endpoints: Vec<Endpoint>,
+    state: Arc<State>,
     clients: Arc<Clients>,
     certificates: Option<Arc<Certificates>>,
     /// The accept loops, and the watch on the certificates.
@@ -117,6 +118,11 @@ impl Http {
     /// The endpoints that are served.
     pub fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints
+    }
+
+    /// The API for the node's own watches. It works without any endpoint.
+    pub fn watch_api(&self) -> Arc<dyn WatchApi> {
+        Arc::new(InProcess::new(Arc::clone(&self.state)))
     }
 
     /// Applies `max_conns_per_client`, and reads the certificates of `tls` again. It reads files, so it may block.

@@ -42,7 +42,7 @@ impl Request {
         state: Arc<State>,
         connection: Arc<Connection>,
         headers: HeaderMap,
-        body: hyper::body::Incoming,
+        body: Option<hyper::body::Incoming>,
     ) -> Self {
         Self {
             state,

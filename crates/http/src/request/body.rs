@@ -42,8 +42,8 @@ pub(super) enum BodyState {
 }
 
 impl BodyState {
-    pub(super) fn new(body: Incoming) -> Self {
-        if body.is_end_stream() { Self::Finished { _reservation: None } } else { Self::Unread(body) }
+    pub(super) fn new(body: Option<Incoming>) -> Self {
+        body.filter(|body| !body.is_end_stream()).map_or(Self::Finished { _reservation: None }, Self::Unread)
     }
 }
 
