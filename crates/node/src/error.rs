@@ -1,0 +1,33 @@
+//! Errors of a node's start and of a reload.
+use std::io;
+
+use proconsul_agent::LoadError;
+use proconsul_http::ListenError;
+
+/// Reason why a node does not start. Nothing of it runs then.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// `data_dir` cannot be created.
+    #[error(transparent)]
+    DataDir(io::Error),
+    /// The server does not start.
+    #[error(transparent)]
+    Server(#[from] proconsul_server::StartError),
+    /// A listener of the HTTP API that the configuration asks for cannot be opened.
+    #[error(transparent)]
+    Http(#[from] ListenError),
+    /// A DNS port that the configuration asks for cannot be opened.
+    #[error(transparent)]
+    Dns(io::Error),
+    /// The node's saved services and checks cannot be read.
+    #[error("cannot load the node's services and checks")]
+    Agent(#[from] LoadError),
+}
+
+/// Parts of a node that rejected their new settings and keep their previous ones. The other parts have the new settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", self.failures.join("; "))]
+pub struct ReloadError {
+    pub(crate) failures: Vec<String>,
+}

@@ -1,0 +1,127 @@
+//! A running node.
+mod reload; // changes of the configuration at run time
+mod start; // assembly of a node
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use proconsul_agent::{Agent, watches::Watches};
+use proconsul_config::Loaded;
+use proconsul_http::{Endpoint, Http};
+use proconsul_server::{Server, StopReason};
+use proconsul_telemetry::{Log, Telemetry};
+use tokio::sync::mpsc;
+
+use crate::{ReloadRequest, ServerHost, dns::Dns};
+
+/// A server with its own services and checks, its watches, the HTTP API and the DNS ports.
+///
+/// Its owner calls [`next_event`](Self::next_event) in a loop, and [`stop`](Self::stop) at the end.
+pub struct Node {
+    server: Server,
+    host: Arc<ServerHost>,
+    agent: Agent,
+    http: Arc<Http>,
+    dns: Dns,
+    dns_addresses: Vec<SocketAddr>,
+    watches: Watches,
+    observability: Observability,
+    reload_requests: mpsc::Receiver<ReloadRequest>,
+    /// The configuration of the start, which holds for every key that needs a restart.
+    started: Box<Loaded>,
+    /// The configuration of the latest reload.
+    reloaded: Option<Box<Loaded>>,
+}
+
+/// The log and the metrics of the process, if proconsul's are installed. Without them, the routes `/v1/agent/monitor` and
+/// `/v1/agent/metrics` have nothing to serve, and a reload changes neither the log level nor the filters of metrics.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Observability {
+    /// The log.
+    pub log: Option<Log>,
+    /// The metrics.
+    pub telemetry: Option<Telemetry>,
+}
+
+/// Something that the owner of a node has to act on.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A client has called `/v1/agent/reload`. Read the configuration again, call [`Node::reload`], and finish the request.
+    ReloadRequested(ReloadRequest),
+    /// The node has left its cluster at an operator's request. Stop it.
+    Left,
+    /// The node cannot continue, for this reason. Stop it.
+    Failed(String),
+}
+
+impl Node {
+    /// The server.
+    pub fn server(&self) -> &Server {
+        &self.server
+    }
+
+    /// The node's own services and checks.
+    pub fn agent(&self) -> &Agent {
+        &self.agent
+    }
+
+    /// Listeners of the HTTP API, with the ports that the operating system chose. A default port that was taken is left out.
+    pub fn http_endpoints(&self) -> &[Endpoint] {
+        self.http.endpoints()
+    }
+
+    /// Addresses that serve DNS over UDP and TCP. A default port that was taken is left out.
+    pub fn dns_addresses(&self) -> &[SocketAddr] {
+        &self.dns_addresses
+    }
+
+    /// The configuration that was loaded last. Its keys that need a restart may not be in effect.
+    pub fn config(&self) -> &Loaded {
+        self.reloaded.as_ref().unwrap_or(&self.started)
+    }
+
+    /// Waits for the next event. Dropping the future loses none.
+    pub async fn next_event(&mut self) -> Event {
+        tokio::select! {
+            biased;
+            cause = self.server.failed() => Event::Failed(format!("the server cannot continue: {cause}")),
+            reason = self.server.must_stop() => match reason {
+                StopReason::Left => Event::Left,
+                StopReason::JoinedNobody => {
+                    Event::Failed("no member of retry_join was reached in retry_max attempts".to_owned())
+                }
+            },
+            Some(request) = self.reload_requests.recv() => Event::ReloadRequested(request),
+        }
+    }
+
+    /// Leaves the cluster, so that the other members do not take the stop for a failure. Call it before [`stop`](Self::stop).
+    pub async fn leave(&self) {
+        self.server.leave().await;
+    }
+
+    /// Stops the node. Calls on the server's ports that are in flight have `grace` to finish.
+    pub async fn stop(self, grace: Duration) {
+        let Self { server, agent, http, dns, watches, reload_requests, .. } = self;
+        drop(reload_requests);
+        watches.stop().await;
+        agent.stop().await;
+        dns.stop();
+        // Requests in flight need the server.
+        http.stop().await;
+        Box::pin(server.stop(grace)).await;
+    }
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node").field("server", &self.server).finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for Observability {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Observability").finish_non_exhaustive()
+    }
+}

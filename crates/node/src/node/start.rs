@@ -1,0 +1,99 @@
+//! Assembly of a node.
+use std::{sync::Arc, time::Duration};
+
+use proconsul_agent::{Agent, watches::Watches};
+use proconsul_config::Loaded;
+use proconsul_http::HttpPorts;
+use proconsul_server::Server;
+
+use super::{Node, Observability};
+use crate::{
+    HostSettings, ServerHost, StartError,
+    debug_config::{self, Listening},
+    dns::DnsPorts,
+    settle_node_id,
+};
+
+/// Time that the server has to stop if a later step of the start fails.
+const ABORT_GRACE: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Starts a node on the current Tokio runtime. All its listeners accept connections when this returns; a server with a data
+    /// directory may still lack a leader.
+    ///
+    /// # Errors
+    /// See [`StartError`]. A default HTTP or DNS port that cannot be opened is only logged.
+    pub async fn start(mut config: Loaded, observability: Observability) -> Result<Self, StartError> {
+        config.create_data_dir().map_err(StartError::DataDir)?;
+        settle_node_id(&mut config);
+        // A port that was asked for fails the start before the data directory is opened. A default port is bound after the server's
+        // ports, so that it gives way if the configuration has its number for one of them.
+        let asked_http = config.http.endpoints.iter().all(|endpoint| !endpoint.is_optional);
+        let http_ports = asked_http.then(|| bind_http(&config)).transpose()?;
+        let bind_dns = |config: &Loaded| DnsPorts::bind(&config.dns).map_err(StartError::Dns);
+        let dns_ports = (!config.dns.is_optional).then(|| bind_dns(&config)).transpose()?;
+
+        let mut setup = config.setup();
+        setup.recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
+        let server = Server::start_with_setup(config.server_config(), setup).await?;
+        config.server.restore = None;
+
+        let rest = async {
+            let http_ports = http_ports.map_or_else(|| bind_http(&config), Ok)?;
+            let dns_ports = dns_ports.map_or_else(|| bind_dns(&config), Ok)?;
+            let dns_addresses = dns_ports.addresses().to_vec();
+            let listening = Listening { server: &server, http: http_ports.endpoints(), dns: &dns_addresses };
+            let Observability { log, telemetry } = observability.clone();
+            let (host, reload_requests) = ServerHost::new(&server, host_settings(&config, &listening), telemetry, log);
+            let agent = Agent::start(config.agent.clone(), host.backend(), Arc::clone(&host) as _).await?;
+            Ok::<_, StartError>((http_ports, dns_ports, dns_addresses, host, reload_requests, agent))
+        };
+        let (http_ports, dns_ports, dns_addresses, host, reload_requests, agent) = match rest.await {
+            Ok(parts) => parts,
+            Err(error) => {
+                server.stop(ABORT_GRACE).await;
+                return Err(error);
+            }
+        };
+        let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
+        let dns = dns_ports.serve(&server, config.dns.clone());
+        let watches = Watches::start(http.watch_api(), &config.watches);
+        let (started, reloaded) = (Box::new(config), None);
+        Ok(Self {
+            server,
+            host,
+            agent,
+            http,
+            dns,
+            dns_addresses,
+            watches,
+            observability,
+            reload_requests,
+            started,
+            reloaded,
+        })
+    }
+}
+
+/// Binds the listeners of the HTTP API. If the default port cannot be opened for any reason, the node runs without it.
+fn bind_http(config: &Loaded) -> Result<HttpPorts, StartError> {
+    HttpPorts::bind(&config.http).or_else(|error| {
+        let mut asked = config.http.clone();
+        asked.endpoints.retain(|endpoint| !endpoint.is_optional);
+        let ports = HttpPorts::bind(&asked)?;
+        tracing::warn!(%error, "the server runs without the default HTTP port");
+        Ok(ports)
+    })
+}
+
+pub(super) fn host_settings(config: &Loaded, listening: &Listening<'_>) -> HostSettings {
+    HostSettings {
+        registration_token: config.node.registration_token.clone(),
+        rpc_rate: config.node.rpc_rate.unwrap_or(-1.0),
+        rpc_max_burst: config.node.rpc_max_burst,
+        enable_agent_tls_for_checks: config.node.enable_agent_tls_for_checks,
+        server_name: config.node.server_name.clone(),
+        disable_coordinates: config.agent.disable_coordinates,
+        debug_config: debug_config::describe(config, listening),
+    }
+}
