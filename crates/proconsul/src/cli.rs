@@ -1,5 +1,5 @@
 //! The command line. Flags are named like Consul's.
-mod configuration; // files and flags of `server`
+mod configuration; // files and flags of `server` and `agent`
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -25,7 +25,7 @@ impl Cli {
     /// The chosen command; `--version` is one, too.
     pub(crate) fn into_command(self) -> Command {
         match self.command {
-            _ if self.version => Command::Version,
+            _ if self.version => Command::Version(VersionArguments::default()),
             Some(command) => command,
             None => Self::command().error(ErrorKind::MissingSubcommand, "a command is required: see --help").exit(),
         }
@@ -42,7 +42,7 @@ const EXIT_CODES: &str = "Exit codes:
 const SIGNALS: &str = "Signals:
   SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
                    unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT)
-  SIGHUP           reload the tls stanza, certificates, acl.tokens and limits.request_limits
+  SIGHUP           reload the configuration; the log names the changed keys that need a restart
   SIGUSR1          print all metrics on the standard error; what they mean: docs/metrics.md";
 
 #[derive(Debug, Subcommand)]
@@ -50,10 +50,13 @@ pub(crate) enum Command {
     /// Run a server, with its data in --data-dir, or with --dev in memory.
     #[command(after_help = SIGNALS)]
     Server(ServerArguments),
+    /// Run a server with the flags and defaults of `consul agent`; needs -server or -dev.
+    #[command(after_help = SIGNALS)]
+    Agent(AgentArguments),
     /// List, describe and call methods of a server by name.
     #[command(subcommand)]
     Rpc(crate::rpc::Command),
-    /// Check configuration files as `server` would read them.
+    /// Check configuration files as `agent` and `server` would read them.
     Validate(crate::validate::Arguments),
     /// List the connections on the server port, or kill one.
     Conns(crate::admin::ConnsArguments),
@@ -106,7 +109,26 @@ pub(crate) enum Command {
     #[command(after_help = crate::completion::INSTALLATION)]
     Completion(crate::completion::Arguments),
     /// Print the version.
-    Version,
+    Version(VersionArguments),
+}
+
+/// Arguments of `proconsul version`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct VersionArguments {
+    /// Output format.
+    #[arg(long, value_name = "FORMAT", value_parser = ["pretty", "json"])]
+    pub(crate) format: Option<String>,
+}
+
+/// Arguments of `proconsul agent`.
+#[derive(Debug, Args)]
+#[command(args_override_self = true)]
+pub(crate) struct AgentArguments {
+    /// Run a single server in development mode: in memory, on 127.0.0.1, with the log at debug level.
+    #[arg(long)]
+    pub(crate) dev: bool,
+    #[command(flatten)]
+    pub(crate) configuration: Configuration,
 }
 
 /// Arguments of `proconsul server`.

@@ -2,12 +2,13 @@
 
 /// Replaces the standard macro in this crate, which panics if the standard error is closed.
 macro_rules! eprintln {
-    ($($format:tt)*) => { $crate::logging::to_stderr(&(format!($($format)*) + "\n")) };
+    ($($format:tt)*) => { $crate::telemetry::Log::write_raw(&(format!($($format)*) + "\n")) };
 }
 
 mod acl; // proconsul acl
 mod address; // addresses of servers, as people write them
 mod admin; // proconsul conns, streams, slow and top
+mod as_consul; // behaviour under the name `consul`
 mod bench; // proconsul bench
 mod cli; // the command line
 mod completion; // proconsul completion
@@ -21,7 +22,6 @@ mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, eve
 mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
-mod logging; // the server's log, which never blocks
 mod memory; // the allocator
 mod number; // numbers on the command line
 mod operator; // proconsul operator
@@ -29,7 +29,7 @@ mod peering; // proconsul peering
 mod print; // tables for people, JSON for programs
 mod routes; // proconsul routes
 mod rpc; // proconsul rpc
-mod server; // proconsul server
+mod server; // proconsul server and agent
 mod snapshot; // proconsul snapshot
 mod tls; // proconsul tls
 mod validate; // proconsul validate
@@ -41,10 +41,19 @@ use proconsul_config as config;
 use proconsul_telemetry as telemetry;
 
 fn main() -> ExitCode {
-    let cli = cli::Cli::parse_from(cli::arguments(std::env::args_os()));
+    let is_consul = as_consul::is_named_consul();
+    let words = std::env::args_os().collect();
+    let cli =
+        match cli::Cli::try_parse_from(cli::arguments(if is_consul { as_consul::arguments(words) } else { words })) {
+            Ok(cli) => cli,
+            Err(error) if is_consul => return as_consul::usage(&error),
+            Err(error) => error.exit(),
+        };
     let json = cli.json;
+    let mut success = ExitCode::SUCCESS;
     let result = match cli.into_command() {
         cli::Command::Server(arguments) => server::run(arguments, json),
+        cli::Command::Agent(arguments) => server::run_agent(arguments, json).map(|code| success = code),
         cli::Command::Rpc(command) => rpc::run(command, json),
         cli::Command::Validate(arguments) => validate::run(&arguments, json),
         cli::Command::Conns(arguments) => admin::conns(&arguments, json),
@@ -73,18 +82,19 @@ fn main() -> ExitCode {
             completion::run(&arguments);
             Ok(())
         }
-        cli::Command::Version => {
-            print::version(json);
+        cli::Command::Version(arguments) => {
+            let print = if is_consul { as_consul::version } else { print::version };
+            print(json || arguments.format.is_some_and(|format| format == "json"));
             Ok(())
         }
     };
     let code = match result {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => success,
         Err(error) => {
             eprintln!("Error: {error:#}");
             exit::code(&error)
         }
     };
-    logging::flush();
+    telemetry::Log::flush();
     code
 }

@@ -1,20 +1,35 @@
-//! `proconsul server`: starts a server, and handles signals.
+//! `proconsul server` and `proconsul agent`: start a node, and handle signals.
 mod announce; // addresses and examples, printed after the start
-mod reload; // SIGHUP
+mod banner; // the banner of `consul agent`
+mod changes; // auto_reload_config
+mod pid_file; // pid_file
+mod reload; // reads the configuration again
+mod systemd; // notifications for systemd
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, bail};
-use proconsul_server::{Config, Server, Setup, StopReason};
+use proconsul_node::{Event, Node, Observability};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+};
 
+use self::{
+    changes::Stamps,
+    pid_file::PidFile,
+    reload::{Trigger, reload},
+};
 use crate::{
-    cli::{Configuration, ServerArguments},
-    config::{self, Clustered, Flags, LeaveOn, Loaded, Mode},
-    logging,
-    telemetry::{self, MemoryRecorder},
+    as_consul,
+    cli::{AgentArguments, Configuration, ServerArguments},
+    config::{self, Flags, Loaded, Mode},
+    telemetry::{Console, Log, LogError, MetricsSettings, Telemetry},
 };
 
 /// Turns of connections after which a busy thread looks at the sockets. tokio's default of 61 suits tasks that run for microseconds.
@@ -27,33 +42,87 @@ const TURNS_PER_WAKEUP_POLL: u32 = 3;
 /// Time for running calls to end after SIGINT or SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// Files and flags of the configuration.
+#[derive(Clone)]
+struct Source {
+    paths: Vec<PathBuf>,
+    flags: Flags,
+}
+
+impl Source {
+    fn new(Configuration { paths, flags }: Configuration, dev: bool, is_agent: bool) -> Self {
+        Self { paths, flags: Flags { mode: if dev { Mode::Dev } else { Mode::Clustered }, is_agent, ..flags } }
+    }
+
+    /// Reads the files, with the flags on top, and checks the certificates that they name.
+    fn read(&self) -> Result<Loaded> {
+        Ok(config::read_with(&self.paths, self.flags.clone())?)
+    }
+}
+
+/// Form of the output at the start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Text,
+    Json,
+    /// Consul's banner, and the log on the standard output.
+    Consul,
+}
+
+/// Way in which a node has ended without a failure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ended {
+    /// It has left its cluster.
+    Left,
+    /// It is still a member, and the others will see it as failed.
+    Stopped,
+}
+
 pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
     if !arguments.dev && arguments.restore.is_some() {
         let text = "--restore needs --dev: one server cannot replace the data of a cluster. Start without it, then run \
                     `proconsul snapshot restore FILE`, which goes through the leader\n";
         clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, text).exit();
     }
-    let loaded = read(&arguments)?;
-    let level = &loaded.log_level;
-    // The consensus library logs each failed message as an error. The Raft crate logs the events that matter.
-    let quiet = if level == "trace" || level.contains("openraft") { "" } else { "openraft=off," };
-    let filter = EnvFilter::try_new(format!("{quiet}{level}"))
-        .with_context(|| format!("log level {level:?} is not known: use trace, debug, info, warn or error"))?;
-    logging::install(filter).context("failed to start the log")?;
-    for warning in &loaded.warnings {
+    let source = Source::new(arguments.configuration, arguments.dev, false);
+    run_node(&source, arguments.restore.as_deref(), if json { Output::Json } else { Output::Text }).map(drop)
+}
+
+pub(crate) fn run_agent(arguments: AgentArguments, json: bool) -> Result<ExitCode> {
+    let source = Source::new(arguments.configuration, arguments.dev, true);
+    if json || !as_consul::is_named_consul() {
+        return run_node(&source, None, if json { Output::Json } else { Output::Text }).map(|_| ExitCode::SUCCESS);
+    }
+    // Consul exits with 0 only after it has left its cluster.
+    Ok(match run_node(&source, None, Output::Consul) {
+        Ok(Ended::Left) => ExitCode::SUCCESS,
+        Ok(Ended::Stopped) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("==> {error:#}");
+            ExitCode::FAILURE
+        }
+    })
+}
+
+fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<Ended> {
+    // Taken before the files are read, so that a change during the start causes a reload.
+    let stamps = Stamps::of(&source.paths);
+    let mut config = source.read()?;
+    if output == Output::Consul {
+        config.log.console = Console::Stdout;
+        let node_id = proconsul_node::settle_node_id(&mut config);
+        if !config.log.json {
+            banner::print(&config, &node_id);
+        }
+    }
+    // The log file and the pid file are often in the data directory.
+    config.create_data_dir()?;
+    let observability = observe(&config)?;
+    for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    loaded.create_data_dir()?;
-    if !arguments.dev {
-        raise_file_limit();
-    }
-    // Installed before the server starts: a metric's handle belongs to the recorder that is installed when it is created.
-    let metrics = telemetry::install()?;
-    logging::count_dropped(0);
-    let restore = arguments.restore.as_deref().map(crate::snapshot::load).transpose()?;
-    let config = Config { restore, ..loaded.server_config() };
-    let mut setup = loaded.setup();
-    setup.recorded = Some(Arc::new(metrics.clone()));
+    raise_file_limit();
+    config.server.restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
     tokio::runtime::Builder::new_multi_thread()
         .event_interval(TURNS_PER_SOCKET_POLL)
@@ -61,14 +130,39 @@ pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
         .enable_all()
         .build()
         .context("failed to start the runtime")?
-        .block_on(serve(config, (setup, loaded.cluster, loaded.leave), arguments, json, metrics))
+        .block_on(serve(config, observability, source, stamps, output))
 }
 
-/// Reads the configuration files, with the flags on top, and checks the members and certificates that they name.
-fn read(arguments: &ServerArguments) -> Result<Loaded> {
-    let Configuration { paths, flags } = &arguments.configuration;
-    let mode = if arguments.dev { Mode::Dev } else { Mode::Clustered };
-    Ok(config::read_with(paths, Flags { mode, ..flags.clone() })?)
+/// Installs the log and the metrics. It comes before the start, as a metric's handle belongs to the recorder of that moment.
+fn observe(config: &Loaded) -> Result<Observability> {
+    let log = match Log::install(&config.log) {
+        Err(error @ (LogError::File { .. } | LogError::Facility(_))) if !config.is_agent => {
+            let mut console = config.log.clone();
+            (console.file, console.syslog) = (None, false);
+            let log = Log::install(&console)?;
+            tracing::warn!("log_file and enable_syslog are NOT IN EFFECT: {:#}", anyhow::Error::new(error));
+            log
+        }
+        installed => installed?,
+    };
+    let telemetry = match tolerate(config, Telemetry::install(&config.metrics).map_err(Into::into))? {
+        Some(telemetry) => telemetry,
+        None => Telemetry::install(&MetricsSettings::default())?,
+    };
+    let mut observability = Observability::default();
+    (observability.log, observability.telemetry) = (Some(log), Some(telemetry));
+    Ok(observability)
+}
+
+/// Turns the failure of a key that released versions of `server` ignored into a warning, so that their configurations still start.
+fn tolerate<T>(config: &Loaded, outcome: Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(error) if !config.is_agent => {
+            tracing::warn!("a key is NOT IN EFFECT: {error:#}");
+            Ok(None)
+        }
+        outcome => outcome.map(Some),
+    }
 }
 
 /// Raises the soft limit of open files to the hard one, as Go's runtime does for Consul. The usual 1,024 allow few agents.
@@ -80,12 +174,12 @@ fn raise_file_limit() {
 }
 
 async fn serve(
-    config: Config,
-    (setup, cluster, leave): (Setup, Option<Clustered>, LeaveOn),
-    arguments: ServerArguments,
-    json: bool,
-    metrics: MemoryRecorder,
-) -> Result<()> {
+    config: Loaded,
+    observability: Observability,
+    source: &Source,
+    stamps: Stamps,
+    output: Output,
+) -> Result<Ended> {
     // Registered first, so that a signal during the start is not lost.
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -93,43 +187,62 @@ async fn serve(
     let mut dump = signal(SignalKind::user_defined1())?;
     // Its default action would terminate the process. Consul ignores it, so log rotation scripts may send it.
     let mut unused = signal(SignalKind::user_defined2())?;
-    let server = Server::start_with_setup(config, setup).await?;
-    announce::announce(&server, cluster.as_ref(), json)?;
-    let arguments = Arc::new(arguments);
-    let leaves = loop {
+    let telemetry = observability.telemetry.clone();
+    let mut node = Box::pin(Node::start(config, observability)).await?;
+    // Written after the start, so that a second process, which fails on the ports, leaves the file of the first alone.
+    let pid_file = node.config().node.pid_file.as_deref().map(|path| tolerate(node.config(), PidFile::create(path)));
+    let _pid_file = match pid_file.transpose() {
+        Ok(file) => file,
+        Err(error) => {
+            node.stop(GRACE).await;
+            return Err(error);
+        }
+    };
+    match output {
+        Output::Consul => tracing::info!("Consul agent running!"),
+        output => announce::announce(&node, output == Output::Json)?,
+    }
+    systemd::ready(&announce::summary(&node));
+    tokio::spawn(systemd::feed_watchdog());
+    let (changed, mut changes) = mpsc::channel(1);
+    if node.config().node.auto_reload_config {
+        tokio::spawn(changes::watch(source.paths.clone(), stamps, changed));
+    }
+    let (must_leave, mut ended) = loop {
         tokio::select! {
             _ = interrupt.recv() => {
                 tracing::info!("SIGINT: stopping");
-                break leave.interrupt;
+                break (node.config().leave.interrupt, Ended::Stopped);
             }
             _ = terminate.recv() => {
                 tracing::info!("SIGTERM: stopping");
-                break leave.terminate;
+                break (node.config().leave.terminate, Ended::Stopped);
             }
-            Some(()) = hangup.recv() => reload::reload(&server, &arguments).await,
-            Some(()) = dump.recv() => logging::to_stderr(&metrics.dump()),
+            Some(()) = hangup.recv() => drop(reload(&mut node, source, Trigger::Signal).await),
+            Some(()) = changes.recv() => drop(reload(&mut node, source, Trigger::ChangedFile).await),
+            Some(()) = dump.recv() => telemetry.iter().for_each(|it| Log::write_raw(&it.recorder().dump())),
             Some(()) = unused.recv() => tracing::info!("SIGUSR2: ignored"),
-            failure = server.failed() => {
-                server.stop(GRACE).await;
-                bail!("the server cannot continue: {failure}");
-            }
-            reason = server.must_stop() => match reason {
-                StopReason::Left => break false,
-                StopReason::JoinedNobody => {
-                    server.stop(GRACE).await;
-                    bail!("no member of retry_join was reached in retry_max attempts");
+            event = node.next_event() => match event {
+                Event::ReloadRequested(request) => request.finish(reload(&mut node, source, Trigger::Request).await),
+                Event::Left => break (false, Ended::Left),
+                Event::Failed(cause) => {
+                    systemd::stopping();
+                    node.stop(GRACE).await;
+                    bail!(cause);
                 }
+                _ => {}
             },
         }
     };
-    if leaves {
+    systemd::stopping();
+    if must_leave {
         // A second signal ends the wait.
         tokio::select! {
-            () = server.leave() => {}
+            () = node.leave() => ended = Ended::Left,
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
     }
-    server.stop(GRACE).await;
-    Ok(())
+    node.stop(GRACE).await;
+    Ok(ended)
 }

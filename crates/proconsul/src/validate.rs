@@ -1,4 +1,4 @@
-//! `proconsul validate`: checks configuration files as `server` would read them.
+//! `proconsul validate`: checks configuration files as `agent` and `server` would read them.
 use std::{fmt, path::PathBuf, time::SystemTime};
 
 use anyhow::Result;
@@ -43,8 +43,7 @@ impl std::error::Error for Invalid {}
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let flags = Flags { mode: Mode::Validate, format: arguments.config_format, ..Flags::default() };
     let (mut loaded, errors) = config::examine(&arguments.files, &flags, Config::dev());
-    let joins = loaded.check_joins().err();
-    let problems = errors.iter().chain(&joins).flat_map(ConfigError::problems);
+    let problems = errors.iter().flat_map(ConfigError::problems);
     let (of_servers, mut problems): (Vec<_>, Vec<_>) =
         problems.partition(|problem| problem.fits_client && !loaded.is_server);
     loaded.warnings.extend(of_servers.into_iter().map(Warning::from));

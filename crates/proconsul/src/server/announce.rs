@@ -3,6 +3,8 @@ use std::{io::Write, net::SocketAddr};
 
 use anyhow::Result;
 use proconsul_admin::Address;
+use proconsul_http::Address as HttpAddress;
+use proconsul_node::Node;
 use proconsul_server::{Bootstrap, Server};
 use serde_json::json;
 
@@ -12,12 +14,12 @@ use crate::config::Clustered;
 ///
 /// The admin token is printed with `--dev` only. The output of any other server goes to a journal that others read, so it gets the path
 /// of the token's file instead.
-pub(super) fn announce(server: &Server, cluster: Option<&Clustered>, json: bool) -> Result<()> {
+pub(super) fn announce(node: &Node, json: bool) -> Result<()> {
     let mut out = Vec::new();
     if json {
-        line(server, cluster, &mut out)?
+        line(node, &mut out)?
     } else {
-        text(server, cluster, &mut out)?
+        text(node, &mut out)?
     }
     // An output that is closed, or whose reader has stalled, must not stop the server.
     std::thread::Builder::new().name("announce".into()).spawn(move || {
@@ -27,6 +29,19 @@ pub(super) fn announce(server: &Server, cluster: Option<&Clustered>, json: bool)
         }
     })?;
     Ok(())
+}
+
+/// Describes the node in one line, for `systemctl status`.
+pub(super) fn summary(node: &Node) -> String {
+    let server = node.server();
+    // A line end in the name would begin another assignment of the notification.
+    let name = server.node_name().escape_debug();
+    format!("Server {name} of datacenter {} at {}", server.datacenter(), server.advertised_address())
+}
+
+/// Addresses of the HTTP API, with TLS or without.
+fn http_addresses(node: &Node, is_tls: bool) -> impl Iterator<Item = &HttpAddress> {
+    node.http_endpoints().iter().filter(move |endpoint| endpoint.is_tls == is_tls).map(|endpoint| &endpoint.address)
 }
 
 /// Addresses of the admin listeners.
@@ -48,11 +63,15 @@ impl AdminAddresses {
     }
 }
 
-fn line(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> Result<()> {
+fn line(node: &Node, out: &mut impl Write) -> Result<()> {
+    let (server, cluster) = (node.server(), node.config().cluster.as_ref());
     let AdminAddresses { port, socket } = AdminAddresses::of(server);
     let line = json!({
         "listening": {
             "rpc": server.rpc_address().to_string(),
+            "http": http_addresses(node, false).next().map(ToString::to_string),
+            "https": http_addresses(node, true).next().map(ToString::to_string),
+            "dns": node.dns_addresses().first().map(ToString::to_string),
             "grpc": server.grpc_address().map(|address| address.to_string()),
             "grpc_tls": server.grpc_tls_address().map(|address| address.to_string()),
             "serf_lan": server.serf_lan_address().map(|address| address.to_string()),
@@ -75,11 +94,21 @@ fn line(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
     Ok(writeln!(out, "{line}")?)
 }
 
-fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> Result<()> {
+fn text(node: &Node, out: &mut impl Write) -> Result<()> {
+    let (server, cluster) = (node.server(), node.config().cluster.as_ref());
     let address = server.rpc_address();
     let AdminAddresses { port, socket } = AdminAddresses::of(server);
     let mode = if cluster.is_some() { "" } else { " (dev)" };
     writeln!(out, "proconsul server{mode}: node {}, datacenter {}", server.node_name(), server.datacenter())?;
+    for address in http_addresses(node, false) {
+        writeln!(out, "  HTTP API      {address}")?;
+    }
+    for address in http_addresses(node, true) {
+        writeln!(out, "  HTTPS API     {address}")?;
+    }
+    for address in node.dns_addresses() {
+        writeln!(out, "  DNS           {address}")?;
+    }
     writeln!(out, "  server RPC    {address}")?;
     if server.advertised_address() != address {
         writeln!(out, "  for others    {}", server.advertised_address())?;
@@ -109,6 +138,10 @@ fn text(server: &Server, cluster: Option<&Clustered>, out: &mut impl Write) -> R
         writeln!(out, "\n{} Try:\n  proconsul operator raft list-peers{at}", status(server, cluster))?;
     } else {
         writeln!(out, "\nNothing is persisted when it stops. Try:")?;
+    }
+    if let Some(HttpAddress::Tcp(http)) = http_addresses(node, false).next() {
+        let http = if http.ip().is_unspecified() { SocketAddr::from(([127, 0, 0, 1], http.port())) } else { *http };
+        writeln!(out, "  curl -X PUT -d hi http://{http}/v1/kv/a\n  curl http://{http}/v1/kv/a")?;
     }
     writeln!(
         out,

@@ -1,32 +1,44 @@
-//! Reload on SIGHUP: the configuration files are read again, and the `tls` stanza, the certificates that it names,
-//! `acl.tokens` and `limits.request_limits` take effect.
-use std::sync::Arc;
-
+//! Reads the configuration again, for SIGHUP, `/v1/agent/reload` and `auto_reload_config`.
 use anyhow::Result;
-use proconsul_server::Server;
+use proconsul_node::Node;
 use tokio::task::spawn_blocking;
 
-use crate::cli::ServerArguments;
+use super::{Source, announce, systemd};
 
-/// Applies the files' new settings, or logs their errors and changes nothing.
-pub(super) async fn reload(server: &Server, arguments: &Arc<ServerArguments>) {
-    match take(server, Arc::clone(arguments)).await {
-        Ok(()) => tracing::info!(
-            "SIGHUP: the tls stanza, certificates, acl.tokens and limits.request_limits are reloaded; new handshakes and calls use them"
-        ),
-        Err(error) => tracing::error!("SIGHUP: nothing is changed: {error:#}"),
-    }
+/// Cause of a reload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trigger {
+    Signal,
+    Request,
+    ChangedFile,
 }
 
-async fn take(server: &Server, arguments: Arc<ServerArguments>) -> Result<()> {
+/// Applies the files' new settings. If the files have an error, nothing changes. The outcome is logged.
+pub(super) async fn reload(node: &mut Node, source: &Source, trigger: Trigger) -> Result<(), String> {
+    systemd::reloading();
+    let outcome = Box::pin(apply(node, source.clone(), trigger)).await;
+    let name = match trigger {
+        Trigger::Signal => "SIGHUP",
+        Trigger::Request => "reload request",
+        Trigger::ChangedFile => "auto_reload_config",
+    };
+    match &outcome {
+        Ok(()) => tracing::info!("{name}: the configuration is reloaded"),
+        Err(error) => tracing::error!("{name}: {error}"),
+    }
+    systemd::ready(&announce::summary(node));
+    outcome
+}
+
+async fn apply(node: &mut Node, source: Source, trigger: Trigger) -> Result<(), String> {
     // Files may be on a network file system, which blocks.
-    let loaded = spawn_blocking(move || super::read(&arguments)).await??;
-    for warning in &loaded.warnings {
+    let read = async { spawn_blocking(move || source.read()).await? };
+    let mut config = read.await.map_err(|error| format!("nothing is changed: {error:#}"))?;
+    for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    server.reconfigure(loaded.server).await?;
-    if let Err(error) = server.reload_tokens(loaded.features.acl.tokens).await {
-        tracing::error!("SIGHUP: the server keeps its ACL tokens: {error}");
+    if trigger == Trigger::ChangedFile {
+        node.keep_tls_policy(&mut config);
     }
-    Ok(())
+    node.reload(config).await.map(drop).map_err(|error| error.to_string())
 }
