@@ -155,7 +155,11 @@ impl Member {
         [self.rpc, self.gossip, self.admin] =
             ["rpc", "serf_lan", "admin"].map(|name| told["listening"][name].as_str().unwrap_or_default().to_owned());
         let port = |address: &str| address.parse().map(|address: SocketAddr| address.port());
-        let ports = json!({"ports": {"server": port(&self.rpc)?, "serf_lan": port(&self.gossip)?}});
+        let [http, dns] = ["http", "dns"].map(|name| told["listening"][name].as_str().unwrap_or_default());
+        // With a fixed server port, HTTP and DNS would go to their default ports.
+        let ports = json!({"ports": {
+            "server": port(&self.rpc)?, "serf_lan": port(&self.gossip)?, "http": port(http)?, "dns": port(dns)?,
+        }});
         Ok(fs::write(self.folder.join("conf/ports.json"), format!("{ports:#}\n"))?)
     }
 

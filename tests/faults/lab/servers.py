@@ -53,7 +53,8 @@ class Server:
         http = "http" if self.consul else "admin"
         if admin:
             names.append(http)
-        self.ports = {"https": -1, "dns": -1, http: -1} | dict(zip(names, free_ports(len(names)), strict=True))
+        self.ports = dict.fromkeys(["http", "https", "dns", http], -1)
+        self.ports |= dict(zip(names, free_ports(len(names)), strict=True))
         self.conf: dict[str, Json] = {
             "server": True,
             "bootstrap_expect": 1,

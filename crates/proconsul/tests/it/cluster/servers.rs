@@ -70,7 +70,7 @@ impl Node {
             "bind_addr": ip.to_string(),
             "bootstrap_expect": founders,
             "retry_interval": "200ms",
-            "ports": {"server": 0, "serf_lan": 0, "serf_wan": -1, "grpc_tls": -1, "admin": -1},
+            "ports": {"server": 0, "serf_lan": 0, "serf_wan": -1, "grpc_tls": -1, "admin": -1, "http": -1, "dns": -1},
             "performance": {"raft_multiplier": 1, "leave_drain_time": "100ms", "rpc_hold_timeout": "1s"},
             "autopilot": {"cleanup_dead_servers": false, "last_contact_threshold": "5s", "server_stabilization_time": "0s"},
         });
