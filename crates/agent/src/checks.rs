@@ -9,6 +9,8 @@ mod periodic; // repeats a probe at its interval
 mod probe; // one run of an HTTP, TCP, UDP, HTTP/2 or script check
 mod runner; // starts and stops the task of a check
 mod spec; // definition of a check, and its kind
+#[cfg(test)]
+mod tests;
 mod thresholds; // successes and failures in a row
 mod ttl; // expiry of a TTL check
 

@@ -5,6 +5,8 @@ pub(crate) mod dial; // resolves and connects
 pub(crate) mod exchange; // one request on one connection
 mod proxy; // `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`
 pub(crate) mod tail; // keeps the end of an output
+#[cfg(test)]
+pub(crate) mod test_targets; // servers and processes for tests
 pub(crate) mod tls; // shared TLS configurations
 
 use std::io;

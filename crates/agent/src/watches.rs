@@ -7,6 +7,8 @@ mod handler; // hands a change to a command or an HTTP endpoint
 mod payload; // the JSON that a handler receives
 mod run; // runs the watches of the configuration
 mod settings; // parses and validates a watch
+#[cfg(test)]
+mod tests;
 
 pub use follow::{ApiFuture, ApiRequest, ApiResponse, Change, Follower, WatchApi};
 pub use run::Watches;
