@@ -37,3 +37,6 @@ mod prelude {
         table::{Param, Route, handler},
     };
 }
+
+#[cfg(test)]
+mod tests;

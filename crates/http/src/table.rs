@@ -120,7 +120,7 @@ impl Param {
         Self { name: "", help: "", members }
     }
 
-    fn flatten_into(&self, all: &mut Vec<Param>) {
+    pub(crate) fn flatten_into(&self, all: &mut Vec<Param>) {
         if !self.name.is_empty() && all.iter().all(|known| known.name != self.name) {
             all.push(*self);
         }

@@ -1,0 +1,141 @@
+//! Compares `docs/http-routes.md` and `docs/openapi.json` with the route table, and writes them with `UPDATE=1`.
+use std::{collections::HashSet, env, fmt::Write, fs, path::Path};
+
+use proconsul_structs::methods;
+use serde_json::{Map, Value, json};
+
+use crate::{Param, Permission, Route, Verb, routes, routes::AREAS};
+
+/// Parameters that the page explains once, and not for each route.
+const COMMON: Param = Param::group(&[
+    Param::QUERY,
+    Param::HASH,
+    Param::CACHED,
+    Param::FILTER,
+    Param::NEAR,
+    Param::NODE_META,
+    Param::PEER,
+]);
+
+const INTRODUCTION: &str = "# HTTP routes
+
+This page and [openapi.json](openapi.json) are generated from the route table: `UPDATE=1 cargo test -p proconsul-http reference`.
+[http.md](http.md) explains what all routes share. Bodies and responses are those of Consul 1.21.
+
+A caller without the permission gets status 403. Where the permission *filters*, the response leaves out what the caller may not read.
+`local` routes are served by the agent itself; the others call the named net/rpc or gRPC methods.
+
+## Common parameters
+
+Every route takes `token` and `pretty`. These have the same meaning on each route that lists them:
+
+| parameter | meaning |
+|---|---|
+";
+
+#[test]
+fn the_reference_is_that_of_the_route_table() {
+    let docs = Path::new(&env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs");
+    for (file, text) in [("http-routes.md", page()), ("openapi.json", format!("{:#}\n", openapi()))] {
+        if env::var_os("UPDATE").is_some() {
+            fs::write(docs.join(file), text).unwrap();
+        } else {
+            let stored = fs::read_to_string(docs.join(file)).unwrap_or_default();
+            assert!(stored == text, "docs/{file} differs from the route table: run this test with UPDATE=1");
+        }
+    }
+}
+
+#[test]
+fn the_table_has_the_127_paths_of_consul_and_each_row_once() {
+    let patterns: HashSet<_> = routes().map(Route::pattern).filter(|pattern| pattern.starts_with("/v1/")).collect();
+    assert_eq!(patterns.len(), 127);
+    let mut seen = HashSet::new();
+    for route in routes() {
+        assert!(seen.insert((route.verb, route.pattern(), route.suffix())), "{route:?} is there twice");
+        assert!(route.summary.ends_with('.'), "{route:?} has no summary");
+        for method in route.method.split(", ").filter(|method| method.contains('.') && !method.contains('/')) {
+            assert!(methods::find(method).is_some(), "{route:?} names the unknown method {method}");
+        }
+    }
+}
+
+fn page() -> String {
+    let mut page = INTRODUCTION.to_owned();
+    let mut common = Vec::new();
+    COMMON.flatten_into(&mut common);
+    for param in &common {
+        writeln!(page, "| `{}` | {} |", param.name, param.help).unwrap();
+    }
+    for (area, routes) in AREAS {
+        writeln!(page, "\n## {area}\n\n| route | purpose | parameters | permission | calls |\n|---|---|---|---|---|")
+            .unwrap();
+        for route in *routes {
+            let is_common = |param: &&Param| common.iter().any(|known| known.help == param.help);
+            let params = route.query_params();
+            let (shared, own): (Vec<&Param>, Vec<&Param>) = params.iter().partition(is_common);
+            let shared: Vec<_> = shared.iter().map(|param| format!("`{}`", param.name)).collect();
+            let own = own.iter().map(|param| format!("`{}`: {}", param.name, param.help));
+            let lines: Vec<_> = own.chain(Some(shared.join(", ")).filter(|line| !line.is_empty())).collect();
+            let cells = [&format!("`{route:?}`"), route.summary, &lines.join("<br>"), &permission(route), route.method];
+            writeln!(page, "| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | ")).unwrap();
+        }
+    }
+    page
+}
+
+fn permission(route: &Route) -> String {
+    match route.permission {
+        Permission::None => "none".into(),
+        Permission::Required(permission) => permission.into(),
+        Permission::Filtered(permission) => format!("filters by {permission}"),
+    }
+}
+
+fn openapi() -> Value {
+    let mut paths = Map::new();
+    for (area, route) in AREAS.iter().flat_map(|(area, routes)| routes.iter().map(move |route| (area, route))) {
+        paths.entry(route.path).or_insert(json!({}))[route.verb.as_str().to_lowercase()] = operation(area, route);
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "proconsul's HTTP API",
+            "description": "The routes of Consul 1.21. A path parameter may contain slashes. Bodies are not described.",
+            "version": "1.21",
+        },
+        "servers": [{ "url": "http://127.0.0.1:8500" }],
+        "security": [{}, { "token": [] }, { "bearer": [] }],
+        "tags": AREAS.iter().map(|(area, _)| json!({ "name": area })).collect::<Value>(),
+        "paths": paths,
+        "components": {
+            "securitySchemes": {
+                "token": { "type": "apiKey", "in": "header", "name": "X-Consul-Token" },
+                "bearer": { "type": "http", "scheme": "bearer" },
+            },
+            "responses": { "error": { "description": "The reason, as plain text." } },
+        },
+    })
+}
+
+fn operation(area: &str, route: &Route) -> Value {
+    let text = json!({ "type": "string" });
+    let in_path = route.path.split('{').skip(1).filter_map(|rest| rest.split_once('}'));
+    let in_path = in_path.map(|(name, _)| json!({ "name": name, "in": "path", "required": true, "schema": text }));
+    let in_query =
+        |param: Param| json!({ "name": param.name, "in": "query", "description": param.help, "schema": text });
+    let words = route.path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty() && *word != "v1");
+    let mut operation = json!({
+        "operationId": words.fold(route.verb.as_str().to_lowercase(), |id, word| id + "_" + word),
+        "tags": [area],
+        "summary": route.summary,
+        "x-permission": permission(route),
+        "x-calls": route.method,
+        "parameters": in_path.chain(route.query_params().into_iter().map(in_query)).collect::<Value>(),
+        "responses": { "200": { "description": "Success." }, "default": { "$ref": "#/components/responses/error" } },
+    });
+    if matches!(route.verb, Verb::Put | Verb::Post) {
+        operation["requestBody"] = json!({ "content": { "*/*": {} } });
+    }
+    operation
+}
