@@ -1,4 +1,4 @@
-//! `proconsul acl`: Consul's commands for access control, over the server port.
+//! `proconsul acl`: Consul's commands for access control, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul acl`.
 mod agent_token; // acl set-agent-token
@@ -44,7 +44,7 @@ pub(crate) enum Command {
     /// Manage binding rules, which determine the permissions of a login.
     #[command(subcommand)]
     BindingRule(Box<binding_rule::Command>),
-    /// Set one of a server's agent tokens, through its admin listener.
+    /// Set one of a server's agent tokens, through its admin listener or its HTTP API.
     SetAgentToken(Box<agent_token::Arguments>),
     /// Show the built-in templated policies. No server is called.
     #[command(subcommand)]

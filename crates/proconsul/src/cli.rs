@@ -37,7 +37,8 @@ const EXIT_CODES: &str = "Exit codes:
   1  failed; the message says why
   2  the command line is invalid
   3  the server returned an error
-  4  no response: unreachable, connection closed, or timed out";
+  4  no response: unreachable, connection closed, or timed out
+kv, catalog, services, lock, watch, info, monitor, reload, maint, login and logout have Consul's: 1 for every failure.";
 
 const SIGNALS: &str = "Signals:
   SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
@@ -53,6 +54,8 @@ pub(crate) enum Command {
     /// Run a server with the flags and defaults of `consul agent`; needs -server or -dev.
     #[command(after_help = SIGNALS)]
     Agent(AgentArguments),
+    #[command(flatten)]
+    Daily(crate::daily::Command),
     /// List, describe and call methods of a server by name.
     #[command(subcommand)]
     Rpc(crate::rpc::Command),
@@ -152,7 +155,12 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
     let mut command = &root;
     let mut words = given.into_iter();
     let mut changed: Vec<OsString> = words.next().into_iter().collect();
+    let mut is_daily = false;
     while let Some(word) = words.next() {
+        if is_daily && !command.has_subcommands() {
+            changed.extend(crate::daily::go_arguments(command, std::iter::once(word).chain(words)));
+            return changed;
+        }
         let text = word.to_str().unwrap_or_default();
         if text == "--" {
             changed.push(word);
@@ -172,6 +180,7 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
         };
         match name {
             None => {
+                is_daily |= std::ptr::eq(command, &root) && crate::daily::Command::has_subcommand(text);
                 command = command.find_subcommand(text).unwrap_or(command);
                 changed.push(word);
             }

@@ -1,4 +1,4 @@
-//! `proconsul config`: Consul's commands for config entries, over the server port.
+//! `proconsul config`: Consul's commands for config entries, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul config`.
 pub(crate) mod display; // entries as JSON

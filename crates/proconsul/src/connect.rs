@@ -1,4 +1,4 @@
-//! `proconsul connect ca`: the configuration of the mesh's certificate authority, over the server port.
+//! `proconsul connect ca`: the configuration of the mesh's certificate authority, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul connect ca`.
 use std::path::PathBuf;

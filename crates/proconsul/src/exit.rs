@@ -6,6 +6,9 @@ use proconsul_netrpc::client::CallError;
 
 use crate::{
     admin::AdminError,
+    api::HttpError,
+    cli::Command,
+    intention,
     rpc::{NoAnswer, Refused},
 };
 
@@ -20,6 +23,11 @@ pub(crate) fn code(error: &anyhow::Error) -> ExitCode {
     if let Some(failure) = error.downcast_ref::<crate::gossip::Failure>() {
         return ExitCode::from(failure.exit_code());
     }
+    match error.downcast_ref() {
+        Some(HttpError::Status { .. }) => return ExitCode::from(ANSWERED_WITH_ERROR),
+        Some(HttpError::NoResponse { .. }) => return ExitCode::from(NO_ANSWER),
+        _ => {}
+    }
     let code = match error.downcast_ref::<CallError>() {
         Some(CallError::Answered(_)) => ANSWERED_WITH_ERROR,
         Some(_) => NO_ANSWER,
@@ -32,4 +40,10 @@ pub(crate) fn code(error: &anyhow::Error) -> ExitCode {
         None => 1,
     };
     ExitCode::from(code)
+}
+
+/// Exit code of Consul's command for every error. `intention check` has 2, since its 1 means that the connection is denied.
+pub(crate) fn consuls_code(command: &Command) -> ExitCode {
+    let is_check = matches!(command, Command::Intention(command) if matches!(**command, intention::Command::Check(_)));
+    ExitCode::from(if is_check { 2 } else { 1 })
 }

@@ -2,9 +2,10 @@
 //! output are those of Consul's commands with the same names; Consul has no `servers`.
 mod answer; // texts of answers
 mod arguments; // command lines, and the requests that they stand for
+mod http; // the same requests over the HTTP API
 mod keyring; // keygen and keyring
 mod members; // table of members
-mod request; // requests to the admin listener, and their failures
+mod request; // requests to the admin listener or the HTTP API, and their failures
 mod servers; // table of servers that calls are forwarded to
 
 use anyhow::Result;

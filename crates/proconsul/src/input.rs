@@ -1,8 +1,10 @@
 //! Texts that commands take from a file, from the standard input or from a flag.
 use std::{
     env,
+    ffi::OsStr,
     fs::File,
     io::{self, Read},
+    os::unix::ffi::OsStrExt,
     path::Path,
     sync::OnceLock,
 };
@@ -25,6 +27,25 @@ pub(crate) fn inline_or_file(value: &str) -> Result<String> {
     match value.strip_prefix('@').or((value == "-").then_some(value)) {
         Some(path) => file_or_stdin(Path::new(path)),
         None => Ok(value.to_owned()),
+    }
+}
+
+/// As [`inline_or_file`], for any bytes and with a limit of the caller's choice.
+pub(crate) fn inline_or_file_bytes(value: &[u8], bytes_max: u64) -> Result<Vec<u8>> {
+    let read = |source: &mut dyn Read| {
+        let mut bytes = Vec::new();
+        source.take(bytes_max + 1).read_to_end(&mut bytes)?;
+        ensure!(bytes.len() as u64 <= bytes_max, "it has more than {} MiB", bytes_max >> 20);
+        Ok(bytes)
+    };
+    match value {
+        b"-" => read(&mut io::stdin()).context("Failed to read stdin"),
+        [b'@', path @ ..] => {
+            let path = Path::new(OsStr::from_bytes(path));
+            let content = File::open(path).map_err(Into::into).and_then(|mut file| read(&mut file));
+            content.with_context(|| format!("Failed to read file: open {}", path.display()))
+        }
+        _ => Ok(value.to_vec()),
     }
 }
 

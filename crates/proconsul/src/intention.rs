@@ -1,4 +1,4 @@
-//! `proconsul intention`: Consul's commands for single intentions, over the server port.
+//! `proconsul intention`: Consul's commands for single intentions, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags, output and exit codes of `consul intention`.
 mod arguments; // the command line

@@ -8,12 +8,14 @@ macro_rules! eprintln {
 mod acl; // proconsul acl
 mod address; // addresses of servers, as people write them
 mod admin; // proconsul conns, streams, slow and top
+mod api; // client of the HTTP API
 mod as_consul; // behaviour under the name `consul`
 mod bench; // proconsul bench
 mod cli; // the command line
 mod completion; // proconsul completion
 mod config_entry; // proconsul config
 mod connect; // proconsul connect
+mod daily; // proconsul kv, catalog, services, lock, watch, info, monitor, reload, maint, login and logout
 mod decode; // proconsul decode
 mod doctor; // proconsul doctor
 mod exit; // exit codes
@@ -46,14 +48,17 @@ fn main() -> ExitCode {
     let cli =
         match cli::Cli::try_parse_from(cli::arguments(if is_consul { as_consul::arguments(words) } else { words })) {
             Ok(cli) => cli,
-            Err(error) if is_consul => return as_consul::usage(&error),
+            Err(error) if is_consul || daily::is_chosen() => return as_consul::usage(&error),
             Err(error) => error.exit(),
         };
     let json = cli.json;
     let mut success = ExitCode::SUCCESS;
-    let result = match cli.into_command() {
+    let command = cli.into_command();
+    let consuls_failure = is_consul.then(|| exit::consuls_code(&command));
+    let result = match command {
         cli::Command::Server(arguments) => server::run(arguments, json),
         cli::Command::Agent(arguments) => server::run_agent(arguments, json).map(|code| success = code),
+        cli::Command::Daily(command) => return daily::run(&command, json),
         cli::Command::Rpc(command) => rpc::run(command, json),
         cli::Command::Validate(arguments) => validate::run(&arguments, json),
         cli::Command::Conns(arguments) => admin::conns(&arguments, json),
@@ -92,7 +97,7 @@ fn main() -> ExitCode {
         Ok(()) => success,
         Err(error) => {
             eprintln!("Error: {error:#}");
-            exit::code(&error)
+            consuls_failure.unwrap_or_else(|| exit::code(&error))
         }
     };
     telemetry::Log::flush();

@@ -1,4 +1,4 @@
-//! `proconsul operator`: Consul's commands for Raft and autopilot, over the server port.
+//! `proconsul operator`: Consul's commands for Raft and autopilot, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul operator`; the JSON matches its HTTP API below `/v1/operator`.
 mod arguments; // the command line

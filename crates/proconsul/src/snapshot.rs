@@ -1,4 +1,5 @@
 //! `proconsul snapshot`: saves, restores and inspects snapshot files, in Consul's format.
+mod http; // snapshots over the HTTP API
 mod inspect; // snapshot inspect
 mod progress; // progress bar
 mod restore; // snapshot restore
@@ -19,6 +20,8 @@ use proconsul_state::{
     snapshot::{Records, RecordsError},
 };
 use proconsul_structs::Token;
+
+use crate::api::{Client, NativeChoice, block_on};
 
 pub(crate) use stream::{NoAnswer, Refused};
 
@@ -59,9 +62,12 @@ Examples:
 /// Server to call, with TLS flags and token.
 #[derive(Debug, Args)]
 pub(crate) struct ServerArguments {
-    /// RPC address of a proconsul or Consul server; the default port is 8300.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8300", value_parser = crate::address::server)]
-    pub(crate) server: String,
+    /// RPC address of a proconsul or Consul server; the default port is 8300. Default: 127.0.0.1, unless the HTTP API is used.
+    #[arg(long, value_name = "HOST:PORT", value_parser = crate::address::server)]
+    pub(crate) server: Option<String>,
+    /// Use the HTTP API of this agent in place of a server port: HOST:PORT, https:// or unix://PATH. Default: CONSUL_HTTP_ADDR.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) http_addr: Option<String>,
     #[command(flatten)]
     pub(crate) tls: crate::rpc::TlsArguments,
     #[command(flatten)]
@@ -71,6 +77,26 @@ pub(crate) struct ServerArguments {
 impl ServerArguments {
     pub(crate) fn token(&self) -> Token {
         self.secret.token()
+    }
+
+    /// Address of the server port.
+    pub(crate) fn address(&self) -> &str {
+        self.server.as_deref().unwrap_or("127.0.0.1:8300")
+    }
+
+    /// Returns a client of the HTTP API, or `None` if the command uses the server port.
+    ///
+    /// # Errors
+    /// Flags contradict each other, or the address or a file cannot be used.
+    pub(crate) fn http(&self) -> Result<Option<Client>> {
+        let flag = self.server.as_ref().map(|_| "--server").or(self.tls.server_port_flag());
+        let is_http = flag.map_or(NativeChoice::Unset, NativeChoice::Flag).uses_http(self.http_addr.as_deref())?;
+        is_http.then(|| Client::new(self.tls.for_http(self.http_addr.clone()).settings(self.token())?)).transpose()
+    }
+
+    /// Refuses `--http-addr` for a command that works on the server port only.
+    pub(crate) fn require_server_port(&self, command: &'static str) -> Result<()> {
+        NativeChoice::Flag(command).uses_http(self.http_addr.as_deref()).map(drop)
     }
 }
 
@@ -152,8 +178,8 @@ pub(crate) enum Format {
 
 pub(crate) fn run(command: Command, json: bool) -> Result<()> {
     match command {
-        Command::Save(arguments) => stream::block_on(save::run(&arguments, json)),
-        Command::Restore(arguments) => stream::block_on(restore::run(&arguments, json)),
+        Command::Save(arguments) => block_on(save::run(&arguments, json)),
+        Command::Restore(arguments) => block_on(restore::run(&arguments, json)),
         Command::Inspect(arguments) => inspect::run(&arguments, json),
     }
 }

@@ -26,12 +26,13 @@ pub(super) async fn run(Arguments { kind, secret, access }: &Arguments) -> Resul
     let key = if kind == "recovery" { "agent_recovery" } else { kind };
     let request = AgentTokenRequest { kind: key.to_owned(), secret: secret.reveal().to_string() };
     let answer = access.set_agent_token(&request).await?;
-    if !answer.persisted {
+    if answer.is_some_and(|answer| !answer.persisted) {
         eprintln!(
             "The token lasts until a restart or SIGHUP: set acl.enable_token_persistence to persist it in data_dir."
         );
     }
-    Ok(Output { text: format!("ACL token {kind:?} set successfully"), json: serde_json::to_value(answer)? })
+    let json = serde_json::json!({"persisted": answer.map(|answer| answer.persisted)});
+    Ok(Output { text: format!("ACL token {kind:?} set successfully"), json })
 }
 
 fn secret(argument: &str) -> Result<Token, String> {

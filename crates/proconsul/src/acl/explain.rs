@@ -23,7 +23,10 @@ use proconsul_structs::{
 use proconsul_types::WireText;
 use serde_json::{Value, json};
 
-use crate::operator::{Output, Remote};
+use crate::{
+    api::HttpError,
+    operator::{Output, Remote},
+};
 
 /// Arguments of `acl explain`.
 #[derive(Debug, Args)]
@@ -54,6 +57,8 @@ struct Rules {
     set: PolicySet,
     /// The default policy is `allow`; `None`: the server must be asked.
     default_allow: Option<bool>,
+    /// The policies could not be read, so the server decides everything and no rule is shown.
+    is_hidden: bool,
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<Output> {
@@ -70,6 +75,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<Output> {
     for &level in resource.levels() {
         let question = Question { resource: *resource, level, scope: Scope::Name(segment.as_bytes()) };
         let (allow, (reason, rule)) = match rules.set.decide(question) {
+            _ if rules.is_hidden => {
+                let reason = "the rule is not known: over the HTTP API that needs acl:read, with --server it does not";
+                (is_allowed(remote, question, segment).await?, (reason.into(), Value::Null))
+            }
             Decision::Allow(rule) => (true, rules.describe(rule)?),
             Decision::Deny(rule) => (false, rules.describe(rule)?),
             Decision::Default if !question.follows_default() => {
@@ -99,13 +108,27 @@ impl Rules {
             None if query_options.token.is_anonymous() => (Token::new(ANONYMOUS_SECRET), AclTokenIdType::Secret),
             None => (query_options.token.clone(), AclTokenIdType::Secret),
         };
-        let expanded = accessor_id.is_some();
-        let request =
+        let mut expanded = accessor_id.is_some();
+        let mut request =
             AclTokenGetRequest { token_id, token_id_type, expanded, datacenter: datacenter.clone(), query_options };
-        let answer = remote.call::<TokenRead>(&request).await?;
+        let mut answer = remote.call::<TokenRead>(&request).await?;
+        // The HTTP API has no route by which a token reads its own policies.
+        let is_http = remote.http()?.is_some();
+        if is_http
+            && !expanded
+            && let Some(own) = &answer.token
+        {
+            (request.token_id, request.token_id_type) = (Token::new(own.accessor_id.clone()), AclTokenIdType::Accessor);
+            request.expanded = true;
+            match remote.call::<TokenRead>(&request).await {
+                Err(error) if HttpError::status_of(&error) == Some(403) => {}
+                whole => (answer, expanded) = (whole?, true),
+            }
+        }
         let (Shared(token), more) = (answer.token.context(WireText::ACL_NOT_FOUND)?, answer.expanded);
         let (roles, policies) = match expanded {
             true => (unshared(more.expanded_roles), unshared(more.expanded_policies)),
+            false if is_http => (Vec::new(), Vec::new()),
             false => own_links(remote, &token).await?,
         };
         let identity = Identity::gather(
@@ -118,7 +141,8 @@ impl Rules {
         let compile =
             |source: &Source| source.compile().map(Arc::new).with_context(|| format!("policy {}", source.name()));
         let set = PolicySet::new(sources.iter().map(compile).collect::<Result<_>>()?);
-        Ok(Self { identity, sources, set, default_allow: expanded.then(|| more.agent_acl_default_policy == "allow") })
+        let default_allow = expanded.then(|| more.agent_acl_default_policy == "allow");
+        Ok(Self { identity, sources, set, default_allow, is_hidden: is_http && !expanded })
     }
 
     /// A rule with its origin, as text and as JSON.

@@ -10,6 +10,7 @@ use proconsul_admin::{Address, Token, client::Client};
 
 use crate::{
     address::read,
+    api::NativeChoice,
     config::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET},
     input::{file_or_stdin, token_from_environment},
 };
@@ -41,13 +42,27 @@ impl AdminListener {
             Some(given) => address(given.trim())?,
             None => Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, ADMIN_PORT_DEFAULT))),
         };
-        let token = if matches!(address, Address::Tcp(_)) { self.token()? } else { None };
+        let token =
+            if matches!(address, Address::Tcp(_)) { self.token(variable("PROCONSUL_ADMIN_TOKEN"))? } else { None };
         Ok(token.into_iter().fold(Client::new(address), Client::with_token))
     }
 
-    /// Token of the flags, or else of the environment.
-    fn token(&self) -> Result<Option<Token>> {
-        let admin_token = std::env::var("PROCONSUL_ADMIN_TOKEN").ok().filter(|token| !token.trim().is_empty());
+    /// Tells how firmly the flags and the environment choose the admin listener.
+    pub(crate) fn choice(&self) -> NativeChoice {
+        match (&self.admin, variable("PROCONSUL_ADMIN").or_else(|| variable("PROCONSUL_ADMIN_TOKEN"))) {
+            (Some(_), _) => NativeChoice::Flag("--admin"),
+            (None, Some(_)) => NativeChoice::Variable,
+            (None, None) => NativeChoice::Unset,
+        }
+    }
+
+    /// Token for the HTTP API, which must not get the admin token of the environment.
+    pub(crate) fn acl_token(&self) -> Result<proconsul_structs::Token> {
+        Ok(self.token(None)?.map(|token| proconsul_structs::Token::new(token.reveal())).unwrap_or_default())
+    }
+
+    /// Token of the flags, or else the admin token, or else the ACL token of the environment.
+    fn token(&self, admin_token: Option<String>) -> Result<Option<Token>> {
         let text = match (&self.token, &self.token_file, admin_token) {
             (Some(token), ..) => token.reveal().to_owned(),
             (None, Some(path), _) => file_or_stdin(path)?,
@@ -56,6 +71,10 @@ impl AdminListener {
         };
         Ok(Some(Token::told(&text)).filter(|token| !token.reveal().is_empty()))
     }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 
 /// Advice after the listener has denied a request.

@@ -29,7 +29,8 @@ pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clie
         bail!("{} of {keys} keys were not written", filled.errors);
     }
     let server = ServerArguments {
-        server: arguments.server.clone(),
+        server: Some(arguments.server.clone()),
+        http_addr: None,
         tls: arguments.tls.clone(),
         secret: arguments.secret.clone(),
     };

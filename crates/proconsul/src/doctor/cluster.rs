@@ -145,7 +145,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
         }
     }
     let findings = diagnose::diagnose(&facts);
-    let server = format!("the cluster of {}", arguments.remote.at.server);
+    let server = format!("the cluster of {}", arguments.remote.at.address());
     let count = findings.iter().filter(|finding| finding.severity == Severity::Problem).count();
     if json {
         let report = json!({
@@ -165,21 +165,22 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 }
 
 async fn examine(remote: &Remote) -> Result<Facts> {
+    remote.at.require_server_port("`doctor cluster`")?;
     let peers = servers(remote).await?.into_iter().map(|server| Peer { server, ..Peer::default() }).collect();
     let mut facts = Facts { peers, ..Facts::default() };
     let mut health = Vec::new();
     if facts.leader().is_some() {
-        match remote.call::<operator::ServerHealth>(&remote.query()).await {
+        match remote.call_server::<operator::ServerHealth>(&remote.query()).await {
             Ok(reply) => health = reply.servers.unwrap_or_default(),
             Err(error) => facts.unanswered.push(format!("the servers' health is not known: {error:#}")),
         }
-        let nodes = remote.call::<catalog::ListNodes>(&remote.query()).await.unwrap_or_else(|error| {
+        let nodes = remote.call_server::<catalog::ListNodes>(&remote.query()).await.unwrap_or_else(|error| {
             facts.unanswered.push(format!("the agents' versions are not known: {error:#}"));
             Default::default()
         });
         facts.agents = versions::agents(&health, nodes.nodes.iter().flatten().map(|node| &**node));
     } else {
-        facts.own_failure = probe(remote, &remote.at.server).await;
+        facts.own_failure = probe(remote, remote.at.address()).await;
     }
     let has_leader = facts.leader().is_some();
     for peer in &mut facts.peers {
@@ -198,10 +199,10 @@ async fn examine(remote: &Remote) -> Result<Facts> {
 async fn servers(remote: &Remote) -> Result<Vec<RaftServer>> {
     let mut stale = remote.query();
     stale.query_options.allow_stale = true;
-    match remote.call::<operator::RaftGetConfiguration>(&stale).await {
+    match remote.call_server::<operator::RaftGetConfiguration>(&stale).await {
         Err(error) if error.to_string().contains("No cluster leader") => {
             let server = |address| RaftServer { address, node: "(unknown)".into(), ..RaftServer::default() };
-            Ok(remote.call::<status::Peers>(&stale).await?.into_iter().map(server).collect())
+            Ok(remote.call_server::<status::Peers>(&stale).await?.into_iter().map(server).collect())
         }
         reply => Ok(reply?.servers.unwrap_or_default()),
     }
@@ -259,7 +260,7 @@ async fn datacenter(remote: &Remote) -> Result<GoStr> {
     }
     let request =
         ServiceSpecificRequest { service_name: "consul".into(), query_options, ..ServiceSpecificRequest::default() };
-    let servers = remote.call::<catalog::ServiceNodes>(&request).await?.service_nodes.unwrap_or_default();
+    let servers = remote.call_server::<catalog::ServiceNodes>(&request).await?.service_nodes.unwrap_or_default();
     Ok(servers.first().context("the catalog shows no server: give --token, or --dc")?.datacenter.clone())
 }
 

@@ -39,7 +39,10 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 pub(crate) struct MembersArguments {
     #[command(flatten)]
-    pub(super) listener: AdminListener,
+    pub(super) access: AdminAccess,
+    /// Show only members that match this filter expression. It needs the HTTP API.
+    #[arg(long, value_name = "EXPRESSION")]
+    pub(super) filter: Option<String>,
     /// List the servers of all datacenters instead of the members of this one.
     #[arg(long)]
     pub(super) wan: bool,

@@ -20,7 +20,7 @@ const DEFAULT_PARTITION: &str = "default";
 const HEADER: [&str; 9] = ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"];
 
 pub(super) fn run(arguments: &MembersArguments, json: bool) -> Result<()> {
-    let members = chosen(request::members(&arguments.listener, arguments.wan)?, arguments);
+    let members = chosen(request::members(arguments)?, arguments);
     if json {
         print::value(&serde_json::to_value(&members)?, true);
         return Ok(());

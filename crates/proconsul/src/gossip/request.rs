@@ -1,38 +1,56 @@
-//! Requests to the admin listener, and their failures.
-use anyhow::{Context, Result};
+//! Requests to the admin listener or the HTTP API, and their failures.
+use anyhow::{Result, ensure};
 use clap::Args;
 use proconsul_admin::{
     client::ClientError,
     view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, MemberView, RoutedServerView},
 };
-use tokio::runtime;
+use serde_json::json;
 
+use super::{arguments::MembersArguments, http};
 use crate::admin::listener::{AdminListener, TOKEN_HINT};
+use crate::api::{Client, ConnectionFlags, NativeChoice, Request, block_on};
 use crate::exit::{ANSWERED_WITH_ERROR, NO_ANSWER};
 
-/// Flags for the admin listener and its token.
+/// Flags for the admin listener or the HTTP API, and for the token.
 #[derive(Debug, Args)]
 pub(crate) struct AdminAccess {
     #[command(flatten)]
     listener: AdminListener,
+    #[command(flatten)]
+    connection: ConnectionFlags,
 }
 
 impl AdminAccess {
+    /// Returns a client of the HTTP API, or `None` if the command uses the admin listener.
+    fn http(&self, choice: NativeChoice) -> Result<Option<Client>> {
+        let is_http = choice.uses_http(self.connection.http_addr.as_deref())?;
+        is_http.then(|| Client::new(self.connection.settings(self.listener.acl_token()?)?)).transpose()
+    }
+
     /// Sends a request.
     ///
     /// # Errors
     /// A [`Failure`], or a listener that is no address.
     pub(super) fn ask(&self, request: &GossipRequest) -> Result<GossipAnswer> {
-        wait(self.listener.client()?.gossip(request, None))
+        match self.http(self.listener.choice())? {
+            Some(client) => block_on(http::ask(&client, request)),
+            None => wait(self.listener.client()?.gossip(request, None)),
+        }
     }
 
-    /// Sets one of the server's own ACL tokens.
+    /// Sets one of the server's own ACL tokens. The HTTP API does not say whether it is persisted, which gives `None`.
     ///
     /// # Errors
     /// A [`Failure`], or a listener that is no address.
-    pub(crate) async fn set_agent_token(&self, request: &AgentTokenRequest) -> Result<AgentTokenSet> {
+    pub(crate) async fn set_agent_token(&self, request: &AgentTokenRequest) -> Result<Option<AgentTokenSet>> {
+        if let Some(client) = self.http(self.listener.choice())? {
+            let body = json!({"Token": request.secret});
+            client.json(Request::put(format!("/v1/agent/token/{}", request.kind)).json(&body)).await?;
+            return Ok(None);
+        }
         let answer = self.listener.client()?.set_agent_token(request, None).await;
-        Ok(answer.map_err(|cause| Failure::Client { cause })?)
+        Ok(Some(answer.map_err(|cause| Failure::Client { cause })?))
     }
 }
 
@@ -40,8 +58,12 @@ impl AdminAccess {
 ///
 /// # Errors
 /// A [`Failure`], or a listener that is no address.
-pub(super) fn members(listener: &AdminListener, wan: bool) -> Result<Vec<MemberView>> {
-    wait(listener.client()?.members(wan))
+pub(super) fn members(MembersArguments { access, wan, why, filter, .. }: &MembersArguments) -> Result<Vec<MemberView>> {
+    if let Some(client) = access.http(if *why { NativeChoice::Flag("--why") } else { access.listener.choice() })? {
+        return block_on(http::members(&client, *wan, filter.as_deref().unwrap_or_default()));
+    }
+    ensure!(filter.is_none(), "--filter works over the HTTP API only: give --http-addr");
+    wait(access.listener.client()?.members(*wan))
 }
 
 /// Gets the servers that calls are forwarded to.
@@ -53,8 +75,7 @@ pub(super) fn servers(listener: &AdminListener) -> Result<Vec<RoutedServerView>>
 }
 
 fn wait<T>(answer: impl Future<Output = Result<T, ClientError>>) -> Result<T> {
-    let runtime = runtime::Builder::new_current_thread().enable_all().build().context("failed to start the runtime")?;
-    Ok(runtime.block_on(answer).map_err(|cause| Failure::Client { cause })?)
+    block_on(async { Ok(answer.await.map_err(|cause| Failure::Client { cause })?) })
 }
 
 /// Error of a gossip command.

@@ -11,7 +11,7 @@ use super::{
     Output, Remote,
     arguments::{RemovePeer, TransferLeader},
 };
-use crate::print;
+use crate::{api::Request, print};
 
 const HEADER: [&str; 8] =
     ["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];
@@ -45,14 +45,20 @@ pub(super) async fn remove_peer(RemovePeer { address, id, remote }: &RemovePeer)
 }
 
 pub(super) async fn transfer_leader(TransferLeader { id, remote }: &TransferLeader) -> Result<Output> {
-    let request = remote.grpc_request(TransferLeaderRequest { id: id.clone().unwrap_or_default() })?;
-    let reply = OperatorServiceClient::new(remote.grpc_channel("transfers").await?).transfer_leader(request).await;
-    let reply = reply.map_err(|status| remote.grpc_error("TransferLeader", &status));
-    ensure!(
-        reply.context("failed to transfer leadership")?.get_ref().success,
-        "the leader did not transfer its leadership"
-    );
+    let is_done = transfer(remote, id.clone().unwrap_or_default()).await.context("failed to transfer leadership")?;
+    ensure!(is_done, "the leader did not transfer its leadership");
     Ok(Output { text: "Success".to_owned(), json: json!({"Success": true}) })
+}
+
+async fn transfer(remote: &Remote, id: String) -> Result<bool> {
+    if let Some(client) = remote.local_http("transfers").await? {
+        return Ok(
+            client.json(Request::post("/v1/operator/raft/transfer-leader").with("id", id)).await?["Success"] == true
+        );
+    }
+    let request = remote.grpc_request(TransferLeaderRequest { id })?;
+    let reply = OperatorServiceClient::new(remote.grpc_channel("transfers").await?).transfer_leader(request).await;
+    Ok(reply.map_err(|status| remote.grpc_error("TransferLeader", &status))?.get_ref().success)
 }
 
 fn peers(servers: &[RaftServer]) -> String {

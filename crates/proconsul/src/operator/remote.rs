@@ -1,9 +1,9 @@
-//! Typed calls to the server of the command line.
+//! Typed calls to the server or the agent of the command line.
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use proconsul_msgpack::{GoStr, from_slice, to_vec};
+use proconsul_msgpack::{GoStr, Shaped, from_slice, to_vec};
 use proconsul_structs::{
     methods::Method,
     query::{DcSpecificRequest, QueryOptions, WriteRequest},
@@ -12,7 +12,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::boolean;
-use crate::{config::parse_duration, rpc::Session, snapshot::ServerArguments};
+use crate::{
+    api::{self, Client},
+    config::parse_duration,
+    rpc::Session,
+    snapshot::ServerArguments,
+};
 
 /// Server to call, and the options of calls.
 #[derive(Debug, Args)]
@@ -45,15 +50,30 @@ impl Remote {
         WriteRequest { token: self.at.token() }
     }
 
-    /// Makes one call, and never repeats it.
-    pub(crate) async fn call<M: Method<Request: Serialize, Reply: DeserializeOwned>>(
+    /// Returns a client of the HTTP API, or `None` if the command uses the server port.
+    pub(crate) fn http(&self) -> Result<Option<Client>> {
+        Ok(self.at.http()?.map(|client| client.within(self.timeout)))
+    }
+
+    /// Makes one call over the transport that the command line chooses, and never repeats it.
+    pub(crate) async fn call<M: Method<Request: Serialize + Shaped, Reply: DeserializeOwned + Shaped>>(
         &self,
         request: &M::Request,
     ) -> Result<M::Reply> {
-        self.call_at::<M>(&self.at.server, self.timeout, request).await
+        let Some(client) = self.http()? else { return self.call_server::<M>(request).await };
+        let shapes = [M::Request::shape(), M::Reply::shape()];
+        Ok(from_slice(&Box::pin(api::methods::call(&client, M::ROW.name, shapes, &to_vec(request)?)).await?)?)
     }
 
-    /// As [`call`](Self::call), to any server with the same certificates.
+    /// As [`call`](Self::call), always on the server port.
+    pub(crate) async fn call_server<M: Method<Request: Serialize, Reply: DeserializeOwned>>(
+        &self,
+        request: &M::Request,
+    ) -> Result<M::Reply> {
+        self.call_at::<M>(self.at.address(), self.timeout, request).await
+    }
+
+    /// As [`call_server`](Self::call_server), to any server with the same certificates.
     pub(crate) async fn call_at<M: Method<Request: Serialize, Reply: DeserializeOwned>>(
         &self,
         server: &str,

@@ -11,6 +11,8 @@ use proconsul_mux::{
 use proconsul_tls::{Outgoing, Policy, Settings, Tls};
 use rustls::{CertificateError, pki_types::ServerName};
 
+use crate::api::ConnectionFlags;
+
 /// Flags of commands that call a server.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TlsArguments {
@@ -78,6 +80,30 @@ impl TlsArguments {
     /// Tells whether the connection is without TLS.
     pub(crate) fn is_plain(&self) -> bool {
         !self.tls && !self.alpn && !self.insecure_rpc
+    }
+
+    /// Returns a given flag that has a meaning for the server port only.
+    pub(crate) fn server_port_flag(&self) -> Option<&'static str> {
+        let flags = [
+            (self.tls, "--tls"),
+            (self.alpn, "--alpn"),
+            (self.insecure_rpc, "--insecure-rpc"),
+            (self.any_name, "--any-name"),
+        ];
+        flags.into_iter().find_map(|(is_given, name)| is_given.then_some(name))
+    }
+
+    /// Returns the same certificates and name as flags for the HTTP API.
+    pub(crate) fn for_http(&self, http_addr: Option<String>) -> ConnectionFlags {
+        let text = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        ConnectionFlags {
+            http_addr,
+            ca_file: text(&self.ca_file),
+            ca_path: text(&self.ca_path),
+            client_cert: text(&self.client_cert),
+            client_key: text(&self.client_key),
+            tls_server_name: self.tls_server_name.clone(),
+        }
     }
 
     /// Tells whether a client certificate is presented.

@@ -12,19 +12,28 @@ use anyhow::{Context, Result};
 use proconsul_structs::snapshot::SnapshotOp;
 use serde_json::json;
 
-use super::{READ_BYTES, SaveArguments, progress::Bar, stream::Stream, verify};
+use super::{READ_BYTES, SaveArguments, http, progress::Bar, stream::Stream, verify};
 use crate::print;
 
 pub(super) async fn run(arguments: &SaveArguments, json: bool) -> Result<()> {
-    let mut stream = Stream::open(&arguments.server, SnapshotOp::SAVE, arguments.stale).await?;
-    stream.finish().await?;
-    let (answer, first) = stream.answer().await?;
     // Only a verified file gets the final name, so that a truncated one cannot be mistaken for a backup.
     let unverified = Unverified::new(&arguments.file)?;
-    let received = receive(&mut stream, &first, &unverified.file).await?;
+    let (bar, mut received) = (Bar::of_bytes("Saving", None), 0);
+    let write = |piece: &[u8]| {
+        bar.add(piece.len());
+        received += piece.len() as u64;
+        (&unverified.file).write_all(piece).context("failed to write the file")
+    };
+    let index = match arguments.server.http()? {
+        Some(client) => {
+            http::save(&client, arguments.server.tls.dc().unwrap_or_default(), arguments.stale, write).await
+        }
+        None => receive(arguments, write).await,
+    };
+    bar.done();
+    let index = index?;
     let meta = verify(&unverified.path, "Verifying")?;
     unverified.keep(&arguments.file)?;
-    let index = answer.query_meta.index;
     if json {
         print::value(
             &json!({"File": arguments.file, "Index": index, "ID": meta.id, "Bytes": received, "StateBytes": meta.size}),
@@ -36,21 +45,19 @@ pub(super) async fn run(arguments: &SaveArguments, json: bool) -> Result<()> {
     Ok(())
 }
 
-async fn receive(stream: &mut Stream, first: &[u8], mut to: &File) -> Result<u64> {
-    let bar = Bar::of_bytes("Saving", None);
-    let (mut piece, mut received) = (vec![0; READ_BYTES], first.len() as u64);
-    to.write_all(first).context("failed to write the file")?;
+/// Hands each piece of a snapshot from the server port to `write`, and returns the snapshot's index.
+async fn receive(arguments: &SaveArguments, mut write: impl FnMut(&[u8]) -> Result<()>) -> Result<u64> {
+    let mut stream = Stream::open(&arguments.server, SnapshotOp::SAVE, arguments.stale).await?;
+    stream.finish().await?;
+    let (answer, first) = stream.answer().await?;
+    write(&first)?;
+    let mut piece = vec![0; READ_BYTES];
     loop {
-        let read = stream.read(&mut piece).await?;
-        if read == 0 {
-            break;
+        match stream.read(&mut piece).await? {
+            0 => return Ok(answer.query_meta.index),
+            read => write(&piece[..read])?,
         }
-        bar.add(read);
-        received += read as u64;
-        to.write_all(&piece[..read]).context("failed to write the file")?;
     }
-    bar.done();
-    Ok(received)
 }
 
 /// Temporary file that is deleted unless it is kept.

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use proconsul_msgpack::{GoStr, Scan, Scanner, from_slice, to_vec};
 use proconsul_mux::{
     Route,
@@ -21,7 +21,7 @@ use crate::{address, rpc::dial_help};
 /// Time limit for connecting.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 /// Longest time in which the server neither sends nor accepts anything. Restoring takes it a while after the last byte.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(120);
 /// Largest answer that is read; it has a few fields and an error's text.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// Default datacenter.
@@ -59,15 +59,6 @@ pub(crate) struct Stream {
     server: String,
 }
 
-/// Runs a future to its end on a new runtime.
-pub(super) fn block_on<T>(what: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("failed to start the runtime")?
-        .block_on(what)
-}
-
 impl Stream {
     /// Connects, and sends the request.
     pub(crate) async fn open(arguments: &ServerArguments, op: SnapshotOp, allow_stale: bool) -> Result<Self> {
@@ -81,7 +72,7 @@ impl Stream {
         op: SnapshotOp,
         allow_stale: bool,
     ) -> Result<Self> {
-        let ServerArguments { server, tls, .. } = arguments;
+        let (server, tls) = (arguments.address(), &arguments.tls);
         if tls.route() == Route::RpcInsecure {
             bail!("byte 7 leads to no snapshots: use --tls or --alpn");
         }
@@ -92,7 +83,7 @@ impl Stream {
             anyhow::Error::new(error).context(said)
         })?;
         let request = SnapshotRequest { datacenter, token: arguments.token(), allow_stale, op };
-        let mut stream = Self { io, server: server.clone() };
+        let mut stream = Self { io, server: server.to_owned() };
         stream.send(&to_vec(&request)?).await?;
         Ok(stream)
     }

@@ -1,0 +1,21 @@
+//! A client of Consul's HTTP API, for the commands that talk to an agent of proconsul or Consul.
+mod client; // connections, and the exchange of a request
+mod flags; // Consul's flags and environment variables, and the choice of a transport
+pub(crate) mod methods; // net/rpc methods as requests of the HTTP API
+mod request; // requests, responses and errors
+pub(crate) mod shaped; // JSON of the API, by the shapes of the structures
+mod tls; // verification of the agent, and the client certificate
+
+use anyhow::{Context, Result};
+
+pub(crate) use {
+    client::Client,
+    flags::{ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings},
+    request::{Fields, HttpError, Request},
+};
+
+/// Runs a command to its end on a new runtime.
+pub(crate) fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("failed to start the runtime")?.block_on(command)
+}

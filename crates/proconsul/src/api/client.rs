@@ -1,0 +1,257 @@
+//! Connections to an agent, and the exchange of a request. No request is ever sent twice.
+use std::{
+    error::Error,
+    io,
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::{
+    HeaderMap, Method,
+    body::Incoming,
+    client::conn::http1::{SendRequest, handshake},
+    header::{self, HeaderValue},
+};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use rustls::pki_types::ServerName;
+use serde_json::Value;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpStream, UnixStream},
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+
+use super::{
+    Settings,
+    request::{Body, HttpError, Request, Response},
+};
+
+/// Time limit for connecting, with the TLS handshake.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Longest pause after which a connection is used again. An agent may close an older one while the next request is on its way.
+const IDLE_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Largest body that is read into memory: an export of a whole KV store.
+const BODY_BYTES_MAX: usize = 2 << 30;
+
+/// Most redirects of a read. An agent redirects a path with `//` or `..` to its clean form.
+const REDIRECTS_MAX: usize = 3;
+
+trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+/// Client of one agent. Requests may run concurrently, each on a connection of its own.
+pub(crate) struct Client {
+    settings: Settings,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+    /// Connection of the last request, and the time at which it was completed.
+    idle: Mutex<Option<(SendRequest<Body>, Instant)>>,
+    time_limit: Option<Duration>,
+}
+
+/// Response whose body is still to be read.
+pub(crate) struct Download {
+    status: u16,
+    headers: HeaderMap,
+    body: Incoming,
+    connection: SendRequest<Body>,
+    /// Verb and URL, for errors.
+    request: String,
+}
+
+impl Client {
+    /// Creates a client. Nothing is dialled yet.
+    ///
+    /// # Errors
+    /// A file for HTTPS cannot be used.
+    pub(crate) fn new(settings: Settings) -> Result<Self> {
+        let endpoint = &settings.endpoint;
+        let tls = endpoint.is_tls.then(|| settings.tls.connector(endpoint.host_and_port().0)).transpose()?;
+        Ok(Self { settings, tls, idle: Mutex::new(None), time_limit: None })
+    }
+
+    /// Limits the time of each request of [`send`](Self::send).
+    pub(crate) fn within(self, limit: Duration) -> Self {
+        Self { time_limit: Some(limit), ..self }
+    }
+
+    /// Returns a query parameter that every request has.
+    pub(crate) fn scope(&self, name: &str) -> Option<&str> {
+        self.settings.scope.iter().find(|(given, _)| *given == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the JSON of a successful response.
+    pub(crate) async fn json(&self, request: Request) -> Result<Value, HttpError> {
+        self.send(request).await?.success()?.json()
+    }
+
+    /// Returns the JSON and the index of a response. Status 404 gives `null`.
+    pub(crate) async fn optional(&self, request: Request) -> Result<(Value, u64), HttpError> {
+        let response = self.send(request).await?;
+        let index = response.index();
+        Ok((if response.status == 404 { Value::Null } else { response.success()?.json()? }, index))
+    }
+
+    /// Returns the whole response, whatever its status.
+    pub(crate) async fn send(&self, request: Request) -> Result<Response, HttpError> {
+        let name = self.describe(&request.verb, &self.target(&request));
+        let exchange = Box::pin(async { self.read(self.open(request).await?).await });
+        let Some(limit) = self.time_limit else { return exchange.await };
+        let late = |_| Err(HttpError::NoResponse { request: name, why: format!("no response in {limit:?}") });
+        timeout(limit, exchange).await.unwrap_or_else(late)
+    }
+
+    /// Returns a successful response before its body has arrived.
+    pub(crate) async fn download(&self, request: Request) -> Result<Download, HttpError> {
+        let download = Box::pin(self.open(request)).await?;
+        if download.status == 200 { Ok(download) } else { Err(self.read(download).await?.into_error()) }
+    }
+
+    fn target(&self, request: &Request) -> String {
+        request.target(&self.settings.endpoint.prefix, &self.settings.scope)
+    }
+
+    /// Sends a request. Only a read follows redirects, and only within the agent, so that the token goes nowhere else. Go's client
+    /// turns a redirected write into a read, and then reports a success for which nothing was written.
+    async fn open(&self, request: Request) -> Result<Download, HttpError> {
+        let target = self.target(&request);
+        let Request { verb, headers, body, .. } = request;
+        let mut download = self.exchange(&verb, &target, &headers, body).await?;
+        for _ in 0..REDIRECTS_MAX {
+            let location = download.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
+            let is_followed = verb == Method::GET && matches!(download.status, 301 | 302 | 307 | 308);
+            let Some(path) = location.filter(|path| is_followed && path.starts_with('/')) else { break };
+            download = self.exchange(&verb, path, &headers, Body::default()).await?;
+        }
+        Ok(download)
+    }
+
+    async fn exchange(
+        &self,
+        verb: &Method,
+        target: &str,
+        headers: &[(String, String)],
+        body: Body,
+    ) -> Result<Download, HttpError> {
+        let message = self.message(verb, target, headers, body).ok_or(HttpError::Unsendable)?;
+        let request = self.describe(verb, target);
+        let failed = |why| HttpError::NoResponse { request: request.clone(), why };
+        let mut connection = self.connection().await.map_err(failed)?;
+        let response = connection.send_request(message).await.map_err(|error| failed(cause(&error)))?;
+        let (head, body) = response.into_parts();
+        Ok(Download { status: head.status.as_u16(), headers: head.headers, body, connection, request })
+    }
+
+    fn message(
+        &self,
+        verb: &Method,
+        target: &str,
+        headers: &[(String, String)],
+        body: Body,
+    ) -> Option<hyper::Request<Body>> {
+        let Settings { endpoint, token, basic_auth, .. } = &self.settings;
+        let mut builder = hyper::Request::builder().method(verb).uri(target).header(header::HOST, &endpoint.authority);
+        builder = builder.header(header::USER_AGENT, concat!("proconsul/", env!("CARGO_PKG_VERSION")));
+        for (name, value) in headers {
+            builder = builder.header(name, value);
+        }
+        if !token.reveal().is_empty() {
+            builder = builder.header("x-consul-token", HeaderValue::from_bytes(token.reveal().as_bytes()).ok()?);
+        }
+        if let Some(credentials) = basic_auth {
+            builder = builder.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode(credentials)));
+        }
+        builder.body(body).ok()
+    }
+
+    /// Names a request as Go's errors do: `Get "http://127.0.0.1:8500/v1/kv/a"`.
+    fn describe(&self, verb: &Method, target: &str) -> String {
+        let (initial, rest) = verb.as_str().split_at(1);
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{initial}{} \"{scheme}://{}{target}\"", rest.to_lowercase(), self.settings.endpoint.authority)
+    }
+
+    async fn read(&self, mut download: Download) -> Result<Response, HttpError> {
+        let mut body = Vec::new();
+        while let Some(piece) = download.next().await? {
+            if body.len() + piece.len() > BODY_BYTES_MAX {
+                let why = format!("the response has more than {} GiB", BODY_BYTES_MAX >> 30);
+                return Err(HttpError::NoResponse { request: download.request, why });
+            }
+            body.extend_from_slice(&piece);
+        }
+        *self.idle.lock() = Some((download.connection, Instant::now()));
+        Ok(Response { status: download.status, headers: download.headers, body })
+    }
+
+    async fn connection(&self) -> Result<SendRequest<Body>, String> {
+        let idle = self.idle.lock().take().filter(|(_, since)| since.elapsed() < IDLE_TIME_MAX);
+        if let Some((mut connection, _)) = idle
+            && connection.ready().await.is_ok()
+        {
+            return Ok(connection);
+        }
+        let late = |_| Err(format!("no connection in {CONNECT_TIME_MAX:?}"));
+        let io = timeout(CONNECT_TIME_MAX, self.dial()).await.unwrap_or_else(late)?;
+        let (connection, driver) = handshake(TokioIo::new(io)).await.map_err(|error| cause(&error))?;
+        // The driver's errors reach the request, too.
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+
+    async fn dial(&self) -> Result<Box<dyn Io>, String> {
+        let endpoint = &self.settings.endpoint;
+        let refused = |place: String, error: io::Error| {
+            let why = error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase();
+            format!(
+                "dial {place}: connect: {why} (is an agent running there? -http-addr or CONSUL_HTTP_ADDR names another)"
+            )
+        };
+        let io: Box<dyn Io> = if let Some(path) = &endpoint.socket {
+            let stream = UnixStream::connect(path).await;
+            Box::new(stream.map_err(|error| refused(format!("unix {}", path.display()), error))?)
+        } else {
+            let (host, port) = endpoint.host_and_port();
+            let stream = TcpStream::connect((host, port.unwrap_or_default())).await;
+            let stream = stream.map_err(|error| refused(format!("tcp {}", endpoint.authority), error))?;
+            let _ = stream.set_nodelay(true);
+            Box::new(stream)
+        };
+        let Some((connector, name)) = &self.tls else { return Ok(io) };
+        match connector.connect(name.clone(), io).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) => Err(format!("tls: {} (see -ca-file, -tls-server-name and -client-cert)", cause(&error))),
+        }
+    }
+}
+
+impl Download {
+    /// Returns the next piece of the body, or `None` at its end. A body that is cut off is an error.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, HttpError> {
+        while let Some(frame) = self.body.frame().await {
+            let frame =
+                frame.map_err(|error| HttpError::NoResponse { request: self.request.clone(), why: cause(&error) })?;
+            if let Ok(piece) = frame.into_data() {
+                return Ok(Some(piece));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `X-Consul-Index`, or zero.
+    pub(crate) fn index(&self) -> u64 {
+        super::request::index(&self.headers)
+    }
+}
+
+/// Returns the text of the I/O error behind an error, which explains a TLS alert, or else the error's own.
+fn cause(error: &(dyn Error + 'static)) -> String {
+    let io = std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref());
+    io.map_or_else(|| error.to_string(), proconsul_tls::io_in_words)
+}

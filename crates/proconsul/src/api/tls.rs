@@ -1,0 +1,125 @@
+//! Verification of an agent's certificate, and the client certificate.
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, bail};
+use proconsul_tls::{Pool, Usage, proves_tls12, proves_tls13, provider, read_certificates, read_pair};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::ParsedCertificate,
+    sign::SingleCertAndKey,
+};
+use tokio_rustls::TlsConnector;
+
+use super::flags::without_port;
+
+/// Files and names for HTTPS.
+#[derive(Debug, Default)]
+pub(super) struct TlsSettings {
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) ca_path: Option<PathBuf>,
+    pub(super) cert_file: Option<PathBuf>,
+    pub(super) key_file: Option<PathBuf>,
+    pub(super) server_name: Option<String>,
+    pub(super) skip_verify: bool,
+}
+
+impl TlsSettings {
+    /// Loads the files, and returns a connector with the name that the certificate of `host` must have.
+    pub(super) fn connector(&self, host: &str) -> Result<(TlsConnector, ServerName<'static>)> {
+        let name = self.server_name.as_deref().map_or(host, |name| without_port(name).0);
+        let name = ServerName::try_from(name.to_owned()).with_context(|| format!("{name:?} is not a valid name"))?;
+        let pool = if self.skip_verify { None } else { Some(self.pool()?) };
+        let builder = ClientConfig::builder_with_provider(provider().clone())
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AgentVerifier(pool)));
+        let config = match (&self.cert_file, &self.key_file) {
+            (None, None) => builder.with_no_client_auth(),
+            (Some(cert), Some(key)) => {
+                let pair = read_pair(cert, key).context("-client-cert and -client-key cannot be used")?;
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
+            }
+            _ => bail!("both client cert and client key must be provided"),
+        };
+        Ok((TlsConnector::from(Arc::new(config)), name))
+    }
+
+    fn pool(&self) -> Result<Pool> {
+        let certificates = match (&self.ca_file, &self.ca_path) {
+            (Some(file), _) => read_certificates(file).context("-ca-file cannot be used")?,
+            (None, Some(folder)) => in_folder(folder).context("-ca-path cannot be used")?,
+            (None, None) => rustls_native_certs::load_native_certs().certs,
+        };
+        Pool::new(certificates).context("there is no CA to verify HTTPS with: give -ca-file or CONSUL_CACERT")
+    }
+}
+
+/// Reads the certificates of all files below a folder. Links to folders are not followed, as they may form loops.
+fn in_folder(folder: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    let mut certificates = Vec::new();
+    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            certificates.extend(in_folder(&entry.path())?);
+        } else if !entry.path().is_dir() {
+            certificates.extend(read_certificates(&entry.path())?);
+        }
+    }
+    Ok(certificates)
+}
+
+/// Verifies the chain by Go's rules, and the name. Without a pool (`CONSUL_HTTP_SSL_VERIFY=false`) it accepts every certificate.
+#[derive(Debug)]
+struct AgentVerifier(Option<Pool>);
+
+impl ServerCertVerifier for AgentVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if let Some(pool) = &self.0 {
+            pool.verify(leaf, intermediates, Usage::Server, now)?;
+            verify_server_name(&ParsedCertificate::try_from(leaf)?, name).map_err(|_| {
+                let presented = proconsul_tls::PeerCertificate::parse(leaf).map(|facts| facts.names);
+                let (expected, presented) = (name.to_owned(), presented.unwrap_or_default());
+                CertificateError::NotValidForNameContext { expected, presented }
+            })?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        proves_tls12(message, leaf, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        proves_tls13(message, leaf, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
+}
