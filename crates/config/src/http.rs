@@ -53,6 +53,9 @@ impl Settings {
     pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
         let http = &mut self.http;
         http.always_pretty = self.cluster.mode == Mode::Dev;
+        http.ui_enabled |= self.cluster.mode == Mode::Dev;
+        let domains = [&self.server.domain, &self.server.alt_domain];
+        http.dns_domains = domains.into_iter().filter(|domain| !domain.is_empty()).cloned().collect();
         http.tls = self.tls.https();
         http.tls_watch_interval = Some(watch::EVERY);
         let is_restriction = |skipped: &&PlacedProblem| {

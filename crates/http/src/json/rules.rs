@@ -92,6 +92,7 @@ pub(super) const KINDS: &[(&str, &str)] =
 /// Go's names of types, where an error shows one that does not follow from the shape: `Structure.Key` and the name.
 pub(super) const GO_TYPES: &[(&str, &str)] = &[
     ("CheckType.CheckID", "types.CheckID"),
+    ("CoordinateUpdateRequest.Coord", "coordinate.Coordinate"),
     ("DeregisterRequest.CheckID", "types.CheckID"),
     ("HealthCheck.CheckID", "types.CheckID"),
     ("RegisterRequest.Checks", "structs.HealthChecks"),

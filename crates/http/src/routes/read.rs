@@ -154,6 +154,10 @@ pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Rea
         outcome = with_meta(request.backend().call_encoded(retry.1).await);
     }
     let (reply, mut meta) = outcome.map_err(|error| {
+        // A query that failed is neither a hit nor a miss.
+        for name in ["x-cache", "age"] {
+            request.response_headers.lock().remove(name);
+        }
         if headers == Headers::Always {
             request.set_meta(&QueryMeta::default());
         }
@@ -163,13 +167,23 @@ pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Rea
         meta = QueryMeta { index: meta.index, backend: QueryBackend::STREAMING, ..QueryMeta::default() };
     }
     meta.consistency_level = level;
-    request.set_meta(&meta);
-    match respond {
-        Respond::Select(document) => Ok(Response::json(document(reply))),
-        Respond::Inspect(respond) => respond(request, reply),
-        Respond::Compute(respond) if reply.len() < LARGE_REQUEST_BYTES => respond(reply, meta),
-        Respond::Compute(respond) => Box::pin(run_on_pool(move || respond(reply, meta))).await,
+    let response = match respond {
+        Respond::Select(document) => Response::json(document(reply)),
+        Respond::Inspect(respond) => {
+            request.set_meta(&meta);
+            return respond(request, reply);
+        }
+        Respond::Compute(respond) if reply.len() < LARGE_REQUEST_BYTES => respond(reply, meta.clone())?,
+        Respond::Compute(respond) => {
+            let meta = meta.clone();
+            Box::pin(run_on_pool(move || respond(reply, meta))).await?
+        }
+    };
+    // Consul's status 404 for an unknown node has none of these headers.
+    if response.status == StatusCode::OK {
+        request.set_meta(&meta);
     }
+    Ok(response)
 }
 
 fn with_meta(reply: Result<Bytes, proconsul_backend::CallError>) -> Result<(Bytes, QueryMeta)> {
