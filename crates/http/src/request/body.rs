@@ -6,6 +6,7 @@ use http::StatusCode;
 use http_body::Body;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use proconsul_budget::{LARGE_REQUEST_BYTES, run_on_pool};
 use proconsul_msgpack::Shaped;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
@@ -62,9 +63,21 @@ impl Request {
         self.body_within(BODY_BYTES_MAX).await?.ok_or_else(|| Error::new(StatusCode::PAYLOAD_TOO_LARGE, too_large()))
     }
 
+    /// Reads the whole body and parses it. A large body is parsed on the pool, so that it holds up no other connection.
+    pub(crate) async fn parse_body<T: Send + 'static>(
+        &self,
+        parse: impl FnOnce(&[u8]) -> T + Send + 'static,
+    ) -> Result<T> {
+        let body = self.body().await?;
+        if body.len() < LARGE_REQUEST_BYTES {
+            return Ok(parse(&body));
+        }
+        Ok(Box::pin(run_on_pool(move || parse(&body))).await)
+    }
+
     /// Reads and decodes the body as most routes do: strictly, and with status 400 and `Request decode failed: …` for a fault.
-    pub(crate) async fn decode<T: Shaped + DeserializeOwned>(&self) -> Result<T> {
-        let decoded = json::decode(&self.body().await?, Mode::Strict);
+    pub(crate) async fn decode<T: Shaped + DeserializeOwned + Send + 'static>(&self) -> Result<T> {
+        let decoded = self.parse_body(|body| json::decode(body, Mode::Strict)).await?;
         decoded.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))
     }
 

@@ -213,10 +213,12 @@ pub(super) fn require_acls(request: &Request) -> Result<()> {
 }
 
 /// Decodes the record in the body of a write. `context` stands before the text of a fault.
-async fn decode_record<T: Shaped + DeserializeOwned>(request: &Request, context: &str) -> Result<T> {
+async fn decode_record<T: Shaped + DeserializeOwned + Send + 'static>(request: &Request, context: &str) -> Result<T> {
     require_acls(request)?;
     request.reject_enterprise()?;
-    json::decode(&request.body().await?, Mode::Strict)
+    request
+        .parse_body(|body| json::decode(body, Mode::Strict))
+        .await?
         .map_err(|error| Error::bad_request(format!("{context}: {}", error.naming_enterprise_fields())))
 }
 

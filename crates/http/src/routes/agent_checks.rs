@@ -76,7 +76,7 @@ async fn list(request: &Request) -> Result<Response> {
 
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
-    let decoded = decode_definition(&request.body().await?);
+    let decoded = request.parse_body(decode_definition).await?;
     let mut definition = decoded.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))?;
     definition.token = request.token();
     Box::pin(request.agent().register_check(definition)).await?;

@@ -111,11 +111,7 @@ where
     T: Shaped + DeserializeOwned + HasCaller + Send + 'static,
 {
     request.reject_enterprise()?;
-    let body = request.body().await?;
-    let decoded = match body.len() < proconsul_budget::LARGE_REQUEST_BYTES {
-        true => json::decode(&body, Mode::Strict),
-        false => Box::pin(proconsul_budget::run_on_pool(move || json::decode(&body, Mode::Strict))).await,
-    };
+    let decoded = request.parse_body(|body| json::decode(body, Mode::Strict)).await?;
     let mut args: T = decoded
         .map_err(|error| Error::bad_request(format!("Request decode failed: {}", error.naming_enterprise_fields())))?;
     if args.datacenter_mut().is_empty() {

@@ -21,12 +21,13 @@ use crate::{
 const GRPC_UNKNOWN: u8 = 2;
 
 /// Reads and decodes the body. A fault gives status 400, with `context` before Go's text.
-pub(super) async fn decode_body<T: Shaped + DeserializeOwned>(
+pub(super) async fn decode_body<T: Shaped + DeserializeOwned + Send + 'static>(
     request: &Request,
     mode: Mode,
     context: &str,
 ) -> Result<T> {
-    json::decode(&request.body().await?, mode).map_err(|error| Error::bad_request(format!("{context}: {error}")))
+    let decoded = request.parse_body(move |body| json::decode(body, mode)).await?;
+    decoded.map_err(|error| Error::bad_request(format!("{context}: {error}")))
 }
 
 /// Calls a query and sets the headers of its reply, as [`Request::read`] does, but leaves the reply encoded. Blocking queries that

@@ -65,7 +65,9 @@ pub(super) static ROUTES: &[Route] = &[
 ];
 
 async fn apply(request: &Request) -> Result<Response> {
-    let entry = json::decode_config_entry(&request.body().await?)
+    let entry = request
+        .parse_body(json::decode_config_entry)
+        .await?
         .map_err(|error| Error::bad_request(format!("Request decoding failed: {error}")))?;
     let args = write_request(request, entry, ConfigEntryOp::Upsert, ConfigEntryOp::UpsertCas)?;
     Ok(Response::boolean(request.call::<config_entry::Apply>(args).await?))

@@ -213,7 +213,9 @@ async fn delete_by_names(request: &Request) -> Result<Response> {
 
 async fn create(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
-    let intention = json::decode(&request.body().await?, Mode::Strict)
+    let intention = request
+        .parse_body(|body| json::decode(body, Mode::Strict))
+        .await?
         .map_err(|error| Error::other(format!("Failed to decode request body: {error}")))?;
     let intention = without_partitions(intention)?;
     for (field, namespace) in [("SourceNS", &intention.source_ns), ("DestinationNS", &intention.destination_ns)] {

@@ -96,8 +96,10 @@ async fn authorize(request: &Request) -> Result<Response> {
 
 async fn assign_virtual_ips(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
-    let mut args: AssignServiceManualVipsRequest = json::decode(&request.body().await?, Mode::Strict)
-        .map_err(|error| Error::bad_request(format!("Request decode failed: {}", error.naming_enterprise_fields())))?;
+    let mut args: AssignServiceManualVipsRequest =
+        request.parse_body(|body| json::decode(body, Mode::Strict)).await?.map_err(|error| {
+            Error::bad_request(format!("Request decode failed: {}", error.naming_enterprise_fields()))
+        })?;
     // The body names the datacenter, not `?dc`.
     if args.dc_specific.datacenter.is_empty() {
         args.dc_specific.datacenter = request.local_datacenter().clone();

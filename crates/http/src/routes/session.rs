@@ -55,7 +55,7 @@ const MISSING_SESSION: &str = "Missing session";
 async fn create(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     let serf_check = Some(vec![GoStr::from_static(SERF_CHECK_ID)]);
-    let mut session = Session {
+    let defaults = Session {
         node: request.node_name().clone(),
         node_checks: serf_check.clone(),
         checks: serf_check,
@@ -63,11 +63,10 @@ async fn create(request: &Request) -> Result<Response> {
         behavior: SessionBehavior::Release,
         ..Session::default()
     };
-    let body = request.body().await?;
-    if !body.is_empty() {
-        let decoded = json::decode_over(&session, &body, Mode::Strict);
-        session = decoded.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))?;
-    }
+    let decode =
+        |body: &[u8]| if body.is_empty() { Ok(defaults) } else { json::decode_over(&defaults, body, Mode::Strict) };
+    let decoded = request.parse_body(decode).await?;
+    let mut session = decoded.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))?;
     reconcile_checks(&mut session);
     let mut args = SessionRequest { op: SessionOp::Create, session, ..SessionRequest::default() };
     request.parse_caller(&mut args);

@@ -30,10 +30,11 @@ pub(super) async fn bootstrap(request: &Request) -> Result<Response> {
     require_acls(request)?;
     let mut args =
         AclInitialTokenBootstrapRequest { datacenter: request.local_datacenter().clone(), ..Default::default() };
-    let body = request.body().await?;
-    if !body.is_empty() {
-        let body: BootstrapRequest = json::decode(&body, Mode::Strict)
-            .map_err(|error| Error::bad_request(format!("Request decoding failed: {error}")))?;
+    if let Some(decoded) =
+        request.parse_body(|body| (!body.is_empty()).then(|| json::decode(body, Mode::Strict))).await?
+    {
+        let body: BootstrapRequest =
+            decoded.map_err(|error| Error::bad_request(format!("Request decoding failed: {error}")))?;
         args.bootstrap_secret = body.bootstrap_secret;
     }
     let token = request.call::<acl::BootstrapTokens>(args).await.map_err(|error| {

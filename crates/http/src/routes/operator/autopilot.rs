@@ -47,7 +47,9 @@ pub(super) async fn read_configuration(request: &Request) -> Result<Response> {
 }
 
 pub(super) async fn write_configuration(request: &Request) -> Result<Response> {
-    let config = parse_configuration(&request.body().await?)
+    let config = request
+        .parse_body(parse_configuration)
+        .await?
         .map_err(|cause| Error::bad_request(format!("Error parsing autopilot config: {cause}")))?;
     let cas =
         request.uint_param("cas").map_err(|cause| Error::bad_request(format!("Error parsing cas value: {cause}")))?;
