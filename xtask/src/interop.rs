@@ -2,6 +2,7 @@
 //!
 //! Needs Go, and the module proxy or a filled module cache. Without Go it reports that it skips; CI passes `--require-go`.
 
+mod api; // the test suite of Consul's Go client
 pub(crate) mod go;
 pub(crate) mod raft; // clusters of Go and Rust servers
 mod rolling; // three servers restarted in turn
@@ -30,7 +31,8 @@ cargo xtask interop [--require-go] [--release] [--server PATH] [--only REGEX] [-
   --only REGEX     of the client suite, only the checks whose names match, those about TLS if it begins with `^tls/`; nothing
                    else is run. `structs`: only what our structures encode, decoded by Go, and bad input. `raft`: only
                    clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore.
-                   `rolling`: only the rolling restart of three servers. `acl`: only calls with tokens
+                   `rolling`: only the rolling restart of three servers. `acl`: only calls with tokens.
+                   `api`: only the test suite of Consul's Go client; `api/REGEX`: some of its tests
   --floor          check the suite itself against the Go server of this repository
   --against H:P    run the client suite against a server that is already there; nothing else is run
   --against-pid N  its process, for the checks that look at memory and descriptors
@@ -68,6 +70,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if let Some(selection) = options.only.as_deref().and_then(raft::selection) {
         return raft::mixed(&go, options.profile, &selection);
     }
+    let binary = || options.server.clone().map_or_else(|| servers::build_proconsul(options.profile), Ok);
+    if let Some(mut parts) = options.only.as_deref().map(|only| only.splitn(2, '/'))
+        && parts.next() == Some(api::NAME)
+    {
+        return api::check(&binary()?, parts.next());
+    }
     let peers = go.build(&workspace_root().join("tests/interop/go"))?;
     if let Some(addr) = &options.against {
         let grpc = options.against_grpc.iter().flat_map(|grpc| ["-grpc-addr", grpc.as_str()]);
@@ -86,10 +94,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.as_deref() == Some(STRUCTS) {
         return Ok(());
     }
-    let binary = match &options.server {
-        Some(path) => path.clone(),
-        None => servers::build_proconsul(options.profile)?,
-    };
+    let binary = binary()?;
     if options.only.as_deref() == Some(rolling::NAME) {
         return rolling::check(&peers.rolling, &binary);
     }
@@ -119,6 +124,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     heading("our Raft servers in clusters with hashicorp/raft");
     raft::mixed(&go, options.profile, &[])?;
     rolling::check(&peers.rolling, &binary)?;
+    heading("the test suite of Consul's Go client against our HTTP API");
+    api::check(&binary, None)?;
     heading("our client and gossip members with peers of HashiCorp's modules");
     our_side(&peers)
 }

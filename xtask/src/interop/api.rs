@@ -1,0 +1,95 @@
+//! The test suite of Consul's Go client, unchanged. It starts the first `consul` on the path for each test, which here is our binary.
+use std::{env, fs, iter, os::unix::fs::symlink, path::Path, process::Command};
+
+use anyhow::{Context, Result, ensure};
+
+use super::servers::workspace_root;
+use crate::run::succeed;
+
+/// Value of `--only` that selects the suite.
+pub(super) const NAME: &str = "api";
+
+const PACKAGES: [&str; 2] = ["github.com/hashicorp/consul/api", "github.com/hashicorp/consul/api/watch"];
+
+/// Tests that cannot pass, each with the reason.
+const LEFT_OUT: &[(&str, &str)] = &[];
+
+/// Tests that run at one time. Each mostly waits for its own server.
+const PARALLEL: &str = "4";
+
+/// Runs the suite, or with `pattern` those of its tests whose names match.
+pub(super) fn check(binary: &Path, pattern: Option<&str>) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (bin, working) = (directory.path().join("bin"), directory.path().join("api"));
+    fs::create_dir(&bin)?;
+    fs::create_dir(&working)?;
+    let binary = binary.canonicalize()?;
+    symlink(&binary, bin.join("consul"))?;
+    certificates(&binary, &directory.path().join("test"))?;
+    let path =
+        env::join_paths(iter::once(bin.clone()).chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())))?;
+    let skipped: Vec<_> = LEFT_OUT.iter().map(|(test, _)| *test).collect();
+    let (mut passed, mut failed) = (0, Vec::new());
+    for package in PACKAGES {
+        let tests = bin.join("tests");
+        let module = workspace_root().join("tests/interop/go/api");
+        succeed(
+            Command::new("go").args(["test", "-c", "-vet=off", "-o"]).arg(&tests).arg(package).current_dir(module),
+        )?;
+        let mut command = Command::new(&tests);
+        // Tests of the client's defaults would read these.
+        for (name, _) in env::vars().filter(|(name, _)| name.starts_with("CONSUL_")) {
+            command.env_remove(name);
+        }
+        command.args([
+            "-test.v",
+            "-test.timeout",
+            "20m",
+            "-test.parallel",
+            PARALLEL,
+            "-test.run",
+            pattern.unwrap_or(""),
+        ]);
+        command.args(["-test.skip", &format!("^({})$", skipped.join("|"))]);
+        let output = command.env("PATH", &path).current_dir(&working).output().context("running the suite")?;
+        let log = String::from_utf8_lossy(&output.stdout);
+        let verdicts = |verdict: &'static str| log.lines().filter_map(move |line| line.strip_prefix(verdict));
+        passed += verdicts("--- PASS: ").count();
+        // The suite skips a test if it finds no `consul`.
+        ensure!(!log.contains("consul not found"), "the suite does not find the binary");
+        if !output.status.success() {
+            println!("{log}{}", String::from_utf8_lossy(&output.stderr));
+            failed.extend(verdicts("--- FAIL: ").map(str::to_owned).chain([package.to_owned()]));
+        }
+    }
+    for (test, reason) in LEFT_OUT {
+        println!("left out: {test}: {reason}");
+    }
+    println!("{passed} tests passed");
+    ensure!(failed.is_empty(), "these failed: {}", failed.join(", "));
+    ensure!(passed > 0, "no test matches");
+    Ok(())
+}
+
+/// Creates the certificates that the tests expect beside their module, which the module does not contain.
+fn certificates(binary: &Path, directory: &Path) -> Result<()> {
+    fs::create_dir(directory)?;
+    for words in ["ca create", "cert create -server -additional-dnsname consul.test", "cert create -client"] {
+        let output = Command::new(binary).arg("tls").args(words.split(' ')).current_dir(directory).output()?;
+        ensure!(output.status.success(), "tls {words}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    let copies: [(&str, &[&str]); 5] = [
+        ("consul-agent-ca.pem", &["client_certs/rootca.crt", "hostname/CertAuth.crt", "ca_path/cert1.crt"]),
+        ("dc1-server-consul-0.pem", &["client_certs/server.crt", "ca_path/cert2.crt"]),
+        ("dc1-server-consul-0-key.pem", &["client_certs/server.key"]),
+        ("dc1-client-consul-0.pem", &["client_certs/client.crt", "hostname/Alice.crt"]),
+        ("dc1-client-consul-0-key.pem", &["client_certs/client.key", "hostname/Alice.key"]),
+    ];
+    for folder in ["client_certs", "hostname", "ca_path"] {
+        fs::create_dir(directory.join(folder))?;
+    }
+    for (from, to) in copies.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
+        fs::copy(directory.join(from), directory.join(to))?;
+    }
+    Ok(())
+}
