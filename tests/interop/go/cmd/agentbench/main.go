@@ -1,0 +1,170 @@
+// Command agentbench measures the CPU time and memory that the HTTP API, DNS and HTTP checks cost in proconsul and in Consul.
+//
+//	go run ./cmd/agentbench -proconsul PATH -consul PATH
+//
+// Each is one server with a data directory, on free ports of 127.0.0.1. The figures come from /proc, so it needs Linux.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	clients      = 16
+	instances    = 100
+	waiters      = 5000
+	checks       = 1000
+	checkSeconds = 10
+)
+
+// A measurement returns one figure of one server.
+type measurement struct {
+	name   string
+	rounds int
+	run    func(*server) float64
+}
+
+var measurements = []measurement{
+	{"key read, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/kv/a")) }},
+	{"health of 100 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/health/service/web")) }},
+	{"DNS answer for 3 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.resolver) }},
+	{"waiting query, bytes", 1, waitingQuery},
+	{"1,000 HTTP checks at 10 s, CPU ms a second", 1, httpChecks},
+}
+
+func main() {
+	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary")
+	flag.Parse()
+	if *ours == "" || *theirs == "" {
+		log.Fatal("give -proconsul and -consul")
+	}
+	fmt.Println("| figure | proconsul | Consul | ratio |\n|---|--:|--:|--:|")
+	for _, m := range measurements {
+		figures := compare(m, *ours, *theirs)
+		fmt.Printf("| %s | %.1f | %.1f | 1/%.1f |\n", m.name, figures[0], figures[1], figures[1]/figures[0])
+	}
+}
+
+// compare measures new servers in alternating rounds, and returns the median of each.
+func compare(m measurement, binaries ...string) (medians []float64) {
+	var servers []*server
+	for _, binary := range binaries {
+		s := start(binary)
+		defer s.stop()
+		s.fill()
+		servers = append(servers, s)
+	}
+	figures := make([][]float64, len(servers))
+	for range m.rounds {
+		for i, s := range servers {
+			figures[i] = append(figures[i], m.run(s))
+		}
+	}
+	for _, own := range figures {
+		slices.Sort(own)
+		medians = append(medians, own[len(own)/2])
+	}
+	return medians
+}
+
+func (s *server) fill() {
+	s.put("/v1/kv/a", "value")
+	for i := range instances + 3 {
+		service := map[bool]string{true: "web", false: "db"}[i < instances]
+		s.put("/v1/catalog/register", fmt.Sprintf(`{"Node": "n%[1]d", "Address": "10.0.0.%[1]d",
+			"Service": {"Service": %[2]q, "Port": 80, "Tags": ["v1"]},
+			"Check": {"Name": "alive", "Status": "passing", "ServiceID": %[2]q}}`, i, service))
+	}
+}
+
+// cpuPerCall runs the calls of several clients for two seconds. `connect` makes one client.
+func (s *server) cpuPerCall(connect func() func()) float64 {
+	var calls atomic.Int64
+	var group sync.WaitGroup
+	before, end := s.cpu(), time.Now().Add(2*time.Second)
+	for range clients {
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			for call := connect(); time.Now().Before(end); calls.Add(1) {
+				call()
+			}
+		}()
+	}
+	group.Wait()
+	return float64((s.cpu() - before).Microseconds()) / float64(calls.Load())
+}
+
+func (s *server) getter(path string) func() func() {
+	return func() func() {
+		client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
+		return func() {
+			response := must(client.Get("http://" + s.http + path))
+			defer response.Body.Close()
+			if must(io.Copy(io.Discard, response.Body)) < 50 || response.StatusCode != http.StatusOK {
+				panic(path + ": " + response.Status)
+			}
+		}
+	}
+}
+
+func (s *server) resolver() func() {
+	query := []byte("\x00\x01\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x02db\x07service\x06consul\x00\x00\x01\x00\x01")
+	conn, response := must(net.Dial("udp", s.dns)), make([]byte, 512)
+	return func() {
+		must(conn.Write(query))
+		must(0, conn.SetReadDeadline(time.Now().Add(5*time.Second)))
+		if must(conn.Read(response)) < 12 || response[7] != 3 {
+			panic("the DNS response does not have 3 answers")
+		}
+	}
+}
+
+// waitingQuery returns the resident memory that one blocking query adds, with its connection. Each waits for another key.
+func waitingQuery(s *server) float64 {
+	time.Sleep(3 * time.Second)
+	before := s.resident()
+	for i := range waiters {
+		conn := must(net.Dial("tcp", s.http))
+		defer conn.Close()
+		must(fmt.Fprintf(conn, "GET /v1/kv/k%d?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n", i))
+		time.Sleep(500 * time.Microsecond)
+	}
+	time.Sleep(5 * time.Second)
+	return float64(s.resident()-before) / waiters
+}
+
+func httpChecks(s *server) float64 {
+	var probes atomic.Int64
+	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { probes.Add(1) }))
+	defer target.Close()
+	for i := range checks {
+		s.put("/v1/agent/check/register", fmt.Sprintf(`{"Name": "c%d", "HTTP": %q, "Interval": "%ds"}`, i, target.URL, checkSeconds))
+	}
+	// Every check has run and is in the catalog by then.
+	time.Sleep(2 * checkSeconds * time.Second)
+	before, probed := s.cpu(), probes.Load()
+	time.Sleep(2 * checkSeconds * time.Second)
+	if got := probes.Load() - probed; got < 2*checks*9/10 {
+		panic(fmt.Sprint("only ", got, " probes arrived"))
+	}
+	defer s.stop()
+	return (s.cpu() - before).Seconds() * 1000 / (2 * checkSeconds)
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
