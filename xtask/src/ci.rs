@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    faults, fuzz, interop, licences, package,
+    dist, faults, fuzz, interop, licences, package,
     run::{command, succeed},
     tidy,
 };
@@ -47,6 +47,7 @@ const STEPS: &[Step] = &[
     },
     ours("package", "cargo xtask package", || package::run(&[])),
     run("tests", "cargo test --workspace --locked"),
+    ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
     // With the examples, the features of dependencies are those that clippy's step has compiled.
     Step {
         name: "docs",

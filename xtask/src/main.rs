@@ -6,6 +6,7 @@ mod ci; // the steps of the build machine
 mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
 mod cross; // tests across crates
+mod dist; // an archive and a Debian package
 mod faults; // fault tests of whole servers
 mod fuzz; // the fuzz targets and their seeds
 mod interop; // tests with peers built on HashiCorp's Go modules
@@ -36,6 +37,7 @@ const COMMANDS: &[Command] = &[
     command("bench", "our server beside a Go server on HashiCorp's modules, as a table", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("package", "package every crate; check the binary and the example from the archives", package::run),
+    command("dist", "an archive and a Debian package of the release binary", dist::run),
     command("tidy", "layers, code map, cores without tokio, lengths of files, ignored tests, paths", tidy::run),
     command("codegen", "Rust from the .proto files; --check says what is not as generated", codegen::run),
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),

@@ -111,6 +111,9 @@ pub(crate) enum Command {
     /// Print a shell completion script for commands, flags and method names.
     #[command(after_help = crate::completion::INSTALLATION)]
     Completion(crate::completion::Arguments),
+    /// Print the manual page, for packages.
+    #[command(hide = true)]
+    ManualPage,
     /// Print the version.
     Version(VersionArguments),
 }

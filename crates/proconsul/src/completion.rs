@@ -34,6 +34,19 @@ enum SupportedShell {
 /// Commands of `proconsul rpc` whose first word is a method's name.
 const TAKE_A_METHOD: [&str; 2] = ["call", "describe"];
 
+/// Prints the manual page: the list of commands, then the flags of `agent`.
+pub(crate) fn manual_page() -> anyhow::Result<()> {
+    let (mut page, root) = (Vec::new(), Cli::command());
+    clap_mangen::Man::new(root.clone()).render(&mut page)?;
+    let mut options = Vec::new();
+    if let Some(agent) = root.find_subcommand("agent") {
+        clap_mangen::Man::new(agent.clone()).render_options_section(&mut options)?;
+    }
+    let options = String::from_utf8_lossy(&options).replace(".SH OPTIONS", ".SH \"OPTIONS OF AGENT\"");
+    print::line(&format!("{}{}", String::from_utf8_lossy(&page), options.trim_end()));
+    Ok(())
+}
+
 pub(crate) fn run(arguments: &Arguments) {
     let shell = match arguments.shell {
         SupportedShell::Bash => Shell::Bash,

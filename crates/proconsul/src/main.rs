@@ -83,6 +83,7 @@ fn main() -> ExitCode {
         cli::Command::GrpcProxy(arguments) => grpc_proxy::run(&arguments, json),
         cli::Command::Snapshot(command) => snapshot::run(command, json),
         cli::Command::Tls(command) => tls::run(command, json),
+        cli::Command::ManualPage => completion::manual_page(),
         cli::Command::Completion(arguments) => {
             completion::run(&arguments);
             Ok(())

@@ -1,0 +1,21 @@
+# An image with the paths, user and entry point of Consul's image: docker build -t proconsul .
+FROM rust:1-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN cargo build --release --locked -p proconsul
+
+FROM debian:bookworm-slim
+# curl is for readiness probes and script checks; tini reaps the children of those scripts.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates curl tini \
+    && rm -rf /var/lib/apt/lists/* \
+    && groupadd --gid 1000 consul \
+    && useradd --uid 100 --non-unique --gid consul --no-create-home consul \
+    && install -d -o consul -g consul /consul/data /consul/config
+COPY --from=build /src/target/release/proconsul /usr/bin/proconsul
+COPY dist/docker-entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+RUN ln -s proconsul /usr/bin/consul
+VOLUME /consul/data
+EXPOSE 8300 8301 8301/udp 8302 8302/udp 8500 8502 8600 8600/udp
+ENTRYPOINT ["tini", "--", "docker-entrypoint.sh"]
+CMD ["agent", "-dev", "-client", "0.0.0.0"]

@@ -1,0 +1,129 @@
+//! `cargo xtask dist`: an archive and a Debian package of the release binary.
+use std::{
+    env::consts::{ARCH, OS},
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::{
+    interop::servers::{Profile, build_proconsul, workspace_root},
+    run::succeed,
+};
+
+const USAGE: &str = "\
+cargo xtask dist [--binary PATH] [--out DIR]
+
+Builds the stripped release binary, and writes a .tar.gz and a .deb with it, its systemd unit, manual page and shell completions.
+Needs tar, gzip and dpkg-deb.
+
+  --binary PATH  pack this binary, do not build one
+  --out DIR      where to write; default: target/dist";
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Files that the binary prints: their places below `usr`, and the arguments that print them.
+const GENERATED: [(&str, &[&str]); 4] = [
+    ("share/man/man1/proconsul.1", &["manual-page"]),
+    ("share/bash-completion/completions/proconsul", &["completion", "bash"]),
+    ("share/zsh/vendor-completions/_proconsul", &["completion", "zsh"]),
+    ("share/fish/vendor_completions.d/proconsul.fish", &["completion", "fish"]),
+];
+
+/// Files of the repository, and their places below `usr`.
+const COPIED: [(&str, &str); 4] = [
+    ("dist/proconsul.service", "lib/systemd/system/proconsul.service"),
+    ("README.md", "share/doc/proconsul/README.md"),
+    ("LICENSE-MIT", "share/doc/proconsul/LICENSE-MIT"),
+    ("LICENSE-APACHE", "share/doc/proconsul/LICENSE-APACHE"),
+];
+
+/// Runs the command with the arguments that follow `cargo xtask dist`.
+///
+/// # Errors
+/// A wrong argument, or a build or a tool that fails.
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let (mut binary, mut out) = (None, workspace_root().join("target/dist"));
+    for pair in args.chunks(2) {
+        match (pair[0].as_str(), pair.get(1)) {
+            ("--binary", Some(path)) => binary = Some(PathBuf::from(path)),
+            ("--out", Some(path)) => out = path.into(),
+            ("-h" | "--help", _) => {
+                println!("{USAGE}");
+                return Ok(());
+            }
+            _ => bail!("{pair:?}: no such arguments\n\n{USAGE}"),
+        }
+    }
+    let binary = binary.map_or_else(|| build_proconsul(Profile::Release), Ok)?;
+    fs::create_dir_all(&out)?;
+    let root = tempfile::tempdir()?;
+    stage(&binary, &root.path().join("usr"))?;
+    println!("{}", debian_package(root.path(), &out)?.display());
+    println!("{}", archive(root.path(), &out)?.display());
+    Ok(())
+}
+
+fn stage(binary: &Path, usr: &Path) -> Result<()> {
+    write(&usr.join("bin/proconsul"), &fs::read(binary)?, 0o755)?;
+    for (place, arguments) in GENERATED {
+        let output = Command::new(binary).args(arguments).output()?;
+        ensure!(output.status.success(), "proconsul {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        write(&usr.join(place), &output.stdout, 0o644)?;
+    }
+    for (source, place) in COPIED {
+        write(&usr.join(place), &fs::read(workspace_root().join(source)).context(source)?, 0o644)?;
+    }
+    succeed(Command::new("gzip").arg("-9n").arg(usr.join(GENERATED[0].0)))
+}
+
+/// The package has no link named `consul`, so that it can be installed beside HashiCorp's.
+fn debian_package(root: &Path, out: &Path) -> Result<PathBuf> {
+    let architecture = match ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let template = fs::read_to_string(workspace_root().join("dist/debian/control"))?;
+    let control = template.replace("@VERSION@", VERSION).replace("@ARCHITECTURE@", architecture);
+    write(&root.join("DEBIAN/control"), control.as_bytes(), 0o644)?;
+    write(&root.join("DEBIAN/postinst"), &fs::read(workspace_root().join("dist/debian/postinst"))?, 0o755)?;
+    succeed(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
+    let package = out.join(format!("proconsul_{VERSION}_{architecture}.deb"));
+    succeed(Command::new("dpkg-deb").args(["--root-owner-group", "-Zgzip", "--build"]).arg(root).arg(&package))?;
+    Ok(package)
+}
+
+fn archive(root: &Path, out: &Path) -> Result<PathBuf> {
+    let name = format!("proconsul-{VERSION}-{ARCH}-{OS}");
+    fs::rename(root.join("usr"), root.join(&name))?;
+    symlink("proconsul", root.join(&name).join("bin/consul"))?;
+    let archive = out.join(format!("{name}.tar.gz"));
+    succeed(Command::new("tar").args(["--owner=0", "--group=0", "-czf"]).arg(&archive).arg("-C").arg(root).arg(name))?;
+    Ok(archive)
+}
+
+fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
+    fs::create_dir_all(path.parent().context("a file has a folder")?)?;
+    fs::write(path, content).with_context(|| format!("writing {}", path.display()))?;
+    Ok(fs::set_permissions(path, fs::Permissions::from_mode(mode))?)
+}
+
+/// Packs the debug binary, and checks what an installation would have. This is a step of `cargo xtask ci`.
+pub(crate) fn check() -> Result<()> {
+    succeed(
+        Command::new("shellcheck")
+            .args(["dist/docker-entrypoint.sh", "dist/debian/postinst"])
+            .current_dir(workspace_root()),
+    )?;
+    let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    stage(&build_proconsul(Profile::Debug)?, &root.path().join("usr"))?;
+    let package = debian_package(root.path(), out.path())?;
+    succeed(Command::new("dpkg-deb").arg("--extract").arg(package).arg(out.path()))?;
+    let page = out.path().join("usr/share/man/man1/proconsul.1.gz");
+    succeed(Command::new("zgrep").args(["-q", "^.TH proconsul"]).arg(page))?;
+    succeed(Command::new(out.path().join("usr/bin/proconsul")).arg("version"))
+}
