@@ -97,23 +97,24 @@ impl Addresses {
             server.bind_addr = bind;
         }
         server.advertise = Advertise { tagged: self.tagged.clone(), ..here.advertise(server.bind_addr) };
-        let client = here.client_ports(server);
+        let mut client = here.client_ports(server);
         here.pools(server, gossip);
         for placed in self.lists.get("recursors").into_iter().flatten() {
-            if let Err(text) = check_recursor(&placed.value, machine) {
-                problems.push(PlacedProblem::new(&placed.place, &placed.key, text));
+            match recursors(&placed.value, machine) {
+                Ok(addresses) => client.recursors.extend(addresses),
+                Err(text) => problems.push(PlacedProblem::new(&placed.place, &placed.key, text)),
             }
         }
         client
     }
 }
 
-/// Checks an element of `recursors`, which may be a host name, too.
-fn check_recursor(written: &str, machine: &Machine) -> Result<(), String> {
+/// Expands an element of `recursors`, which may be a host name, too.
+fn recursors(written: &str, machine: &Machine) -> Result<Vec<String>, String> {
     let expanded = expand(written, machine).map_err(|error| format!("has {written:?}: {error}"))?;
     match expanded.split_whitespace().find(|word| word.starts_with("unix://") || is_any(word)) {
         Some(word) => Err(format!("has {word:?}: write the address of a DNS server")),
-        None => Ok(()),
+        None => Ok(expanded.split_whitespace().map(proconsul_dns::recursor_address).collect()),
     }
 }
 
@@ -294,7 +295,7 @@ impl Expansion<'_> {
         }
         place(plain, &mut server.grpc, &mut server.grpc_addr, &mut server.grpc_listen);
         place(tls, &mut server.grpc_tls, &mut server.grpc_tls_addr, &mut server.grpc_tls_listen);
-        ClientAddresses { client, http, https, dns }
+        ClientAddresses { client, http, https, dns, recursors: Vec::new() }
     }
 }
 

@@ -189,13 +189,6 @@ impl<'a> Checker<'a> {
             }
             return;
         }
-        if let Some(check) = key.check {
-            self.settings.place = Place { file: Arc::from(self.file), line: node.line };
-            path.clone_into(&mut self.settings.key);
-            if let Err(text) = check(self.settings, &node.value) {
-                return self.problem(node.line, path, text);
-            }
-        }
         if let Effect::Refused(text) = key.effect {
             return self.problem(node.line, path, text.to_owned());
         }

@@ -1,6 +1,8 @@
 //! Setters for the keys of `dns_config`, and for `alt_domain`.
 use std::time::Duration;
 
+use proconsul_dns::{ListenerSettings, RecursorStrategy};
+
 use super::{
     duration,
     settings::{Settings, domain_name, entries, int, text},
@@ -14,6 +16,20 @@ pub(super) fn alt_domain(to: &mut Settings, value: &Value) -> Result<(), String>
         return Err("cannot start with {service,connect,node,query,addr}: names would have two meanings".to_owned());
     }
     to.server.alt_domain = domain.to_owned();
+    Ok(())
+}
+
+/// Any word but `random` means `sequential`, as in Consul.
+pub(super) fn recursor_strategy(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.dns.recursor_strategy =
+        if text(value) == "random" { RecursorStrategy::Random } else { RecursorStrategy::Sequential };
+    Ok(())
+}
+
+/// Zero means the default, as in Consul.
+pub(super) fn recursor_timeout(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let timeout = ttl(text(value))?;
+    to.dns.recursor_timeout = if timeout.is_zero() { ListenerSettings::default().recursor_timeout } else { timeout };
     Ok(())
 }
 

@@ -194,7 +194,7 @@ pub static FLAGS: &[Flag] = &[
     ),
     flag("check_output_max_size", "check_output_max_size", "BYTES", "Size at which the output of a check is truncated"),
     no_effect("protocol", "protocol"),
-    no_effect("recursor", "recursors"),
+    flag("recursor", "recursors", "ADDRESS", "DNS server for names outside Consul's domains. May be repeated"),
     no_effect("segment", "segment"),
     no_effect("ui", "ui_config.enabled"),
     no_effect("ui-content-path", "ui_config.content_path"),

@@ -37,8 +37,6 @@ pub(super) struct Key {
     pub(super) default: &'static str,
     /// Effect in this server.
     pub(super) effect: Effect,
-    /// Check of a key that sets nothing: refuses values with which Consul would not start, or adds a note.
-    pub(super) check: Option<Set>,
     /// Released versions ignored the key, and started with any value. `server` therefore only warns of a value that the setter refuses.
     pub(super) was_ignored: bool,
     /// Key that replaces this deprecated one; empty if it is current.
@@ -93,7 +91,7 @@ pub(super) enum Effect {
 
 /// Row without default, effect or aliases.
 const fn key(name: &'static str, kind: Kind) -> Key {
-    Key { name, kind, default: "", effect: Effect::None, check: None, was_ignored: false, moved: "", aliases: &[] }
+    Key { name, kind, default: "", effect: Effect::None, was_ignored: false, moved: "", aliases: &[] }
 }
 
 impl Key {
@@ -119,11 +117,6 @@ impl Key {
 
     const fn needless(mut self, reason: &'static str) -> Self {
         self.effect = Effect::Needless(reason);
-        self
-    }
-
-    const fn checked(mut self, check: Set) -> Self {
-        self.check = Some(check);
         self
     }
 

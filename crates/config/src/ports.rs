@@ -31,6 +31,8 @@ pub(super) struct ClientAddresses {
     pub(super) http: Vec<ListenAt>,
     pub(super) https: Vec<ListenAt>,
     pub(super) dns: Vec<ListenAt>,
+    /// `recursors`, each as `host:port`.
+    pub(super) recursors: Vec<String>,
 }
 
 /// Value of a port's key. The meaning of 0 depends on other keys.
@@ -101,6 +103,12 @@ impl Settings {
                 endpoint.is_optional = is_optional;
                 endpoint
             }));
+        }
+        self.dns.translate_wan_addrs = self.http.translate_wan_addrs;
+        for recursor in addresses.recursors {
+            if !self.dns.recursors.contains(&recursor) {
+                self.dns.recursors.push(recursor);
+            }
         }
         if let Some((port, is_default)) = number(self.resolve(dns, Some(DNS_PORT_DEFAULT))) {
             let address = |place| if let ListenAt::Ip(ip) = place { Some(SocketAddr::new(ip, port)) } else { None };

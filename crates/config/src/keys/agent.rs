@@ -64,7 +64,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .default("consul.")
         .sets(set::domain, "DNS domain, and the last part of the names in servers' certificates: `server.<datacenter>.<domain>`"),
     key("alt_domain", Text).sets(dns::alt_domain, "second DNS domain"),
-    key("recursors", Texts).checked(|to, value| addresses::store_all(to, "recursors", value)),
+    key("recursors", Texts).sets(|to, value| addresses::store_all(to, "recursors", value), "DNS servers for names outside Consul's domains, as `host` or `host:port`"),
     key("data_dir", Text).sets(
         set::data_dir,
         "directory for the Raft log, snapshots, node ID and gossip keys; required without `--dev`. It also holds the unix \

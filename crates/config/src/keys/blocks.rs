@@ -108,7 +108,7 @@ pub(super) static CONNECT: Keys = Keys(&[
 ]);
 
 pub(super) static DNS_CONFIG: Keys = Keys(&[
-    key("allow_stale", Bool).default("true"),
+    key("allow_stale", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.dns.allow_stale), "false: only the leader answers lookups"),
     key("a_record_limit", Int)
         .default("0")
         .sets(dns::a_record_limit, "most address records in a response; 0: no limit"),
@@ -118,13 +118,13 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
     key("enable_truncate", Bool)
         .default("false")
         .sets(dns::enable_truncate, "set the truncated flag on responses that omit records"),
-    key("max_stale", Duration).default("87600h"),
+    key("max_stale", Duration).default("87600h").applies(|to, value| fields::time(to, value, |all| &mut all.dns.max_stale), "a lookup goes to the leader if this server has not heard from the leader for this long"),
     key("node_ttl", Duration).default("0s").sets(dns::node_ttl, "TTL of node records"),
     key("only_passing", Bool)
         .default("false")
         .sets(dns::only_passing, "omit instances in the warning state too, not only critical instances"),
-    key("recursor_strategy", Text),
-    key("recursor_timeout", Duration).default("2s"),
+    key("recursor_strategy", Text).default("sequential").applies(dns::recursor_strategy, "order in which recursors are tried: `sequential` or `random`"),
+    key("recursor_timeout", Duration).default("2s").applies(dns::recursor_timeout, "time that one recursor has for its response"),
     key("service_ttl", TextMap).sets(dns::service_ttl, "TTL of service records, by service name or prefix (`web-*`)"),
     key("udp_answer_limit", Int)
         .default("3")
@@ -133,8 +133,8 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
         .default("true")
         .sets(dns::node_meta_txt, "add node metadata to responses as TXT records"),
     key("soa", Table(&SOA)),
-    key("use_cache", Bool),
-    key("cache_max_age", Duration),
+    key("use_cache", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.dns.use_cache), "answer from this server's state store even without `allow_stale`"),
+    key("cache_max_age", Duration).default("0s").applies(|to, value| fields::time(to, value, |all| &mut all.dns.cache_max_age), "with `use_cache`, a further limit like `max_stale`; 0: none"),
     key("prefer_namespace", Bool).enterprise(),
 ]);
 

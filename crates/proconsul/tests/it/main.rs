@@ -12,6 +12,7 @@ mod completion; // shell completion
 mod decode; // proconsul decode
 #[cfg(target_os = "linux")]
 mod descriptors; // servers that run out of file descriptors
+mod dns; // the DNS ports, and recursors
 mod doctor; // proconsul doctor
 mod grpc_proxy; // proconsul grpc-proxy
 mod http_recordings; // the HTTP API, compared with recordings of Consul

@@ -2,7 +2,8 @@
 use std::net::Ipv4Addr;
 
 use proconsul_dns::{
-    Catalog, LookupError, Moment, NodeLookup, Request, ServiceLookup, Settings, Transport, record_type, respond,
+    Accepted, Catalog, LookupError, Moment, NodeLookup, RecursorReply, Request, ServiceLookup, Settings, Transport,
+    accept, record_type, respond,
 };
 use proconsul_structs::{
     Shared,
@@ -61,7 +62,14 @@ impl Catalog for FullCatalog {
 ///
 /// The answer to any query has the same id and question, and fits the transport.
 pub fn dns_query(data: &[u8]) {
+    if let Accepted::Rejected(response) = accept(data) {
+        assert!(response.len() <= data.len(), "a rejection amplifies nothing");
+    }
     let Ok(request) = Request::read(data) else { return };
+    // The same bytes, as a recursor's response to their own question.
+    if let Some(reply) = request.question.as_ref().and_then(|asked| RecursorReply::read(data, request.id, asked)) {
+        assert!(reply.into_response(&request, Transport::Udp).len() <= udp_bytes(&request));
+    }
     let settings = Settings::default();
     let now = Moment { unix_seconds: 1, seed: 1 };
     for (transport, most) in [(Transport::Udp, udp_bytes(&request)), (Transport::Tcp, 65_535)] {
