@@ -2,7 +2,11 @@ use bytes::Bytes;
 use proconsul_msgpack::to_vec;
 use proconsul_structs::{check::HealthCheck, health::IndexedHealthChecks, query::QueryMeta};
 
-use crate::json::{Document, Style, shared::Cache};
+use crate::json::{
+    Document, Style,
+    shared::{CACHE, Cache},
+    tokens::Tokens,
+};
 
 /// A reply with one check. The name keeps the replies of different tests apart.
 fn reply(name: &str, output: &str, index: u64) -> Bytes {
@@ -37,12 +41,14 @@ async fn results_that_differ_in_one_byte_or_in_their_form_share_nothing() {
 
 #[tokio::test]
 async fn a_result_too_large_for_the_cache_is_shared_while_it_is_in_flight() {
-    let document = checks(reply("large", &"x".repeat(3 << 20), 1));
-    let (first, second) =
-        tokio::join!(document.clone().encode(Style::Compact), document.clone().encode(Style::Compact));
-    let (first, later) = (first.unwrap(), document.encode(Style::Compact).await.unwrap());
-    assert_eq!(first.as_ptr(), second.unwrap().as_ptr());
-    assert_ne!(first.as_ptr(), later.as_ptr());
+    let reply = reply("large", &"x".repeat(3 << 20), 1);
+    let encode = || async { checks(reply.clone()).encode(Style::Compact).await.unwrap() };
+    let result = Tokens(&reply).find("HealthChecks").unwrap().unwrap();
+    let in_flight = CACHE.value(&reply, result.0).unwrap();
+    let (first, second) = tokio::join!(encode(), encode());
+    assert_eq!(first.as_ptr(), second.as_ptr());
+    drop(in_flight);
+    assert_ne!(first.as_ptr(), encode().await.as_ptr());
 }
 
 #[test]
