@@ -51,10 +51,6 @@ pub struct Settings {
     pub anti_entropy_interval: Duration,
     /// `disable_coordinates`.
     pub disable_coordinates: bool,
-    /// `sync_coordinate_interval_min`: the shortest time between two updates of the node's network coordinate.
-    pub sync_coordinate_interval_min: Duration,
-    /// `sync_coordinate_rate_target`: coordinate updates per second of the whole cluster.
-    pub sync_coordinate_rate_target: f64,
 }
 
 impl Settings {
@@ -85,8 +81,6 @@ impl Default for Settings {
             locality: None,
             anti_entropy_interval: Duration::from_secs(60),
             disable_coordinates: false,
-            sync_coordinate_interval_min: Duration::from_secs(15),
-            sync_coordinate_rate_target: 64.0,
         }
     }
 }

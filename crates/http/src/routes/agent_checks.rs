@@ -1,16 +1,12 @@
 //! Routes of the checks of this agent.
 use std::collections::BTreeMap;
 
-use proconsul_agent::{CheckDefinition, checks::Status, host::Access};
+use proconsul_agent::{checks::Status, host::Access};
 use proconsul_msgpack::Wire;
-use proconsul_structs::Shared;
-use serde_json::Value;
+use proconsul_structs::{Shared, check::CheckType};
 
 use super::agent_services::apply_filter;
-use crate::{
-    json::{self, BodyError, Mode},
-    prelude::*,
-};
+use crate::{json::BodyError, prelude::*};
 
 /// The permission to change a check.
 const WRITE: &str = "service:write, or node:write for a check of the node";
@@ -40,17 +36,17 @@ pub(super) static ROUTES: &[Route] = &[
         .summary("Sets the status and the output of a TTL check, and restarts its timer."),
 ];
 
-/// The fields that a check has only when it is registered by itself.
+/// The body of `/v1/agent/check/register`.
 #[derive(Wire, Default)]
-struct CheckPlacement {
+struct CheckDefinition {
     #[wire("ID")]
     id: GoStr,
     #[wire("ServiceID")]
     service_id: GoStr,
-    #[wire("service_id")]
-    service_id_in_snake_case: GoStr,
     /// Accepted and ignored: the request's token counts.
     token: GoStr,
+    #[wire(embed)]
+    check: CheckType,
 }
 
 /// The body of `/v1/agent/check/update/`.
@@ -76,30 +72,18 @@ async fn list(request: &Request) -> Result<Response> {
 
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
-    let decoded = request.parse_body(decode_definition).await?;
-    let mut definition = decoded.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))?;
+    let CheckDefinition { id, service_id, check, .. } = request.decode().await?;
+    // Only a check inside a service has these fields.
+    let nested_only =
+        [("CheckID", &check.check_id), ("ProxyHTTP", &check.proxy_http), ("ProxyGRPC", &check.proxy_grpc)];
+    if let Some((name, _)) = nested_only.into_iter().find(|(_, value)| !value.is_empty()) {
+        return Err(Error::bad_request(format!("Request decode failed: {}", BodyError::UnknownField(name.into()))));
+    }
+    let mut definition = proconsul_agent::CheckDefinition::default();
+    (definition.check, definition.service_id) = (CheckType { check_id: id, ..check }, service_id);
     definition.token = request.token();
     Box::pin(request.agent().register_check(definition)).await?;
     Ok(Response::empty())
-}
-
-/// Decodes the fields of [`CheckPlacement`], and the others as those of a check inside a service.
-fn decode_definition(body: &[u8]) -> Result<CheckDefinition, BodyError> {
-    let is_any = |key: &str, names: &[&str]| names.iter().any(|name| name.eq_ignore_ascii_case(key));
-    let placement: CheckPlacement = json::decode(body, Mode::Lenient)?;
-    let mut rest = json::parse(body)?;
-    if let Value::Object(fields) = &mut rest {
-        fields.retain(|key, _| !is_any(key, &["ID", "ServiceID", "service_id", "Token"]));
-        if let Some(key) = fields.keys().find(|key| is_any(key, &["CheckID", "ProxyHTTP", "ProxyGRPC"])) {
-            return Err(BodyError::UnknownField(key.clone()));
-        }
-    }
-    let mut definition = CheckDefinition::default();
-    definition.check = json::decode(rest.to_string().as_bytes(), Mode::Strict)?;
-    definition.check.check_id = placement.id;
-    definition.service_id =
-        if placement.service_id.is_empty() { placement.service_id_in_snake_case } else { placement.service_id };
-    Ok(definition)
 }
 
 async fn deregister(request: &Request) -> Result<Response> {
