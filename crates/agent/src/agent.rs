@@ -30,6 +30,8 @@ mod anti_entropy; // the task that syncs the local state to the catalog
 mod central; // follows the central settings of proxies
 mod commit; // saves and applies a change, and runs its checks
 mod requests; // the changes that clients request
+#[cfg(test)]
+mod tests;
 
 /// A node's own services and checks. Clones are cheap and refer to the same agent, which runs until [`Agent::stop`].
 #[derive(Clone)]
@@ -203,11 +205,6 @@ impl Agent {
     pub fn checks_affecting(&self, service_id: &GoStr) -> Vec<Arc<HealthCheck>> {
         let is_relevant = |check: &&Arc<HealthCheck>| check.service_id.is_empty() || check.service_id == *service_id;
         self.0.state.lock().local.checks().filter(is_relevant).cloned().collect()
-    }
-
-    /// Returns the node's metadata, with the keys that the agent adds.
-    pub fn node_meta(&self) -> BTreeMap<GoStr, GoStr> {
-        self.host().node().meta.clone()
     }
 
     /// Returns a receiver that is notified when a local service or check is added, replaced or removed, or a check changes its status.

@@ -150,7 +150,7 @@ impl Registrations {
         let rules = Rules {
             node,
             allows_api_scripts: settings.enable_script_checks,
-            allows_local_scripts: settings.enable_script_checks || settings.enable_local_script_checks,
+            allows_local_scripts: settings.enable_local_script_checks,
             sidecar_ports: settings.sidecar_ports.clone(),
             expose_ports: settings.expose_ports.clone(),
             uses_central_settings: settings.enable_central_service_config,

@@ -1,6 +1,6 @@
 //! Settings of the agent. The defaults are Consul's.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, path::PathBuf, time::Duration};
+use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{node::Locality, service::ServiceDefinition};
@@ -10,8 +10,8 @@ use crate::{
     registrations::{Registrations, Saved},
 };
 
-/// Settings of an [`Agent`](crate::Agent). [`Agent::reload`](crate::Agent::reload) applies `services`, `checks`, `node_meta` and
-/// `discard_check_output`; the other fields take effect at start.
+/// Settings of an [`Agent`](crate::Agent). [`Agent::reload`](crate::Agent::reload) applies `services`, `checks` and
+/// `discard_check_output`; the other fields take effect at start. The node's metadata and addresses come from the [host](crate::Host).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
@@ -21,9 +21,10 @@ pub struct Settings {
     pub services: Vec<ServiceDefinition>,
     /// `check` and `checks` of the configuration files.
     pub checks: Vec<CheckDefinition>,
-    /// `enable_script_checks`: allows script and Docker checks from the HTTP API and from configuration files.
+    /// `enable_script_checks`: allows script and Docker checks from the HTTP API.
     pub enable_script_checks: bool,
-    /// `enable_local_script_checks`: allows script and Docker checks from configuration files only.
+    /// `enable_local_script_checks`: allows script and Docker checks from configuration files. The key defaults to
+    /// `enable_script_checks`.
     pub enable_local_script_checks: bool,
     /// `check_output_max_size`, in bytes.
     pub check_output_max_size: usize,
@@ -41,10 +42,6 @@ pub struct Settings {
     pub expose_ports: RangeInclusive<i64>,
     /// `enable_central_service_config`.
     pub enable_central_service_config: bool,
-    /// `node_meta`, without the keys that the agent adds.
-    pub node_meta: BTreeMap<GoStr, GoStr>,
-    /// `tagged_addresses`. The agent adds `lan`, `wan` and their `_ipv4` or `_ipv6` forms where they are missing.
-    pub tagged_addresses: BTreeMap<GoStr, GoStr>,
     /// `locality` of the node.
     pub locality: Option<Locality>,
     /// `ae_interval`: time between two full syncs with the catalog in a cluster of up to 128 nodes.
@@ -76,8 +73,6 @@ impl Default for Settings {
             sidecar_ports: 21000..=21255,
             expose_ports: 21500..=21755,
             enable_central_service_config: true,
-            node_meta: BTreeMap::new(),
-            tagged_addresses: BTreeMap::new(),
             locality: None,
             anti_entropy_interval: Duration::from_secs(60),
             disable_coordinates: false,

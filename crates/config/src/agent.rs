@@ -119,9 +119,6 @@ impl Settings {
         let agent = &mut self.agent;
         agent.enable_local_script_checks = self.local_script_checks.unwrap_or(agent.enable_script_checks);
         agent.data_dir = self.admin.data_dir.clone().filter(|_| self.cluster.mode != Mode::Dev);
-        let pair = |(name, value): (&String, &String)| (name.as_str().into(), value.as_str().into());
-        agent.node_meta = self.server.node_meta.iter().map(pair).collect();
-        agent.tagged_addresses = self.server.advertise.tagged.iter().map(pair).collect();
         agent.locality.clone_from(&self.features.locality);
         for (name, range) in [("sidecar", &self.agent.sidecar_ports), ("expose", &self.agent.expose_ports)] {
             if range.end() < range.start() {

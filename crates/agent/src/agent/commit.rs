@@ -14,7 +14,10 @@ use crate::{
     RegistrationError::{self, Failed},
     checks::{CheckSink, CheckSpec, LocalHealth, Report},
     host::TokenKind,
-    local::CheckUpdate,
+    local::{
+        CheckUpdate,
+        sync::{is_leaders_check, is_leaders_service},
+    },
     registrations::{Changes, CheckEntry, Registrations},
 };
 
@@ -92,6 +95,9 @@ impl Agent {
             state.central_watches.remove(&change.id);
             let Some(entry) = &change.new else { continue };
             warn_if_not_in_dns(&entry.service.service);
+            if is_leaders_service(&change.id) {
+                tracing::warn!(service = ?change.id, "the catalog keeps the leader's service of this ID; use another ID");
+            }
             if let Some(query) = next.central_query(&entry.service) {
                 state.central_watches.insert(change.id.clone(), self.watch_central(entry, query));
             }
@@ -113,6 +119,9 @@ impl Agent {
     fn start_check(&self, state: &mut State, entry: &CheckEntry) {
         let Some(mut definition) = entry.definition.clone() else { return };
         let id = &entry.check.check_id;
+        if is_leaders_check(id) {
+            tracing::warn!(check = ?id, "the catalog keeps the leader's check of this ID; use another ID");
+        }
         let minimum = self.settings().check_deregister_interval_min;
         if definition.deregister_critical_service_after.positive().is_some_and(|after| after < minimum) {
             tracing::warn!(check = ?id, ?minimum, "deregister_critical_service_after is raised to its minimum");

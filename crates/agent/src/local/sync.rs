@@ -79,44 +79,51 @@ impl LocalState {
                 let request = self.registration(&tokens.agent);
                 Write::Register(Box::new(RegisterRequest { skip_node_update: false, ..request }))
             }),
-            Record::Service(id) => self.pending_services.take(id).and_then(|id| self.begin_service(id, tokens)),
-            Record::Check(id) => self.pending_checks.take(id).and_then(|id| self.begin_check(id, tokens)),
+            Record::Service(id) => self
+                .pending_services
+                .take(id)
+                .filter(|id| !is_leaders_service(id))
+                .map(|id| self.begin_service(id, tokens)),
+            Record::Check(id) => {
+                self.cancel_deferral(id);
+                self.removed_checks.remove(id);
+                self.pending_checks.take(id).filter(|id| !is_leaders_check(id)).map(|id| self.begin_check(id, tokens))
+            }
         }
     }
 
     /// A service is written together with its pending checks, so that it never appears without them, which would mean healthy.
-    fn begin_service(&mut self, id: GoStr, tokens: &SyncTokens) -> Option<Write> {
+    fn begin_service(&mut self, id: GoStr, tokens: &SyncTokens) -> Write {
         let Some(local) = self.services.get(&id) else {
-            let is_leaders = same(&id, CONSUL_SERVICE.as_bytes());
-            let request = DeregisterRequest { service_id: id, ..self.deregistration(tokens) };
-            return (!is_leaders).then_some(Write::Deregister(request));
+            return Write::Deregister(DeregisterRequest { service_id: id, ..self.deregistration(tokens) });
         };
         let token = tokens.for_registration(&local.token, local.source);
-        let checks = self.pending_checks.iter().filter_map(|id| self.checks.get(id)).filter(|check| {
-            check.check.service_id == id && tokens.for_registration(&check.entry.token, check.entry.source) == token
-        });
+        let checks =
+            self.pending_checks.iter().filter(|id| !is_leaders_check(id)).filter_map(|id| self.checks.get(id)).filter(
+                |check| {
+                    check.check.service_id == id
+                        && tokens.for_registration(&check.entry.token, check.entry.source) == token
+                },
+            );
         let checks: Vec<_> = checks.map(|local| HealthCheck::clone(&local.check)).collect();
         let request = RegisterRequest { service: Some(NodeService::clone(&local.service)), ..self.registration(token) };
         for check in &checks {
             self.pending_checks.remove(&check.check_id);
             self.cancel_deferral(&check.check_id);
         }
-        Some(Write::Register(Box::new(RegisterRequest { checks: Some(checks), ..request })))
+        Write::Register(Box::new(RegisterRequest { checks: Some(checks), ..request }))
     }
 
-    fn begin_check(&mut self, id: GoStr, tokens: &SyncTokens) -> Option<Write> {
-        self.cancel_deferral(&id);
-        self.removed_checks.remove(&id);
+    fn begin_check(&self, id: GoStr, tokens: &SyncTokens) -> Write {
         let Some(local) = self.checks.get(&id) else {
-            let is_leaders = same(&id, SERF_CHECK_ID.as_bytes());
-            let request = DeregisterRequest { check_id: id, ..self.deregistration(tokens) };
-            return (!is_leaders).then_some(Write::Deregister(request));
+            return Write::Deregister(DeregisterRequest { check_id: id, ..self.deregistration(tokens) });
         };
-        Some(Write::Register(Box::new(RegisterRequest {
-            service: self.service(&local.check.service_id).map(|service| NodeService::clone(service)),
+        let service = self.service(&local.check.service_id).filter(|service| !is_leaders_service(&service.id));
+        Write::Register(Box::new(RegisterRequest {
+            service: service.map(|service| NodeService::clone(service)),
             checks: Some(vec![HealthCheck::clone(&local.check)]),
             ..self.registration(tokens.for_registration(&local.entry.token, local.entry.source))
-        })))
+        }))
     }
 
     /// The node's fields create the node if it is missing. They do not update it, which a service's token may not do.
@@ -191,4 +198,14 @@ impl LocalState {
             self.checks.iter().filter(|(id, local)| same(id, check_id) || is_deregistered(&local.check.service_id));
         self.pending_checks.extend(checks.map(|(id, _)| id.clone()));
     }
+}
+
+/// True for the ID of the service that the leader registers for each server. Anti-entropy neither writes nor deletes it.
+pub(crate) fn is_leaders_service(id: &[u8]) -> bool {
+    same(id, CONSUL_SERVICE.as_bytes())
+}
+
+/// True for the ID of the check that the leader keeps for each member. Anti-entropy neither writes nor deletes it.
+pub(crate) fn is_leaders_check(id: &[u8]) -> bool {
+    same(id, SERF_CHECK_ID.as_bytes())
 }

@@ -128,6 +128,14 @@ fn the_records_of_the_leader_are_left_alone_and_strangers_are_removed() {
     let (list, checks) = world.read_catalog();
     assert_eq!(list.services.unwrap().iter().map(|it| &it.id).collect::<Vec<_>>(), ["consul"]);
     assert_eq!(checks.iter().map(|it| &it.check_id).collect::<Vec<_>>(), ["serfHealth"]);
+
+    world.register(&json!({"Name": "Consul", "Port": 1}));
+    world.register(&json!({"Name": "web", "Check": {"CheckID": "serfhealth", "TTL": "1s"}}));
+    world.sync();
+    world.change(|all| ["Consul", "web"].into_iter().for_each(|id| all.remove_service(&id.into())));
+    world.sync();
+    let (list, checks_after) = world.read_catalog();
+    assert_eq!((list.services.unwrap()[0].port, checks_after), (0, checks));
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn scripts_need_the_switch_of_their_source() {
     let docker = json!({"Name": "c", "ScriptArgs": ["true"], "DockerContainerID": "x", "Interval": "1s"});
     let behind_http = json!({"Name": "c", "ScriptArgs": ["true"], "HTTP": "http://127.0.0.1:1", "Interval": "1s"});
     for (all, local, in_file, by_api) in
-        [(false, false, false, false), (false, true, true, false), (true, false, true, true)]
+        [(false, false, false, false), (false, true, true, false), (true, false, false, true)]
     {
         let settings = Settings { enable_script_checks: all, enable_local_script_checks: local, ..Settings::default() };
         let fresh = || Registrations::new("node".into(), &settings);

@@ -1,0 +1,175 @@
+//! Tests of the driver with paused time, against a catalog that never lists anything.
+
+use std::{net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
+use proconsul_structs::{Token, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest};
+use serde_json::{Value, json};
+use tokio::{
+    sync::{broadcast, mpsc},
+    time::sleep,
+};
+
+use super::*;
+use crate::{checks::Status, host::*, registrations::tests::parse};
+
+/// How the servers respond.
+#[derive(Clone, Default)]
+enum Behaviour {
+    #[default]
+    Succeed,
+    Fail(CallError),
+    Hang,
+}
+
+#[derive(Clone, Default)]
+struct Fake {
+    behaviour: Arc<Mutex<Behaviour>>,
+    calls: Arc<Mutex<Vec<&'static str>>>,
+}
+
+impl Fake {
+    async fn start(behaviour: Behaviour) -> (Self, Agent) {
+        let fake = Self { behaviour: Arc::new(Mutex::new(behaviour)), ..Self::default() };
+        let agent = Agent::start(Settings::default(), SharedBackend::new(fake.clone()), Arc::new(fake.clone())).await;
+        (fake, agent.unwrap())
+    }
+
+    /// Lets time pass, and returns how often a method was called since the last time.
+    async fn count_after(&self, seconds: f64, method: &str) -> usize {
+        sleep(Duration::from_secs_f64(seconds)).await;
+        std::mem::take(&mut *self.calls.lock()).into_iter().filter(|name| *name == method).count()
+    }
+}
+
+impl EncodedBackend for Fake {
+    fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
+        self.calls.lock().push(call.method.name);
+        let behaviour = self.behaviour.lock().clone();
+        Box::pin(async move {
+            match behaviour {
+                Behaviour::Succeed => {
+                    let meta = QueryMeta { known_leader: true, ..QueryMeta::default() };
+                    Ok(proconsul_msgpack::to_vec(&meta).unwrap().into())
+                }
+                Behaviour::Fail(error) => Err(error),
+                Behaviour::Hang => std::future::pending().await,
+            }
+        })
+    }
+}
+
+/// Declares the methods of [`Host`] that the registry does not call.
+macro_rules! unused {
+    ($(fn $name:ident($($argument:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $(_: $argument),*) -> $result { unreachable!(stringify!($name)) })*
+    };
+}
+
+impl Host for Fake {
+    fn node(&self) -> Arc<NodeIdentity> {
+        Arc::new(NodeIdentity::new("node".into(), "".into(), "dc1".into(), [127, 0, 0, 1].into()))
+    }
+
+    fn rights<'a>(&'a self, _: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
+        Box::pin(async { Ok(Rights::default()) })
+    }
+
+    fn token(&self, _: TokenKind) -> Token {
+        Token::default()
+    }
+
+    fn token_changes(&self) -> watch::Receiver<()> {
+        watch::channel(()).1
+    }
+
+    fn cluster_size(&self) -> usize {
+        1
+    }
+
+    fn user_events(&self) -> broadcast::Receiver<GossipEvent> {
+        broadcast::channel(1).1
+    }
+
+    fn check_tls(&self) -> Option<AgentTls> {
+        None
+    }
+
+    unused! {
+        fn acl() -> AclFacts;
+        fn set_token(TokenKind, Token) -> BoxFuture<'_, Result<(), HostError>>;
+        fn members(GossipPool) -> Vec<Member>;
+        fn local_member() -> Member;
+        fn join(GossipPool, Vec<String>) -> BoxFuture<'_, Result<usize, HostError>>;
+        fn force_leave(&str, bool, bool) -> Result<(), HostError>;
+        fn leave() -> BoxFuture<'_, ()>;
+        fn coordinate() -> Option<Point>;
+        fn snapshot(SnapshotRequest, Option<SnapshotStream>) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>>;
+        fn grpc(SocketAddr, GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>>;
+        fn describe() -> Description;
+        fn stats() -> Stats;
+        fn machine() -> BoxFuture<'_, Value>;
+        fn metrics() -> Value;
+        fn next_metrics() -> BoxFuture<'_, Option<Value>>;
+        fn prometheus_metrics() -> Option<String>;
+        fn monitor(LogLevel, bool) -> Result<mpsc::Receiver<Bytes>, HostError>;
+        fn reload() -> BoxFuture<'_, Result<(), HostError>>;
+    }
+}
+
+const READ: &str = "Catalog.NodeServiceList";
+
+#[tokio::test(start_paused = true)]
+async fn full_syncs_are_paced_by_the_outcome_of_the_last_one() {
+    let cases = [
+        (Behaviour::Succeed, 10..=21),
+        (Behaviour::Fail(CallError::Failed("broken".into())), 40..=81),
+        (Behaviour::Fail(CallError::NoLeader), 400..=1200),
+    ];
+    for (behaviour, expected) in cases {
+        let (fake, agent) = Fake::start(behaviour).await;
+        let reads = fake.count_after(1201.0, READ).await;
+        assert!(expected.contains(&reads), "{reads} reads in 20 minutes, not {expected:?}");
+        agent.stop().await;
+        assert_eq!(fake.count_after(1201.0, READ).await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_registration_without_a_leader_succeeds_and_is_synced_later() {
+    let (fake, agent) = Fake::start(Behaviour::Fail(CallError::NoLeader)).await;
+    agent.register_service(&parse(&json!({"Name": "web"})), false).await.unwrap();
+    assert_eq!(fake.count_after(60.0, "Catalog.Register").await, 0);
+    *fake.behaviour.lock() = Behaviour::Succeed;
+    assert_eq!(fake.count_after(3.1, "Catalog.Register").await, 2, "the node and the service");
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_hang_hold_up_neither_a_registration_nor_the_stop() {
+    let (_, agent) = Fake::start(Behaviour::Hang).await;
+    let web = parse(&json!({"Name": "web"}));
+    let both = async {
+        agent.register_service(&web, false).await.unwrap();
+        agent.stop().await;
+    };
+    tokio::time::timeout(Duration::from_secs(11), Box::pin(both)).await.unwrap();
+    assert!(agent.service(b"web").is_some());
+    assert!(agent.register_service(&web, false).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_whose_ttl_has_expired_for_long_is_deregistered() {
+    let (fake, agent) = Fake::start(Behaviour::Succeed).await;
+    for name in ["silent", "alive"] {
+        let definition = json!({"Name": name, "Check": {"TTL": "20s", "DeregisterCriticalServiceAfter": "1m"}});
+        agent.register_service(&parse(&definition), false).await.unwrap();
+    }
+    let mut counts = Vec::new();
+    for _ in 0..6 {
+        agent.update_ttl_check(&"service:alive".into(), Status::Passing, b"", &Token::default()).await.unwrap();
+        counts.push(fake.count_after(16.0, "Catalog.Deregister").await);
+    }
+    assert_eq!(counts, [0, 0, 0, 0, 0, 1], "critical at 20 s, expired at 80 s, and found at 90 s");
+    assert!(agent.service(b"silent").is_none() && agent.service(b"alive").is_some());
+}
