@@ -64,7 +64,7 @@ async fn list(request: &Request) -> Result<Response> {
         name if name.is_empty() => rights.allows(Access::NodeRead(request.node_name())),
         name => rights.allows(Access::ServiceRead(name)),
     });
-    let checks = apply_filter(request, checks).await?;
+    let checks = apply_filter(request, checks, "").await?;
     request.set_filtered_by_acls(is_filtered && !request.token().is_anonymous());
     let by_id: BTreeMap<_, _> = checks.into_iter().map(|check| (check.check_id.clone(), Shared(check))).collect();
     Ok(Response::json(Document::typed(&by_id).never_nil(&["HealthCheck.ServiceTags"])))

@@ -6,7 +6,7 @@ mod view; // a service as these routes show it
 use std::{collections::BTreeMap, sync::Arc};
 
 use proconsul_agent::{RegistrationError, host::Access};
-use proconsul_bexpr::{CREATE_PREFIX, Filter, Selectable, go_bool};
+use proconsul_bexpr::{CREATE_PREFIX, Filter, FilterError, Selectable, go_bool};
 use proconsul_structs::{filter::Consul, service::ServiceDefinition};
 use proconsul_types::GoQuoted;
 
@@ -71,22 +71,28 @@ async fn list(request: &Request) -> Result<Response> {
     let rights = request.rights().await?;
     let mut services = request.agent().services();
     let is_filtered = rights.filter(&mut services, |rights, it| rights.allows(Access::ServiceRead(&it.service)));
-    let services = apply_filter(request, services).await?;
+    let services = apply_filter(request, services, CREATE_PREFIX).await?;
     request.set_filtered_by_acls(is_filtered && !request.token().is_anonymous());
     let views = services.iter().map(|it| (it.id.to_str_lossy(), view::service(it, request.local_datacenter())));
     Ok(Response::plain(&views.collect::<BTreeMap<_, _>>()))
 }
 
-/// Keeps the rows that match `?filter`.
-pub(super) async fn apply_filter<T>(request: &Request, mut rows: Vec<Arc<T>>) -> Result<Vec<Arc<T>>>
+/// Keeps the rows that match `?filter`. An error in a selector or a value starts with `prefix`; a syntax error always has Go's prefix.
+pub(super) async fn apply_filter<T>(
+    request: &Request,
+    mut rows: Vec<Arc<T>>,
+    prefix: &'static str,
+) -> Result<Vec<Arc<T>>>
 where
     T: Selectable<Consul> + Send + Sync + 'static,
 {
     let Some(expression) = request.param("filter").cloned() else { return Ok(rows) };
     let failure = |text: String| Error::new(StatusCode::INTERNAL_SERVER_ERROR, text);
     let evaluate = move || {
-        let filter =
-            Filter::<T, Consul>::compile(&expression).map_err(|error| failure(format!("{CREATE_PREFIX}{error}")))?;
+        let filter = Filter::<T, Consul>::compile(&expression).map_err(|error| match error {
+            FilterError::Syntax { .. } => failure(format!("{CREATE_PREFIX}{error}")),
+            _ => failure(format!("{prefix}{error}")),
+        })?;
         filter.retain(&mut rows).map_err(|error| failure(error.to_string()))?;
         Ok(rows)
     };
