@@ -13,6 +13,8 @@ use terminal::Terminal;
 const NOT_RUN: &[(&str, &str)] = &[
     ("cargo", "it would build the workspace again"),
     ("consul", "Consul's binary is no prerequisite of the tests"),
+    ("curl", "it is no prerequisite of the tests"),
+    ("dig", "it is no prerequisite of the tests"),
     ("grpcurl", "it is no prerequisite of the tests"),
     ("jq", "it is no prerequisite of the tests"),
 ];
