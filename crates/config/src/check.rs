@@ -204,7 +204,7 @@ impl<'a> Checker<'a> {
     fn warn(&mut self, key: &'static Key, path: &str, node: &Node, asked: bool) {
         let moved =
             if key.moved.is_empty() { String::new() } else { format!(" (Consul's name for it is now {})", key.moved) };
-        let (mut text, harmful) = match self.inherited {
+        let (text, harmful) = match self.inherited {
             // It is a part of a definition, which is set as a whole.
             Effect::Sets(..) => return,
             Effect::Needless(reason) => (format!("is not needed: {reason}{moved}"), false),
@@ -214,9 +214,6 @@ impl<'a> Checker<'a> {
             Effect::Obsolete => (format!("has no effect; Consul ignores it too, remove it{moved}"), false),
             _ => (format!("is known, but has no effect{moved}"), false),
         };
-        for note in std::mem::take(&mut self.settings.notes) {
-            text = format!("{text}; {}", note.text);
-        }
         self.warning(node.line, path, text, harmful);
     }
 

@@ -27,11 +27,26 @@ pub(crate) static TOP: Keys = Keys(&[
     key("addresses", Table(&ADDRESSES)),
     key("advertise_addr", Text).sets(|to, value| addresses::store(to, "advertise_addr", value), "address at which others reach this server. Default: `bind_addr`; if that is 0.0.0.0 or `::`, the machine's only \
          private IPv4 or public IPv6 address"),
-    key("advertise_addr_ipv4", Text).sets(|to, value| addresses::store(to, "advertise_addr_ipv4", value), "IPv4 address that the catalog lists in addition to `advertise_addr`"),
-    key("advertise_addr_ipv6", Text).sets(|to, value| addresses::store(to, "advertise_addr_ipv6", value), "IPv6 address that the catalog lists in addition to `advertise_addr`"),
-    key("advertise_addr_wan", Text).sets(|to, value| addresses::store(to, "advertise_addr_wan", value), "address at which other datacenters reach this server. Default: `advertise_addr`"),
-    key("advertise_addr_wan_ipv4", Text).sets(|to, value| addresses::store(to, "advertise_addr_wan_ipv4", value), "IPv4 address that the catalog lists in addition to `advertise_addr_wan`"),
-    key("advertise_addr_wan_ipv6", Text).sets(|to, value| addresses::store(to, "advertise_addr_wan_ipv6", value), "IPv6 address that the catalog lists in addition to `advertise_addr_wan`"),
+    key("advertise_addr_ipv4", Text).sets(
+        |to, value| addresses::store(to, "advertise_addr_ipv4", value),
+        "IPv4 address that the catalog lists in addition to `advertise_addr`",
+    ),
+    key("advertise_addr_ipv6", Text).sets(
+        |to, value| addresses::store(to, "advertise_addr_ipv6", value),
+        "IPv6 address that the catalog lists in addition to `advertise_addr`",
+    ),
+    key("advertise_addr_wan", Text).sets(
+        |to, value| addresses::store(to, "advertise_addr_wan", value),
+        "address at which other datacenters reach this server. Default: `advertise_addr`",
+    ),
+    key("advertise_addr_wan_ipv4", Text).sets(
+        |to, value| addresses::store(to, "advertise_addr_wan_ipv4", value),
+        "IPv4 address that the catalog lists in addition to `advertise_addr_wan`",
+    ),
+    key("advertise_addr_wan_ipv6", Text).sets(
+        |to, value| addresses::store(to, "advertise_addr_wan_ipv6", value),
+        "IPv6 address that the catalog lists in addition to `advertise_addr_wan`",
+    ),
     key("advertise_reconnect_timeout", Duration).client_only(),
     key("auto_config", Table(&AUTO_CONFIG)),
     key("autopilot", Table(&AUTOPILOT)),
@@ -47,9 +62,18 @@ pub(crate) static TOP: Keys = Keys(&[
         "servers without data bootstrap a cluster once this many have joined each other",
     ),
     key("cache", Table(&CACHE)).harmful(NO_CLIENT_AGENT),
-    key("check", Table(&CHECK)).applies(agent::checks, "a health check of this node, with [these keys](#services-and-checks)"),
-    key("check_output_max_size", Int).default("4096").applies(agent::check_output_max_size, "size in bytes at which the output of a check is truncated"),
-    key("check_update_interval", Duration).default("5m").applies(|to, value| fields::time(to, value, |all| &mut all.agent.check_update_interval), "time for which a change of a check's output alone is not written to the catalog; 0: it is written at once"),
+    key("check", Table(&CHECK)).applies(
+        agent::checks,
+        "a health check of this node, with [these keys](#services-and-checks)",
+    ),
+    key("check_output_max_size", Int).default("4096").applies(
+        agent::check_output_max_size,
+        "size in bytes at which the output of a check is truncated",
+    ),
+    key("check_update_interval", Duration).default("5m").applies(
+        |to, value| fields::time(to, value, |all| &mut all.agent.check_update_interval),
+        "time for which a change of a check's output alone is not written to the catalog; 0: it is written at once",
+    ),
     key("checks", Tables(&CHECK)).applies(agent::checks, "health checks of this node"),
     key("client_addr", Text).default("127.0.0.1").sets(
         |to, value| addresses::store(to, "client_addr", value),
@@ -64,7 +88,10 @@ pub(crate) static TOP: Keys = Keys(&[
         .default("consul.")
         .sets(set::domain, "DNS domain, and the last part of the names in servers' certificates: `server.<datacenter>.<domain>`"),
     key("alt_domain", Text).sets(dns::alt_domain, "second DNS domain"),
-    key("recursors", Texts).sets(|to, value| addresses::store_all(to, "recursors", value), "DNS servers for names outside Consul's domains, as `host` or `host:port`"),
+    key("recursors", Texts).sets(
+        |to, value| addresses::store_all(to, "recursors", value),
+        "DNS servers for names outside Consul's domains, as `host` or `host:port`",
+    ),
     key("data_dir", Text).sets(
         set::data_dir,
         "directory for the Raft log, snapshots, node ID and gossip keys; required without `--dev`. It also holds the unix \
@@ -76,25 +103,58 @@ pub(crate) static TOP: Keys = Keys(&[
     key("default_query_time", Duration)
         .default("300s")
         .sets(set::default_query_time, "wait time of a blocking query that specifies none"),
-    key("default_intention_policy", Text).sets(crate::entries::default_intention_policy, "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy"),
+    key("default_intention_policy", Text).sets(
+        crate::entries::default_intention_policy,
+        "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy",
+    ),
     key("disable_anonymous_signature", Bool).needless(NO_UPDATE_CHECK),
-    key("disable_coordinates", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.disable_coordinates), "do not report this node's network coordinate"),
-    key("disable_host_node_id", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.node.disable_host_node_id), "false: a node without an ID derives it from the machine's ID, as Consul does"),
-    key("disable_http_unprintable_char_filter", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.http.disable_unprintable_char_filter), "accept HTTP paths with unprintable characters"),
+    key("disable_coordinates", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.agent.disable_coordinates),
+        "do not report this node's network coordinate",
+    ),
+    key("disable_host_node_id", Bool).default("true").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.node.disable_host_node_id),
+        "false: a node without an ID derives it from the machine's ID, as Consul does",
+    ),
+    key("disable_http_unprintable_char_filter", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.http.disable_unprintable_char_filter),
+        "accept HTTP paths with unprintable characters",
+    ),
     key("disable_keyring_file", Bool).default("false").sets(
         |to, value| gossip::switch(to, value, |all| &mut all.disable_keyring_file),
         "do not persist gossip keys that are installed at run time; `--dev` never persists them",
     ),
     key("disable_remote_exec", Bool).default("true").harmful("proconsul never runs the commands of `consul exec`"),
     key("disable_update_check", Bool).needless(NO_UPDATE_CHECK),
-    key("discard_check_output", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.discard_check_output), "do not store the output of checks"),
-    key("discovery_max_stale", Duration).default("0s").applies(|to, value| fields::time(to, value, |all| &mut all.http.discovery_max_stale), "above zero: catalog and health queries of the HTTP API may be this stale by default"),
-    key("enable_agent_tls_for_checks", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.node.enable_agent_tls_for_checks), "HTTPS, gRPC and HTTP/2 checks use the CA and the certificate of `tls.internal_rpc`"),
-    key("enable_central_service_config", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.enable_central_service_config), "merge `proxy-defaults` and `service-defaults` into this node's proxies"),
+    key("discard_check_output", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.agent.discard_check_output),
+        "do not store the output of checks",
+    ),
+    key("discovery_max_stale", Duration).default("0s").applies(
+        |to, value| fields::time(to, value, |all| &mut all.http.discovery_max_stale),
+        "above zero: catalog and health queries of the HTTP API may be this stale by default",
+    ),
+    key("enable_agent_tls_for_checks", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.node.enable_agent_tls_for_checks),
+        "HTTPS, gRPC and HTTP/2 checks use the CA and the certificate of `tls.internal_rpc`",
+    ),
+    key("enable_central_service_config", Bool).default("true").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.agent.enable_central_service_config),
+        "merge `proxy-defaults` and `service-defaults` into this node's proxies",
+    ),
     key("enable_debug", Bool).harmful("proconsul has no Go profiles to serve at /debug/pprof"),
-    key("enable_script_checks", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks), "allow script and Docker checks, also from the HTTP API: without ACLs, every client can then run commands"),
-    key("enable_local_script_checks", Bool).applies(agent::local_script_checks, "allow script and Docker checks in configuration files. Default: `enable_script_checks`"),
-    key("enable_syslog", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.log.syslog), "also write the log to syslog"),
+    key("enable_script_checks", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks),
+        "allow script and Docker checks, also from the HTTP API: without ACLs, every client can then run commands",
+    ),
+    key("enable_local_script_checks", Bool).applies(
+        agent::local_script_checks,
+        "allow script and Docker checks in configuration files. Default: `enable_script_checks`",
+    ),
+    key("enable_syslog", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.log.syslog),
+        "also write the log to syslog",
+    ),
     key("encrypt", Text)
         .sets(gossip::encrypt, "gossip encryption key: 16, 24 or 32 bytes in base64. Default: gossip is not encrypted"),
     key("encrypt_verify_incoming", Bool)
@@ -117,11 +177,26 @@ pub(crate) static TOP: Keys = Keys(&[
     key("log_level", Text)
         .default("info")
         .sets(set::log_level, "lowest level that is logged: trace, debug, info, warn or error"),
-    key("log_json", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.log.json), "write the log as JSON, one object a line"),
-    key("log_file", Text).applies(|to, value| fields::path(to, value, |all| &mut all.log.file), "file that the log is also written to; with a trailing slash, its directory"),
-    key("log_rotate_duration", Duration).applies(|to, value| fields::time(to, value, |all| &mut all.log.rotate_duration), "age at which the log file is rotated. Default: 24h"),
-    key("log_rotate_bytes", Int).applies(|to, value| fields::count(to, value, |all| &mut all.log.rotate_bytes), "size at which the log file is rotated. Default: no limit"),
-    key("log_rotate_max_files", Int).applies(|to, value| fields::integer(to, value, |all| &mut all.log.rotate_max_files), "rotated log files that are kept; -1: none. Default: all"),
+    key("log_json", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.log.json),
+        "write the log as JSON, one object a line",
+    ),
+    key("log_file", Text).applies(
+        |to, value| fields::path(to, value, |all| &mut all.log.file),
+        "file that the log is also written to; with a trailing slash, its directory",
+    ),
+    key("log_rotate_duration", Duration).applies(
+        |to, value| fields::time(to, value, |all| &mut all.log.rotate_duration),
+        "age at which the log file is rotated. Default: 24h",
+    ),
+    key("log_rotate_bytes", Int).applies(
+        |to, value| fields::count(to, value, |all| &mut all.log.rotate_bytes),
+        "size at which the log file is rotated. Default: no limit",
+    ),
+    key("log_rotate_max_files", Int).applies(
+        |to, value| fields::integer(to, value, |all| &mut all.log.rotate_max_files),
+        "rotated log files that are kept; -1: none. Default: all",
+    ),
     key("max_query_time", Duration)
         .default("600s")
         .sets(set::max_query_time, "longest wait time of a blocking query"),
@@ -129,12 +204,21 @@ pub(crate) static TOP: Keys = Keys(&[
         cluster::mixed_role,
         "proconsul only: highest [role](replace-consul.md#roles) in a cluster with Consul servers: `non-voter`, `voter` or `leader`",
     ),
-    key("node_id", Text).sets(node::node_id, "ID of this node, a UUID. Default: a random ID, which is persisted in `data_dir`"),
-    key("node_meta", TextMap).sets(node::node_meta, "metadata of this node in the catalog, by which queries can filter"),
+    key("node_id", Text).sets(
+        node::node_id,
+        "ID of this node, a UUID. Default: a random ID, which is persisted in `data_dir`",
+    ),
+    key("node_meta", TextMap).sets(
+        node::node_meta,
+        "metadata of this node in the catalog, by which queries can filter",
+    ),
     key("node_name", Text).default("proconsul").sets(node::node_name, "name of this node"),
     key("peering", Table(&PEERING)),
     key("performance", Table(&PERFORMANCE)),
-    key("pid_file", Text).applies(|to, value| fields::path(to, value, |all| &mut all.node.pid_file), "file that holds the process ID while the server runs"),
+    key("pid_file", Text).applies(
+        |to, value| fields::path(to, value, |all| &mut all.node.pid_file),
+        "file that holds the process ID while the server runs",
+    ),
     key("ports", Table(&PORTS)),
     key("primary_datacenter", Text).sets(
         cluster::primary_datacenter,
@@ -144,7 +228,8 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| addresses::store_all(to, "primary_gateways", value),
         "mesh gateways of the primary datacenter, each with its port; a secondary datacenter joins through them",
     ),
-    key("primary_gateways_interval", Duration).default("30s").needless("`primary_gateways` are fixed addresses, whose names are resolved at each connection"),
+    key("primary_gateways_interval", Duration).default("30s")
+        .needless("`primary_gateways` are fixed addresses, whose names are resolved at each connection"),
     key("protocol", Int).default("2").harmful("members see version 2, which works with every supported Consul"),
     key("raft_protocol", Int).default("3").sets(
         cluster::raft_protocol,
@@ -181,7 +266,10 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| gossip::switch(to, value, |all| &mut all.rejoin_after_leave),
         "a server that left its cluster rejoins it at its next start",
     ),
-    key("auto_reload_config", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config), "[reload](running.md#reloading) when a configuration file changes"),
+    key("auto_reload_config", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config),
+        "[reload](running.md#reloading) when a configuration file changes",
+    ),
     key("retry_interval", Duration).default("30s").sets(
         |to, value| gossip::retry_interval(to, value, |all| &mut all.lan),
         "time between attempts to join the LAN pool; 0: the default",
@@ -217,13 +305,22 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("serf_wan", Text)
         .sets(|to, value| addresses::store(to, "serf_wan", value), "address that `ports.serf_wan` listens on. Default: `bind_addr`"),
-    key("server", Bool).default("true").sets(set::server_mode, "proconsul is always a server, and `agent` requires this key or `-dev`. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`"),
-    key("server_name", Text).applies(|to, value| fields::string(to, value, |all| &mut all.node.server_name), "TLS server name of checks with `enable_agent_tls_for_checks` that name none. Default: the node's name"),
+    key("server", Bool).default("true").sets(
+        set::server_mode,
+        "proconsul is always a server, and `agent` requires this key or `-dev`. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
+    ),
+    key("server_name", Text).applies(
+        |to, value| fields::string(to, value, |all| &mut all.node.server_name),
+        "TLS server name of checks with `enable_agent_tls_for_checks` that name none. Default: the node's name",
+    ),
     key("server_rejoin_age_max", Duration).default("168h").sets(
         cluster::rejoin_age_max,
         "a server that was offline for longer [does not start](data-directory.md#faults); at least 6h",
     ),
-    key("service", Table(&SERVICE)).applies(agent::services, "a service of this node, with [these keys](#services-and-checks)"),
+    key("service", Table(&SERVICE)).applies(
+        agent::services,
+        "a service of this node, with [these keys](#services-and-checks)",
+    ),
     key("services", Tables(&SERVICE)).applies(agent::services, "services of this node"),
     key("session_ttl_min", Duration)
         .default("10s")
@@ -231,12 +328,18 @@ pub(crate) static TOP: Keys = Keys(&[
     key("skip_leave_on_interrupt", Bool)
         .default("true")
         .sets(gossip::skip_leave_on_interrupt, "on SIGINT the server stops without leaving its cluster"),
-    key("syslog_facility", Text).default("LOCAL0").applies(telemetry::syslog_facility, "facility of the messages to syslog"),
+    key("syslog_facility", Text).default("LOCAL0").applies(
+        telemetry::syslog_facility,
+        "facility of the messages to syslog",
+    ),
     key("tls", Table(&TLS)),
     key("tagged_addresses", TextMap)
         .sets(addresses::tagged, "additional addresses of this node in the catalog, under names that you choose"),
     key("telemetry", Table(&TELEMETRY)),
-    key("translate_wan_addrs", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs), "give the WAN addresses of nodes and services in other datacenters"),
+    key("translate_wan_addrs", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs),
+        "give the WAN addresses of nodes and services in other datacenters",
+    ),
     key("xds", Table(&XDS)).harmful(NO_XDS),
     key("ui", Bool).harmful(NO_UI),
     key("ui_content_path", Text).harmful(NO_UI),
@@ -246,7 +349,10 @@ pub(crate) static TOP: Keys = Keys(&[
     key("watches", Free).applies(agent::watches, "queries whose changes are handed to a command or an HTTP endpoint"),
     key("rpc", Table(&RPC)),
     key("raft_logstore", Table(&RAFT_LOGSTORE)),
-    key("use_streaming_backend", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.http.use_streaming_backend), "selects the value of `X-Consul-Query-Backend` for health queries; the results are the same"),
+    key("use_streaming_backend", Bool).default("true").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.http.use_streaming_backend),
+        "selects the value of `X-Consul-Query-Backend` for health queries; the results are the same",
+    ),
     key("snapshot_agent", Free).obsolete(),
     key("ae_interval", Duration).obsolete(),
     key("check_deregister_interval_min", Duration).obsolete(),
@@ -279,7 +385,10 @@ pub(crate) static TOP: Keys = Keys(&[
     older("acl_token", Text, "acl.tokens.default"),
     older("acl_enable_key_list_policy", Bool, "acl.enable_key_list_policy"),
     older("acl_master_token", Text, "acl.tokens.initial_management"),
-    key("acl_replication_token", Text).moved("acl.tokens.replication").sets(acl::older_replication_token, "deprecated; also turns on token replication"),
+    key("acl_replication_token", Text).moved("acl.tokens.replication").sets(
+        acl::older_replication_token,
+        "deprecated; also turns on token replication",
+    ),
     older("enable_acl_replication", Bool, "acl.enable_token_replication"),
     key("acl_datacenter", Text).moved("primary_datacenter").sets(acl::datacenter, "deprecated; also turns on ACLs"),
     older("acl_default_policy", Text, "acl.default_policy"),
@@ -307,8 +416,8 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(tls::old_verify_incoming, "deprecated; does not apply to the gRPC port")
         .moved("tls.defaults.verify_incoming"),
     key("verify_incoming_https", Bool)
-.sets(|to, value| tls::switch(to, value, |from| &mut from.old.https.verify_incoming), OLD_NAME)
-.moved("tls.https.verify_incoming"),
+        .sets(|to, value| tls::switch(to, value, |from| &mut from.old.https.verify_incoming), OLD_NAME)
+        .moved("tls.https.verify_incoming"),
     key("verify_incoming_rpc", Bool)
         .sets(|to, value| tls::switch(to, value, |from| &mut from.old.internal_rpc.verify_incoming), OLD_NAME)
         .moved("tls.internal_rpc.verify_incoming"),

@@ -108,7 +108,10 @@ pub(super) static CONNECT: Keys = Keys(&[
 ]);
 
 pub(super) static DNS_CONFIG: Keys = Keys(&[
-    key("allow_stale", Bool).default("true").applies(|to, value| fields::switch(to, value, |all| &mut all.dns.allow_stale), "false: only the leader answers lookups"),
+    key("allow_stale", Bool).default("true").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.dns.allow_stale),
+        "false: only the leader answers lookups",
+    ),
     key("a_record_limit", Int)
         .default("0")
         .sets(dns::a_record_limit, "most address records in a response; 0: no limit"),
@@ -118,13 +121,20 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
     key("enable_truncate", Bool)
         .default("false")
         .sets(dns::enable_truncate, "set the truncated flag on responses that omit records"),
-    key("max_stale", Duration).default("87600h").applies(|to, value| fields::time(to, value, |all| &mut all.dns.max_stale), "a lookup goes to the leader if this server has not heard from the leader for this long"),
+    key("max_stale", Duration).default("87600h").applies(
+        |to, value| fields::time(to, value, |all| &mut all.dns.max_stale),
+        "a lookup goes to the leader if this server has not heard from the leader for this long",
+    ),
     key("node_ttl", Duration).default("0s").sets(dns::node_ttl, "TTL of node records"),
     key("only_passing", Bool)
         .default("false")
         .sets(dns::only_passing, "omit instances in the warning state too, not only critical instances"),
-    key("recursor_strategy", Text).default("sequential").applies(dns::recursor_strategy, "order in which recursors are tried: `sequential` or `random`"),
-    key("recursor_timeout", Duration).default("2s").applies(dns::recursor_timeout, "time that one recursor has for its response"),
+    key("recursor_strategy", Text)
+        .default("sequential")
+        .applies(dns::recursor_strategy, "order in which recursors are tried: `sequential` or `random`"),
+    key("recursor_timeout", Duration)
+        .default("2s")
+        .applies(dns::recursor_timeout, "time that one recursor has for its response"),
     key("service_ttl", TextMap).sets(dns::service_ttl, "TTL of service records, by service name or prefix (`web-*`)"),
     key("udp_answer_limit", Int)
         .default("3")
@@ -133,8 +143,14 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
         .default("true")
         .sets(dns::node_meta_txt, "add node metadata to responses as TXT records"),
     key("soa", Table(&SOA)),
-    key("use_cache", Bool).default("false").applies(|to, value| fields::switch(to, value, |all| &mut all.dns.use_cache), "answer from this server's state store even without `allow_stale`"),
-    key("cache_max_age", Duration).default("0s").applies(|to, value| fields::time(to, value, |all| &mut all.dns.cache_max_age), "with `use_cache`, a further limit like `max_stale`; 0: none"),
+    key("use_cache", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.dns.use_cache),
+        "answer from this server's state store even without `allow_stale`",
+    ),
+    key("cache_max_age", Duration).default("0s").applies(
+        |to, value| fields::time(to, value, |all| &mut all.dns.cache_max_age),
+        "with `use_cache`, a further limit like `max_stale`; 0: none",
+    ),
     key("prefer_namespace", Bool).enterprise(),
 ]);
 
@@ -210,14 +226,17 @@ pub(super) static PERFORMANCE: Keys = Keys(&[
 
 pub(super) static PORTS: Keys = Keys(&[
     key("dns", Int).default("8600").applies(
-|to, value| ports::set(to, value, |ports| &mut ports.dns),
-"DNS port, UDP and TCP; [0](#port-0) or -1: none. If the default port is in use, the server runs without it"),
+        |to, value| ports::set(to, value, |ports| &mut ports.dns),
+        "DNS port, UDP and TCP; [0](#port-0) or -1: none. If the default port is in use, the server runs without it",
+    ),
     key("http", Int).default("8500").applies(
-|to, value| ports::set(to, value, |ports| &mut ports.http),
-"HTTP API port; [0](#port-0) or -1: none. If the default port is in use, the server runs without it"),
+        |to, value| ports::set(to, value, |ports| &mut ports.http),
+        "HTTP API port; [0](#port-0) or -1: none. If the default port is in use, the server runs without it",
+    ),
     key("https", Int).default("-1").applies(
-|to, value| ports::set(to, value, |ports| &mut ports.https),
-"HTTPS API port, configured by `tls.https`; [0](#port-0) or -1: none"),
+        |to, value| ports::set(to, value, |ports| &mut ports.https),
+        "HTTPS API port, configured by `tls.https`; [0](#port-0) or -1: none",
+    ),
     key("serf_lan", Int).default("8301").sets(
         gossip::lan_port,
         "LAN gossip port, TCP and UDP; 0: the operating system chooses. If the default port is in use, `--dev` runs without LAN gossip",
@@ -245,10 +264,22 @@ pub(super) static PORTS: Keys = Keys(&[
     ),
     key("proxy_min_port", Int).default("20000").obsolete(),
     key("proxy_max_port", Int).default("20255").obsolete(),
-    key("sidecar_min_port", Int).default("21000").applies(|to, value| agent::port_range(to, value, RangeEnd::SidecarMin), "lowest port that is assigned to a sidecar service; 0: none is assigned"),
-    key("sidecar_max_port", Int).default("21255").applies(|to, value| agent::port_range(to, value, RangeEnd::SidecarMax), "highest port that is assigned to a sidecar service"),
-    key("expose_min_port", Int).default("21500").applies(|to, value| agent::port_range(to, value, RangeEnd::ExposeMin), "lowest port that is assigned to a check which a proxy exposes"),
-    key("expose_max_port", Int).default("21755").applies(|to, value| agent::port_range(to, value, RangeEnd::ExposeMax), "highest port that is assigned to a check which a proxy exposes"),
+    key("sidecar_min_port", Int).default("21000").applies(
+        |to, value| agent::port_range(to, value, RangeEnd::SidecarMin),
+        "lowest port that is assigned to a sidecar service; 0: none is assigned",
+    ),
+    key("sidecar_max_port", Int).default("21255").applies(
+        |to, value| agent::port_range(to, value, RangeEnd::SidecarMax),
+        "highest port that is assigned to a sidecar service",
+    ),
+    key("expose_min_port", Int).default("21500").applies(
+        |to, value| agent::port_range(to, value, RangeEnd::ExposeMin),
+        "lowest port that is assigned to a check which a proxy exposes",
+    ),
+    key("expose_max_port", Int).default("21755").applies(
+        |to, value| agent::port_range(to, value, RangeEnd::ExposeMax),
+        "highest port that is assigned to a check which a proxy exposes",
+    ),
 ]);
 
 pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).default("250")]);
@@ -276,7 +307,8 @@ pub(super) static RPC: Keys = Keys(&[
 pub(super) static RAFT_LOGSTORE: Keys = Keys(&[
     key("backend", Text).needless(ONE_LOG_STORE),
     key("disable_log_cache", Bool).needless(ONE_LOG_STORE),
-    key("verification", Table(&RAFT_VERIFICATION)).harmful("proconsul checksums every log entry, and compares the servers' state stores instead (raft_store_check_interval)"),
+    key("verification", Table(&RAFT_VERIFICATION))
+        .harmful("proconsul checksums every log entry, and compares the servers' state stores instead (raft_store_check_interval)"),
     key("boltdb", Table(&RAFT_BOLTDB)).needless(ONE_LOG_STORE),
     key("wal", Table(&RAFT_WAL)).needless(ONE_LOG_STORE),
 ]);
@@ -324,7 +356,10 @@ static REQUEST_LIMITS: Keys = Keys(&[
         set::request_limits_read_rate,
         "reads per second from all clients together, with bursts of ten times that number; negative: no limit",
     ),
-    key("write_rate", Float).default("-1").sets(set::request_limits_write_rate, "writes per second from all clients together, with bursts of ten times that number; negative: no limit"),
+    key("write_rate", Float).default("-1").sets(
+        set::request_limits_write_rate,
+        "writes per second from all clients together, with bursts of ten times that number; negative: no limit",
+    ),
 ]);
 
 static UI_METRICS_PROXY: Keys =

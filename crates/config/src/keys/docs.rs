@@ -7,7 +7,8 @@ use super::{Effect, Key, Keys, Kind, TOP, all};
 use crate::{FLAGS, Form, reload::RELOADED};
 
 fn page(name: &str) -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs")).join(name)
+    let manifest_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    PathBuf::from(manifest_dir).join("../../docs").join(name)
 }
 
 #[test]

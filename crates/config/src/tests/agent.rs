@@ -33,6 +33,11 @@ telemetry {
   prefix_filter = ["+a", "-b"], metrics_prefix = "p", prometheus_retention_time = "18s"
   statsd_address = "a:1", statsite_address = "b:2", dogstatsd_addr = "c:3", dogstatsd_tags = ["d:e"]
 }
+recursors = ["127.0.0.5", "127.0.0.5:53"]
+dns_config {
+  allow_stale = false, max_stale = "19s", use_cache = true, cache_max_age = "20s"
+  recursor_strategy = "random", recursor_timeout = "21s"
+}
 services { name = "web" }
 checks { name = "alive", ttl = "1s" }
 watches { type = "key", key = "a", args = ["true"] }
@@ -66,7 +71,10 @@ fn every_key_reaches_its_setting() {
         listeners(&loaded),
         "http 127.0.0.2:1, http unix:///run/http.sock, https 127.0.0.3:2, dns 127.0.0.4:3, dns [::1]:3"
     );
-    let Loaded { http, agent, node, log, metrics, watches, .. } = loaded;
+    let Loaded { http, agent, node, log, metrics, watches, dns, .. } = loaded;
+    assert_eq!([dns.max_stale, dns.cache_max_age, dns.recursor_timeout], [19, 20, 21].map(Duration::from_secs));
+    assert!(!dns.allow_stale && dns.use_cache && dns.translate_wan_addrs && dns.recursors == ["127.0.0.5:53"]);
+    assert_eq!(dns.recursor_strategy, proconsul_dns::RecursorStrategy::Random);
     let times = [
         http.https_handshake_timeout,
         http.discovery_max_stale,
