@@ -217,8 +217,15 @@ impl Exchange {
             return Err(Error::forbidden("Endpoint is blocked by agent configuration"));
         }
         let Some((route, _)) = pattern.route(method, &request.path) else {
-            request.response_headers.lock().insert(ALLOW, header_value(pattern.allowed(&request.path).as_bytes()));
+            // Consul's handler of prepared queries checks the verb itself: its errors omit `OPTIONS`, and `OPTIONS` has a body.
+            let (allowed, is_query) = (pattern.allowed(&request.path), request.path.starts_with(b"/v1/query/"));
+            let omitted = if is_query && method != Method::OPTIONS { "OPTIONS,".len() } else { 0 };
+            request
+                .response_headers
+                .lock()
+                .insert(ALLOW, header_value(allowed.as_bytes().get(omitted..).unwrap_or_default()));
             return match *method {
+                Method::OPTIONS if is_query => Ok(Response::plain(&serde_json::Map::new())),
                 Method::OPTIONS => Ok(Response::empty()),
                 _ => Err(Error::new(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed"))),
             };
