@@ -156,7 +156,7 @@ impl<'p> Decoder<'p> {
             }
         }
         match structure.name {
-            "CheckType" => default_h2ping_tls(&mut fields, &mut aliased),
+            "CheckType" | "CheckDefinition" => default_h2ping_tls(&mut fields, &mut aliased),
             "Session" if members.iter().any(|(key, json)| same_key("LockDelay", key) && *json != Json::Null) => {
                 if let Value::Int(delay @ ..LOCK_DELAY_NANOS_MIN) = slot(&mut fields, "LockDelay") {
                     *delay = delay.wrapping_mul(1_000_000_000);

@@ -42,6 +42,7 @@ pub(super) fn go_name(name: &str) -> String {
     let acronyms = [
         ("Acl", "ACL"),
         ("CaConf", "CAConf"),
+        ("CheckUpdate", "checkUpdate"),
         ("Dns", "DNS"),
         ("Http", "HTTP"),
         ("Jwt", "JWT"),

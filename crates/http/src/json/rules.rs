@@ -45,6 +45,12 @@ pub(super) const RULES: &[(&str, Rule)] = &[
     ("AclToken", Rule { bytes_as_text: "Hash", ..STRICT }),
     ("CaConfiguration", Rule { hidden: "ClusterID", aliases: "force_without_cross_signing", ..STRICT }),
     ("CaRoot", Rule { hidden: "RotatedOutAt", ..PLAIN }),
+    ("CheckDefinition", Rule {
+        aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
+                  tcp_use_tls grpc_use_tls h2ping_use_tls service_id disable_redirects",
+        hidden: "CheckID ProxyHTTP ProxyGRPC",
+        ..STRICT
+    }),
     ("CheckType", Rule {
         aliases: "args=ScriptArgs script_args deregister_critical_service_after docker_container_id tls_server_name tls_skip_verify \
                   tcp_use_tls grpc_use_tls h2ping_use_tls",

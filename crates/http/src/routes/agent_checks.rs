@@ -6,7 +6,7 @@ use proconsul_msgpack::Wire;
 use proconsul_structs::{Shared, check::CheckType};
 
 use super::agent_services::apply_filter;
-use crate::{json::BodyError, prelude::*};
+use crate::prelude::*;
 
 /// The permission to change a check.
 const WRITE: &str = "service:write, or node:write for a check of the node";
@@ -36,7 +36,7 @@ pub(super) static ROUTES: &[Route] = &[
         .summary("Sets the status and the output of a TTL check, and restarts its timer."),
 ];
 
-/// The body of `/v1/agent/check/register`.
+/// The body of `/v1/agent/check/register`. Its aliases, and the fields of `check` that it lacks, are in `json::rules`.
 #[derive(Wire, Default)]
 struct CheckDefinition {
     #[wire("ID")]
@@ -73,12 +73,6 @@ async fn list(request: &Request) -> Result<Response> {
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     let CheckDefinition { id, service_id, check, .. } = request.decode().await?;
-    // Only a check inside a service has these fields.
-    let nested_only =
-        [("CheckID", &check.check_id), ("ProxyHTTP", &check.proxy_http), ("ProxyGRPC", &check.proxy_grpc)];
-    if let Some((name, _)) = nested_only.into_iter().find(|(_, value)| !value.is_empty()) {
-        return Err(Error::bad_request(format!("Request decode failed: {}", BodyError::UnknownField(name.into()))));
-    }
     let mut definition = proconsul_agent::CheckDefinition::default();
     (definition.check, definition.service_id) = (CheckType { check_id: id, ..check }, service_id);
     definition.token = request.token();

@@ -109,8 +109,8 @@ fn collect(plan: &'static Plan, all: &mut HashMap<&'static str, &'static Structu
 fn every_name_in_the_tables_exists() {
     let mut all = HashMap::new();
     registry::types().for_each(|row| collect(Plan::of(row.shape), &mut all));
-    // The transaction route has this structure to itself, and its recordings cover the rule.
-    let rules = || RULES.iter().filter(|(name, _)| *name != "TxnCheckDefinition");
+    // A route has each of these structures to itself, and its recordings cover the rule.
+    let rules = || RULES.iter().filter(|(name, _)| !["CheckDefinition", "TxnCheckDefinition"].contains(name));
     let mut unknown = Vec::new();
     let mut check = |name: &str, keys: &str| {
         let mut keys = keys.split(' ').map(|key| key.trim_start_matches(['-', '*'])).filter(|key| !key.is_empty());
