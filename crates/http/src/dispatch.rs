@@ -253,7 +253,8 @@ impl Exchange {
         if let Some(content_type) = content_type {
             headers.insert(CONTENT_TYPE, content_type);
         }
-        if let Some(pattern) = pattern {
+        // As in Consul, the resource API has neither the common headers nor compression.
+        if pattern.is_some() && !request.path.starts_with(b"/api/") {
             for (name, value) in &request.state.route_headers {
                 headers.entry(name).or_insert_with(|| value.clone());
             }
@@ -262,6 +263,8 @@ impl Exchange {
                 *bytes = request.state.compressed_bodies.compress(std::mem::take(bytes)).await;
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             }
+        }
+        if let Some(pattern) = pattern {
             let elapsed = self.started.elapsed();
             pattern.record(method, elapsed);
             log::finished(request, method, elapsed);

@@ -6,6 +6,7 @@ use proconsul_types::GoQuoted;
 use super::{
     parse::Json,
     plan::{Plan, Structure, lists},
+    rules::{DECODER_TYPES, row},
 };
 
 pub(super) fn kind_of(json: &Json<'_>) -> &'static str {
@@ -26,7 +27,9 @@ pub(super) fn go_type(plan: &Plan) -> String {
         Plan::Int { bits, signed } => format!("{}int{bits}", if *signed { "" } else { "u" }),
         Plan::Float { bits } => format!("float{bits}"),
         Plan::Text(None) => "string".into(),
-        Plan::Text(Some(name)) | Plan::Struct(Structure { name, .. }) => format!("structs.{}", go_name(name)),
+        Plan::Text(Some(name)) | Plan::Struct(Structure { name, .. }) => {
+            row(DECODER_TYPES, name).map_or_else(|| format!("structs.{}", go_name(name)), String::from)
+        }
         Plan::Bytes => "[]uint8".into(),
         Plan::Time => "time.Time".into(),
         Plan::Duration => "time.Duration".into(),

@@ -97,6 +97,9 @@ pub(super) const KINDS: &[(&str, &str)] =
 
 /// Go's names of types, where an error shows one that does not follow from the shape: `Structure.Key` and the name.
 pub(super) const GO_TYPES: &[(&str, &str)] = &[
+    ("AclRole.Policies", "[]structs.ACLRolePolicyLink"),
+    ("AclToken.Policies", "[]structs.ACLTokenPolicyLink"),
+    ("AclToken.Roles", "[]structs.ACLTokenRoleLink"),
     ("CheckType.CheckID", "types.CheckID"),
     ("CoordinateUpdateRequest.Coord", "coordinate.Coordinate"),
     ("DeregisterRequest.CheckID", "types.CheckID"),
@@ -104,6 +107,19 @@ pub(super) const GO_TYPES: &[(&str, &str)] = &[
     ("RegisterRequest.Checks", "structs.HealthChecks"),
     ("RegisterRequest.ID", "types.NodeID"),
     ("ServiceDefinition.Checks", "structs.CheckTypes"),
+];
+
+/// The types without a name through which Go reads these structures. An error shows them if a body is not an object.
+pub(super) const DECODER_TYPES: &[(&str, &str)] = &[
+    ("AclAuthMethod", "struct { MaxTokenTTL interface {}; *structs.Alias }"),
+    ("AclPolicy", "struct { Hash string; *structs.Alias }"),
+    ("AclRole", "struct { Hash string; *structs.Alias }"),
+    ("AclToken", "struct { ExpirationTTL interface {}; Hash string; *structs.Alias }"),
+    (
+        "CaConfiguration",
+        r#"struct { ForceWithoutCrossSigningSnake bool "json:\"force_without_cross_signing\""; *structs.Alias }"#,
+    ),
+    ("Intention", "struct { Hash string; CreatedAt string; UpdatedAt string; *structs.Alias }"),
 ];
 
 /// Returns the rule of a structure.

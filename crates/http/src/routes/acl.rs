@@ -9,6 +9,7 @@ use proconsul_msgpack::Shaped;
 use proconsul_types::WireText;
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::read::serve;
 use crate::{
     json::{self, Mode},
     prelude::*,
@@ -51,7 +52,7 @@ pub(super) static ROUTES: &[Route] = &[
         .needs("a token from a login")
         .summary("Deletes the request's token.")
         .params(&[Param::DC]),
-    Route::get("/v1/acl/tokens", handler!(tokens::list))
+    Route::get("/v1/acl/tokens", handler!(serve, tokens::list))
         .calls("ACL.TokenList")
         .needs(READ)
         .summary("Lists the tokens. Their secrets are hidden from a caller without `acl:write`.")
@@ -88,7 +89,7 @@ pub(super) static ROUTES: &[Route] = &[
         .calls("ACL.TokenDelete")
         .needs(WRITE)
         .summary("Deletes a token."),
-    Route::get("/v1/acl/policies", handler!(policies::list_policies))
+    Route::get("/v1/acl/policies", handler!(serve, policies::list_policies))
         .calls("ACL.PolicyList")
         .needs(READ)
         .summary("Lists the policies, without their rules.")
@@ -115,7 +116,7 @@ pub(super) static ROUTES: &[Route] = &[
         .needs(READ)
         .summary("Reads a policy by its name.")
         .params(&[Param::QUERY]),
-    Route::get("/v1/acl/roles", handler!(policies::list_roles))
+    Route::get("/v1/acl/roles", handler!(serve, policies::list_roles))
         .calls("ACL.RoleList")
         .needs(READ)
         .summary("Lists the roles.")
@@ -142,7 +143,7 @@ pub(super) static ROUTES: &[Route] = &[
         .needs(READ)
         .summary("Reads a role by its name.")
         .params(&[Param::QUERY]),
-    Route::get("/v1/acl/auth-methods", handler!(login::list_auth_methods))
+    Route::get("/v1/acl/auth-methods", handler!(serve, login::list_auth_methods))
         .calls("ACL.AuthMethodList")
         .needs(READ)
         .summary("Lists the auth methods, without their configuration.")
@@ -167,7 +168,7 @@ pub(super) static ROUTES: &[Route] = &[
         .needs(WRITE)
         .summary("Deletes an auth method, with its binding rules and its tokens.")
         .params(&[Param::DC]),
-    Route::get("/v1/acl/binding-rules", handler!(login::list_binding_rules))
+    Route::get("/v1/acl/binding-rules", handler!(serve, login::list_binding_rules))
         .calls("ACL.BindingRuleList")
         .needs(READ)
         .summary("Lists the binding rules.")

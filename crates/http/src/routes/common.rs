@@ -1,11 +1,9 @@
 //! Steps that the routes of ACLs, the service mesh, operators and peerings share.
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
-use proconsul_backend::Callable;
 use proconsul_msgpack::Shaped;
 use proconsul_structs::{
-    GoDuration, HasQueryMeta,
+    GoDuration,
     query::{QueryMeta, QueryOptions},
 };
 use proconsul_types::{GoQuoted, GrpcMethod, WireText};
@@ -28,22 +26,6 @@ pub(super) async fn decode_body<T: Shaped + DeserializeOwned + Send + 'static>(
 ) -> Result<T> {
     let decoded = request.parse_body(move |body| json::decode(body, mode)).await?;
     decoded.map_err(|error| Error::bad_request(format!("{context}: {error}")))
-}
-
-/// Calls a query and sets the headers of its reply, as [`Request::read`] does, but leaves the reply encoded. Blocking queries that
-/// get the same reply then share its JSON.
-pub(super) fn read_document<M>(request: &Request, args: M::Request) -> impl Future<Output = Result<Document>> + Send
-where
-    M: Callable<Reply: Shaped + HasQueryMeta>,
-{
-    let reply = request.call_encoded::<M>(&args);
-    async move { Ok(Document::reply::<M::Reply>(with_meta(request, reply.await)?)) }
-}
-
-fn with_meta(request: &Request, reply: Result<Bytes>) -> Result<Bytes> {
-    let reply = reply.inspect_err(|_| request.set_meta(&QueryMeta::default()))?;
-    request.set_meta(&json::query_meta(&reply)?);
-    Ok(reply)
 }
 
 /// Quotes a client's text for an error, as Go's `%q` does.

@@ -1,14 +1,15 @@
 //! Routes of config entries, discovery chains and exported services.
+use bytes::Bytes;
 use proconsul_msgpack::{Value, Wire};
 use proconsul_proto::{
     methods::config_entry_service::GetResolvedExportedServices,
     pbconfigentry::{GetResolvedExportedServicesRequest, ResolvedExportedService},
 };
 use proconsul_structs::{
-    GoDuration,
+    GoDuration, Shared,
     config_entry::{
-        ConfigEntry, ConfigEntryKind, ConfigEntryOp, ConfigEntryQuery, ConfigEntryRequest, ConfigEntryResponse,
-        IndexedConfigEntries,
+        ConfigEntry, ConfigEntryKind, ConfigEntryListAllRequest, ConfigEntryOp, ConfigEntryQuery, ConfigEntryRequest,
+        ConfigEntryResponse, IndexedConfigEntries, IndexedGenericConfigEntries,
     },
     discovery_chain::{CompiledDiscoveryChain, DiscoveryChainRequest},
     methods::{config_entry, discovery_chain},
@@ -17,7 +18,10 @@ use proconsul_structs::{
 };
 use serde::Serialize;
 
-use super::common::{call_grpc, decode_body, grpc_options, grpc_query_meta, quoted};
+use super::{
+    common::{call_grpc, decode_body, grpc_options, grpc_query_meta, quoted},
+    read::{Headers, Query, Read, serve},
+};
 use crate::{
     json::{self, Mode},
     prelude::*,
@@ -37,7 +41,7 @@ pub(super) static ROUTES: &[Route] = &[
         .needs("service:write, intentions:write, mesh:write or operator:write, by kind")
         .summary("Creates or replaces a config entry.")
         .params(&[Param::DC, CAS]),
-    Route::get("/v1/config/{kind}/{name}", handler!(read_or_list))
+    Route::get("/v1/config/{kind}/{name}", handler!(serve, read_or_list))
         .calls("ConfigEntry.Get, ConfigEntry.List")
         .needs("service:read, intentions:read or mesh:read, by kind")
         .summary("Reads a config entry. Without `/{name}` it lists the entries of the kind that the caller may read.")
@@ -73,23 +77,33 @@ async fn apply(request: &Request) -> Result<Response> {
     Ok(Response::boolean(request.call::<config_entry::Apply>(args).await?))
 }
 
-async fn read_or_list(request: &Request) -> Result<Response> {
+fn read_or_list(request: &Request) -> Result<Read> {
     let (kind, name) = kind_and_name(request);
     let mut args = ConfigEntryQuery { kind: kind.clone().into(), ..Default::default() };
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    // The JSON is made from the reply, because an entry by itself does not always encode its kind.
-    let Some(name) = name else {
-        let reply = request.call_encoded::<config_entry::List>(&args).await?;
-        request.set_meta(&decode_reply::<IndexedConfigEntries>(&reply)?.query_meta);
-        return Ok(Response::json(Document::reply::<IndexedConfigEntries>(reply).field("Entries").or_empty()));
-    };
-    args.name = name;
-    let reply = request.call_encoded::<config_entry::Get>(&args).await?;
-    let ConfigEntryResponse { entry, query_meta } = decode_reply(&reply)?;
-    request.set_meta(&query_meta);
-    if entry.is_none() {
-        return Err(Error::not_found(format!("Config entry not found for {} / {}", quoted(&kind), quoted(&args.name))));
+    if let Some(name) = name {
+        let query = Query::plain::<config_entry::Get>(request, &ConfigEntryQuery { name, ..args })?;
+        return Ok(query.with_headers(Headers::OnSuccess).respond(entry_or_not_found));
+    }
+    // Without a kind, all entries are listed. The reply of `List` can carry only one kind; it is called to reject a filter.
+    if kind.is_empty() && args.query_options.filter.is_empty() {
+        let ConfigEntryQuery { datacenter, query_options, .. } = args;
+        let args =
+            ConfigEntryListAllRequest { kinds: Some(ConfigEntryKind::KNOWN.to_vec()), datacenter, query_options };
+        let query = Query::plain::<config_entry::ListAll>(request, &args)?.with_headers(Headers::OnSuccess);
+        return Ok(query
+            .compute(|reply, _| Ok(Response::typed(&decode_reply::<IndexedGenericConfigEntries>(&reply)?.entries))));
+    }
+    let query = Query::plain::<config_entry::List>(request, &args)?.with_headers(Headers::OnSuccess);
+    Ok(query.select(|reply| Document::reply::<IndexedConfigEntries>(reply).field("Entries").or_empty()))
+}
+
+fn entry_or_not_found(request: &Request, reply: Bytes) -> Result<Response> {
+    if decode_reply::<ConfigEntryResponse>(&reply)?.entry.is_none() {
+        let (kind, name) = kind_and_name(request);
+        let (kind, name) = (quoted(&kind), quoted(&name.unwrap_or_default()));
+        return Err(Error::not_found(format!("Config entry not found for {kind} / {name}")));
     }
     Ok(Response::json(Document::reply::<ConfigEntryResponse>(reply).field("Entry")))
 }
@@ -146,7 +160,7 @@ struct DiscoveryChainOverrides {
 /// Response with a discovery chain.
 #[derive(Wire, Default)]
 struct DiscoveryChainReadResponse {
-    chain: Option<proconsul_structs::Shared<CompiledDiscoveryChain>>,
+    chain: Option<Shared<CompiledDiscoveryChain>>,
 }
 
 async fn read_chain(request: &Request, has_overrides: bool) -> Result<Response> {

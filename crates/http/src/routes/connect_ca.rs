@@ -1,14 +1,18 @@
 //! Routes of the certificate authority of the service mesh.
-use proconsul_structs::{connect_ca::CaRequest, methods::connect_ca, query::DcSpecificRequest};
+use proconsul_structs::{
+    connect_ca::{CaRequest, IndexedCaRoots},
+    methods::connect_ca,
+    query::DcSpecificRequest,
+};
 
-use super::common::read_document;
-use crate::prelude::*;
+use super::read::{Query, Read, serve};
+use crate::{prelude::*, request::decode_reply};
 
 /// Error of `ConnectCA.ConfigurationSet` for a configuration whose `State` differs from the stored one.
 const STATE_IS_READ_ONLY: &str = "CA Provider State is read-only";
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::get("/v1/connect/ca/roots", handler!(list_roots))
+    Route::get("/v1/connect/ca/roots", handler!(serve, list_roots))
         .calls("ConnectCA.Roots")
         .summary("Lists the trusted root certificates.")
         .params(&[Param::QUERY, Param::new("pem", "If `true`, returns the roots and their intermediates as PEM.")]),
@@ -24,19 +28,23 @@ pub(super) static ROUTES: &[Route] = &[
         .params(&[Param::DC]),
 ];
 
-async fn list_roots(request: &Request) -> Result<Response> {
+fn list_roots(request: &Request) -> Result<Read> {
     let mut args = DcSpecificRequest::default();
     request.parse_query(&mut args)?;
     let wants_pem = request.param("pem").map_or(Ok(false), |text| proconsul_bexpr::go_bool(text));
-    if !wants_pem.map_err(|_| Error::bad_request("The 'pem' query parameter must be a boolean value"))? {
-        return Ok(Response::json(read_document::<connect_ca::Roots>(request, args).await?));
+    let wants_pem = wants_pem.map_err(|_| Error::bad_request("The 'pem' query parameter must be a boolean value"))?;
+    let query = Query::plain::<connect_ca::Roots>(request, &args)?;
+    if !wants_pem {
+        return Ok(query.select(Document::reply::<IndexedCaRoots>));
     }
-    let mut pem = Vec::new();
-    for root in request.read::<connect_ca::Roots>(args).await?.roots.iter().flatten() {
-        pem.extend_from_slice(&root.root_cert);
-        root.intermediate_certs.iter().flatten().for_each(|certificate| pem.extend_from_slice(certificate));
-    }
-    Ok(Response::bytes("application/pem-certificate-chain", pem))
+    Ok(query.compute(|reply, _| {
+        let mut pem = Vec::new();
+        for root in decode_reply::<IndexedCaRoots>(&reply)?.roots.iter().flatten() {
+            pem.extend_from_slice(&root.root_cert);
+            root.intermediate_certs.iter().flatten().for_each(|certificate| pem.extend_from_slice(certificate));
+        }
+        Ok(Response::bytes("application/pem-certificate-chain", pem))
+    }))
 }
 
 async fn read_configuration(request: &Request) -> Result<Response> {

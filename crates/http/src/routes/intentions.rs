@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 
 use proconsul_structs::{
     intention::{
-        Intention, IntentionListRequest, IntentionMatchEntry, IntentionMatchType, IntentionOp, IntentionQueryCheck,
-        IntentionQueryExact, IntentionQueryMatch, IntentionQueryRequest, IntentionRequest, IntentionSourceType,
+        IndexedIntentions, Intention, IntentionListRequest, IntentionMatchEntry, IntentionMatchType, IntentionOp,
+        IntentionQueryCheck, IntentionQueryExact, IntentionQueryMatch, IntentionQueryRequest, IntentionRequest,
+        IntentionSourceType,
     },
     methods::intention,
 };
 use serde_json::json;
 
 use self::names::{Peers, QualifiedName};
-use super::common::read_document;
+use super::read::{Query, Read, serve};
 use crate::{
     json::{self, Mode},
     prelude::*,
@@ -27,7 +28,7 @@ const ENDS: Param = Param::group(&[
 ]);
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::get("/v1/connect/intentions", handler!(list))
+    Route::get("/v1/connect/intentions", handler!(serve, list))
         .calls("Intention.List")
         .filters(READ)
         .summary("Lists the intentions in order of precedence.")
@@ -84,11 +85,12 @@ pub(super) static ROUTES: &[Route] = &[
         .params(&[Param::DC]),
 ];
 
-async fn list(request: &Request) -> Result<Response> {
+fn list(request: &Request) -> Result<Read> {
     let mut args = IntentionListRequest::default();
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    Ok(Response::json(read_document::<intention::List>(request, args).await?.field("Intentions").or_empty()))
+    let query = Query::plain::<intention::List>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<IndexedIntentions>(reply).field("Intentions").or_empty()))
 }
 
 async fn list_matching(request: &Request) -> Result<Response> {

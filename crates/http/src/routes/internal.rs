@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use proconsul_structs::{
     List,
     acl::{AclAuthorizationRequest, RemoteAclAuthorizationRequest},
-    federation::FederationStateQuery,
+    federation::{FederationStateQuery, IndexedFederationStates},
     internal::AssignServiceManualVipsRequest,
     methods::{acl, federation_state, internal},
     query::DcSpecificRequest,
@@ -12,7 +12,8 @@ use proconsul_structs::{
 
 use super::{
     acl::require_acls,
-    common::{decode_body, read_document},
+    common::decode_body,
+    read::{Query, Read, serve},
 };
 use crate::{
     json::{self, Mode},
@@ -23,7 +24,7 @@ use crate::{
 const AUTHORIZATIONS_MAX: usize = 64;
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::get("/v1/internal/federation-states", handler!(list_federation_states))
+    Route::get("/v1/internal/federation-states", handler!(serve, list_federation_states))
         .calls("FederationState.List")
         .needs("operator:read")
         .summary("Lists the federation state of each datacenter.")
@@ -49,10 +50,11 @@ pub(super) static ROUTES: &[Route] = &[
         .summary("Assigns manual virtual IPs to a service, and takes them from other services."),
 ];
 
-async fn list_federation_states(request: &Request) -> Result<Response> {
+fn list_federation_states(request: &Request) -> Result<Read> {
     let mut args = DcSpecificRequest::default();
     request.parse_query(&mut args)?;
-    Ok(Response::json(read_document::<federation_state::List>(request, args).await?.field("States").or_empty()))
+    let query = Query::plain::<federation_state::List>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<IndexedFederationStates>(reply).field("States").or_empty()))
 }
 
 async fn list_mesh_gateways(request: &Request) -> Result<Response> {

@@ -1,15 +1,18 @@
 //! Handlers of auth methods, binding rules, login and logout.
 use proconsul_structs::{
     acl::{
-        AclAuthMethodDeleteRequest, AclAuthMethodGetRequest, AclAuthMethodListRequest, AclAuthMethodSetRequest,
-        AclBindingRuleDeleteRequest, AclBindingRuleGetRequest, AclBindingRuleListRequest, AclBindingRuleSetRequest,
-        AclLoginRequest, AclLogoutRequest,
+        AclAuthMethodDeleteRequest, AclAuthMethodGetRequest, AclAuthMethodListRequest, AclAuthMethodListResponse,
+        AclAuthMethodSetRequest, AclBindingRuleDeleteRequest, AclBindingRuleGetRequest, AclBindingRuleListRequest,
+        AclBindingRuleListResponse, AclBindingRuleSetRequest, AclLoginRequest, AclLogoutRequest,
     },
     methods::acl,
 };
 
 use super::{decode_record, deleted, found, id_to_delete, require_acls, take_id_from_path};
-use crate::{prelude::*, routes::common::read_document};
+use crate::{
+    prelude::*,
+    routes::read::{Query, Read},
+};
 
 pub(super) async fn login(request: &Request) -> Result<Response> {
     let auth = Some(decode_record(request, "Failed to decode request body").await?);
@@ -29,12 +32,13 @@ pub(super) async fn logout(request: &Request) -> Result<Response> {
     Ok(Response::boolean(true))
 }
 
-pub(super) async fn list_auth_methods(request: &Request) -> Result<Response> {
+pub(super) fn list_auth_methods(request: &Request) -> Result<Read> {
     require_acls(request)?;
     let mut args = AclAuthMethodListRequest::default();
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    Ok(Response::json(read_document::<acl::AuthMethodList>(request, args).await?.field("AuthMethods").or_empty()))
+    let query = Query::plain::<acl::AuthMethodList>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<AclAuthMethodListResponse>(reply).field("AuthMethods").or_empty()))
 }
 
 pub(super) async fn read_auth_method(request: &Request) -> Result<Response> {
@@ -63,13 +67,14 @@ pub(super) async fn delete_auth_method(request: &Request) -> Result<Response> {
     deleted(request.call_encoded::<acl::AuthMethodDelete>(&args).await, "auth method")
 }
 
-pub(super) async fn list_binding_rules(request: &Request) -> Result<Response> {
+pub(super) fn list_binding_rules(request: &Request) -> Result<Read> {
     require_acls(request)?;
     let mut args =
         AclBindingRuleListRequest { auth_method: request.param_or_empty("authmethod"), ..Default::default() };
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    Ok(Response::json(read_document::<acl::BindingRuleList>(request, args).await?.field("BindingRules").or_empty()))
+    let query = Query::plain::<acl::BindingRuleList>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<AclBindingRuleListResponse>(reply).field("BindingRules").or_empty()))
 }
 
 pub(super) async fn read_binding_rule(request: &Request) -> Result<Response> {

@@ -1,8 +1,9 @@
 //! Handlers of policies and roles. Their writes ignore `?dc`, because the server forwards them to the primary datacenter.
 use proconsul_structs::{
     acl::{
-        AclPolicy, AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest, AclPolicySetRequest, AclRole,
-        AclRoleDeleteRequest, AclRoleGetRequest, AclRoleListRequest, AclRoleSetRequest,
+        AclPolicy, AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest, AclPolicyListResponse,
+        AclPolicySetRequest, AclRole, AclRoleDeleteRequest, AclRoleGetRequest, AclRoleListRequest, AclRoleListResponse,
+        AclRoleSetRequest,
     },
     methods::acl,
     query::WriteRequest,
@@ -11,15 +12,19 @@ use proconsul_structs::{
 use super::{By, Write, decode_record, deleted, found, id_to_delete, require_acls, take_id_from_path};
 use crate::{
     prelude::*,
-    routes::common::{quoted, read_document},
+    routes::{
+        common::quoted,
+        read::{Query, Read},
+    },
 };
 
-pub(super) async fn list_policies(request: &Request) -> Result<Response> {
+pub(super) fn list_policies(request: &Request) -> Result<Read> {
     require_acls(request)?;
     let mut args = AclPolicyListRequest::default();
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    Ok(Response::json(read_document::<acl::PolicyList>(request, args).await?.field("Policies").or_empty()))
+    let query = Query::plain::<acl::PolicyList>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<AclPolicyListResponse>(reply).field("Policies").or_empty()))
 }
 
 pub(super) async fn read_policy(request: &Request, by: By) -> Result<Response> {
@@ -57,12 +62,13 @@ pub(super) async fn delete_policy(request: &Request) -> Result<Response> {
     deleted(request.call_encoded::<acl::PolicyDelete>(&args).await, "policy")
 }
 
-pub(super) async fn list_roles(request: &Request) -> Result<Response> {
+pub(super) fn list_roles(request: &Request) -> Result<Read> {
     require_acls(request)?;
     let mut args = AclRoleListRequest { policy: request.param_or_empty("policy"), ..Default::default() };
     request.parse_query(&mut args)?;
     request.reject_enterprise()?;
-    Ok(Response::json(read_document::<acl::RoleList>(request, args).await?.field("Roles").or_empty()))
+    let query = Query::plain::<acl::RoleList>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<AclRoleListResponse>(reply).field("Roles").or_empty()))
 }
 
 pub(super) async fn read_role(request: &Request, by: By) -> Result<Response> {

@@ -4,7 +4,7 @@ use proconsul_structs::{
     Token,
     acl::{
         AclInitialTokenBootstrapRequest, AclToken, AclTokenDeleteRequest, AclTokenGetRequest, AclTokenIdType,
-        AclTokenListRequest, AclTokenSetRequest,
+        AclTokenListRequest, AclTokenListResponse, AclTokenSetRequest,
     },
     methods::acl,
     query::{DcSpecificRequest, WriteRequest},
@@ -16,7 +16,7 @@ use super::{Write, decode_record, deleted, found, id_to_delete, require_acls, ta
 use crate::{
     json::{self, Mode, Style},
     prelude::*,
-    routes::common::read_document,
+    routes::read::{Query, Read},
 };
 
 /// Body of a bootstrap.
@@ -55,7 +55,7 @@ pub(super) async fn replication_status(request: &Request) -> Result<Response> {
     Ok(Response::typed(&request.call::<acl::ReplicationStatus>(args).await?))
 }
 
-pub(super) async fn list(request: &Request) -> Result<Response> {
+pub(super) fn list(request: &Request) -> Result<Read> {
     require_acls(request)?;
     let mut args = AclTokenListRequest {
         include_local: true,
@@ -72,7 +72,8 @@ pub(super) async fn list(request: &Request) -> Result<Response> {
         let text = "Invalid query parameter: \"authmethod-ns\" - Namespaces are a Consul Enterprise feature";
         return Err(Error::bad_request(text));
     }
-    Ok(Response::json(read_document::<acl::TokenList>(request, args).await?.field("Tokens").or_empty()))
+    let query = Query::plain::<acl::TokenList>(request, &args)?;
+    Ok(query.select(|reply| Document::reply::<AclTokenListResponse>(reply).field("Tokens").or_empty()))
 }
 
 pub(super) async fn read_own(request: &Request) -> Result<Response> {
