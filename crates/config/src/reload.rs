@@ -23,6 +23,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "config_entries",
     "discard_check_output",
     "dns_config",
+    "enable_debug",
     "leave_on_terminate",
     "limits.http_max_conns_per_client",
     "limits.request_limits",

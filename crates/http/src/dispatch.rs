@@ -2,7 +2,7 @@
 mod body; // the body of a response, as hyper takes it
 mod gzip; // compresses responses
 mod log; // the log lines of a request
-mod profiles; // the paths of Go's profiles
+mod profiles; // profiles of CPU time and memory
 mod router; // finds the rows of a path
 mod url; // paths and queries as Go reads them
 
@@ -96,7 +96,7 @@ pub(crate) fn respond_to(
 enum Target {
     /// To the rows of the router's pattern with this index.
     Pattern(usize),
-    /// To the paths of Go's profiles.
+    /// To a profile, under `/debug/pprof/`.
     Profiles,
     /// Nowhere, because it has this response.
     Settled(Box<Response>),
@@ -191,7 +191,7 @@ impl Exchange {
     async fn run(self: Box<Self>, target: Target, in_flight: InFlight) -> HttpResponse {
         let (pattern, result) = match target {
             Target::Settled(response) => (None, Ok(*response)),
-            Target::Profiles => (None, Ok(Box::pin(profiles::respond(&self.request)).await)),
+            Target::Profiles => (None, Box::pin(profiles::respond(&self.request)).await),
             Target::Pattern(index) => {
                 let pattern = self.request.state.router.pattern(index);
                 log::begun(&self.request, &self.method);

@@ -125,7 +125,7 @@ impl Http {
         Arc::new(InProcess::new(Arc::clone(&self.state)))
     }
 
-    /// Applies `max_conns_per_client`, and reads the certificates of `tls` again. It reads files, so it may block.
+    /// Applies `max_conns_per_client` and `enable_debug`, and reads the certificates of `tls` again. It reads files, so it may block.
     ///
     /// # Errors
     /// The certificates cannot be loaded. Nothing is changed then.
@@ -134,6 +134,7 @@ impl Http {
             certificates.reload(&settings.tls)?;
         }
         self.clients.set_connections_per_client_max(settings.max_conns_per_client);
+        self.state.enable_debug.store(settings.enable_debug, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     }
 

@@ -41,6 +41,8 @@ pub struct Settings {
     pub txn_max_req_len: u64,
     /// `disable_http_unprintable_char_filter`.
     pub disable_unprintable_char_filter: bool,
+    /// `enable_debug`: serves `/debug/pprof/` although ACLs are off. Reloadable.
+    pub enable_debug: bool,
     /// `translate_wan_addrs`.
     pub translate_wan_addrs: bool,
     /// `discovery_max_stale`. Zero turns it off.
@@ -71,6 +73,7 @@ impl Default for Settings {
             kv_max_value_size: 512 * 1024,
             txn_max_req_len: 512 * 1024,
             disable_unprintable_char_filter: false,
+            enable_debug: false,
             translate_wan_addrs: false,
             discovery_max_stale: Duration::ZERO,
             use_streaming_backend: true,

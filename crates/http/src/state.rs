@@ -27,6 +27,8 @@ pub(crate) struct State {
     pub(crate) configured_headers: HeaderMap,
     /// Headers of every response of a route, the configured ones included.
     pub(crate) route_headers: HeaderMap,
+    /// `enable_debug`, which a reload changes.
+    pub(crate) enable_debug: AtomicBool,
     /// True once the warning about `?token` has been logged.
     pub(crate) has_warned_of_query_token: AtomicBool,
 }
@@ -50,6 +52,7 @@ impl State {
             router: Router::new(),
             cached_queries: CachedQueries::default(),
             compressed_bodies: CompressedBodies::default(),
+            enable_debug: AtomicBool::new(settings.enable_debug),
             has_warned_of_query_token: AtomicBool::new(false),
             configured_headers,
             route_headers,

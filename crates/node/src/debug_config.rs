@@ -274,6 +274,7 @@ impl Fields {
         self.set("HTTPUseCache", http.use_cache);
         self.set("KVMaxValueSize", http.kv_max_value_size);
         self.set("TxnMaxReqLen", http.txn_max_req_len);
+        self.set("EnableDebug", http.enable_debug);
         self.set("TranslateWANAddrs", http.translate_wan_addrs);
         self.set("UseStreamingBackend", http.use_streaming_backend);
         self.set("UnixSocketGroup", &*http.unix_sockets.group);

@@ -142,7 +142,10 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| fields::switch(to, value, |all| &mut all.agent.enable_central_service_config),
         "merge `proxy-defaults` and `service-defaults` into this node's proxies",
     ),
-    key("enable_debug", Bool).harmful("proconsul has no Go profiles to serve at /debug/pprof"),
+    key("enable_debug", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.http.enable_debug),
+        "serve [profiles](telemetry.md#profiles) although ACLs are off",
+    ),
     key("enable_script_checks", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks),
         "allow script and Docker checks, also from the HTTP API: without ACLs, every client can then run commands",
