@@ -1,4 +1,6 @@
 //! The open connections, and the limits on what one client may hold.
+mod unsent; // large responses that a client has not read yet
+
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
@@ -8,9 +10,12 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_types::metric;
 use tokio::task::AbortHandle;
+
+use self::unsent::UnsentResponses;
 
 /// Bytes of a request's head or body that are buffered without being charged to its client.
 const FREE_BUFFER_BYTES: usize = 8 << 10;
@@ -43,8 +48,15 @@ struct OpenConnections {
     next_id: u64,
     /// The oldest connection comes first.
     by_id: BTreeMap<u64, Arc<Connection>>,
-    /// Number of connections and buffered bytes of each client.
-    by_client: HashMap<Option<IpAddr>, (usize, Arc<AtomicUsize>)>,
+    /// Number of connections and memory use of each client.
+    by_client: HashMap<Option<IpAddr>, (usize, Arc<ClientMemory>)>,
+}
+
+/// The memory that all connections of one client hold.
+#[derive(Default)]
+struct ClientMemory {
+    buffered_bytes: AtomicUsize,
+    unsent: Arc<UnsentResponses>,
 }
 
 /// One open connection.
@@ -52,7 +64,7 @@ pub(crate) struct Connection {
     /// Address of the client; `None` on a Unix socket.
     pub(crate) peer: Option<SocketAddr>,
     clients: Arc<Clients>,
-    client_buffered_bytes: Arc<AtomicUsize>,
+    client: Arc<ClientMemory>,
     /// Number of [`InFlight`] guards, or [`CLOSED`].
     in_flight: AtomicUsize,
     /// Number of those guards that belong to a blocking query.
@@ -87,7 +99,7 @@ impl Clients {
     pub(crate) fn admit(self: &Arc<Self>, peer: Option<SocketAddr>) -> Option<Admission> {
         let limit = self.connections_per_client_max.load(Relaxed);
         let open = &mut *self.open.lock();
-        let (count, buffered_bytes) = open.by_client.entry(peer.map(|peer| peer.ip())).or_default();
+        let (count, client) = open.by_client.entry(peer.map(|peer| peer.ip())).or_default();
         if limit > 0 && *count >= limit {
             return None;
         }
@@ -95,7 +107,7 @@ impl Clients {
         let connection = Arc::new(Connection {
             peer,
             clients: Arc::clone(self),
-            client_buffered_bytes: Arc::clone(buffered_bytes),
+            client: Arc::clone(client),
             in_flight: AtomicUsize::new(0),
             blocking: AtomicUsize::new(0),
             is_closing: AtomicBool::new(false),
@@ -168,6 +180,11 @@ impl Connection {
         Some(self.in_flight.load(Relaxed)).filter(|count| *count != CLOSED).unwrap_or(0)
     }
 
+    /// Charges the body of a response to the client until it is sent; `None` if the client has too much to read already.
+    pub(crate) fn charge_response(&self, body: Bytes) -> Option<Bytes> {
+        self.client.unsent.charge(body)
+    }
+
     /// Makes the current HTTP/1 response the last one, because the start of the next request is unknown.
     pub(crate) fn set_closing(&self) {
         self.is_closing.store(true, Relaxed);
@@ -217,9 +234,9 @@ impl BufferReservation {
         if more == 0 {
             return true;
         }
-        let Connection { clients, client_buffered_bytes, .. } = &*self.connection;
+        let Connection { clients, client, .. } = &*self.connection;
         self.charged_bytes += more;
-        let own = client_buffered_bytes.fetch_add(more, Relaxed) + more;
+        let own = client.buffered_bytes.fetch_add(more, Relaxed) + more;
         let total = clients.buffered_bytes.fetch_add(more, Relaxed) + more;
         let total_max = TOTAL_BUFFER_BYTES_MAX.max(clients.client_buffer_bytes_max);
         let fits = own <= GUARANTEED_BUFFER_BYTES || (own <= clients.client_buffer_bytes_max && total <= total_max);
@@ -233,7 +250,7 @@ impl BufferReservation {
 impl Drop for BufferReservation {
     fn drop(&mut self) {
         if self.charged_bytes > 0 {
-            self.connection.client_buffered_bytes.fetch_sub(self.charged_bytes, Relaxed);
+            self.connection.client.buffered_bytes.fetch_sub(self.charged_bytes, Relaxed);
             self.connection.clients.buffered_bytes.fetch_sub(self.charged_bytes, Relaxed);
         }
     }

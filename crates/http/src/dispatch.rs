@@ -167,6 +167,27 @@ fn redirect(request: &Request, method: &Method, path: String, query: Option<&str
     response.with_status(StatusCode::TEMPORARY_REDIRECT)
 }
 
+/// Applies `http_config.block_endpoints`.
+fn reject_if_blocked(request: &Request) -> Result<()> {
+    let is_blocked =
+        request.settings().block_endpoints.iter().any(|prefix| request.path.starts_with(prefix.as_bytes()));
+    if is_blocked { Err(Error::forbidden("Endpoint is blocked by agent configuration")) } else { Ok(()) }
+}
+
+/// Responds to `OPTIONS`, or to a method that the pattern has no row for.
+fn list_verbs(request: &Request, method: &Method, pattern: &Pattern) -> Result<Response> {
+    let (mut verbs, is_prepared_query) = (pattern.verbs(&request.path), pattern.is_prepared_query());
+    if method == Method::OPTIONS || !is_prepared_query {
+        verbs.insert(0, "OPTIONS");
+    }
+    request.response_headers.lock().insert(ALLOW, header_value(verbs.join(",").as_bytes()));
+    match *method {
+        Method::OPTIONS if is_prepared_query => Ok(Response::plain(&serde_json::Map::new())),
+        Method::OPTIONS => Ok(Response::empty()),
+        _ => Err(Error::new(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed"))),
+    }
+}
+
 /// Copies the headers that a handler may read. The originals are slices of the connection's read buffer, and would keep it alive.
 fn detached_headers(headers: &HeaderMap) -> HeaderMap {
     let mut copy = HeaderMap::new();
@@ -212,25 +233,11 @@ impl Exchange {
     /// Applies `block_endpoints`, the verbs of the pattern and `allow_write_http_from`, then runs the handler.
     async fn handle(&self, pattern: &Pattern) -> Result<Response> {
         let Self { request, method, .. } = self;
-        let settings = request.settings();
-        if settings.block_endpoints.iter().any(|prefix| request.path.starts_with(prefix.as_bytes())) {
-            return Err(Error::forbidden("Endpoint is blocked by agent configuration"));
-        }
+        reject_if_blocked(request)?;
         let Some((route, _)) = pattern.route(method, &request.path) else {
-            // Consul's handler of prepared queries checks the verb itself: its errors omit `OPTIONS`, and `OPTIONS` has a body.
-            let (allowed, is_query) = (pattern.allowed(&request.path), request.path.starts_with(b"/v1/query/"));
-            let omitted = if is_query && method != Method::OPTIONS { "OPTIONS,".len() } else { 0 };
-            request
-                .response_headers
-                .lock()
-                .insert(ALLOW, header_value(allowed.as_bytes().get(omitted..).unwrap_or_default()));
-            return match *method {
-                Method::OPTIONS if is_query => Ok(Response::plain(&serde_json::Map::new())),
-                Method::OPTIONS => Ok(Response::empty()),
-                _ => Err(Error::new(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed"))),
-            };
+            return list_verbs(request, method, pattern);
         };
-        let writers = &settings.allow_write_from;
+        let writers = &request.settings().allow_write_from;
         let may_write = || request.peer.is_some_and(|peer| writers.iter().any(|network| network.contains(peer.ip())));
         if method != Method::GET && !writers.is_empty() && !may_write() {
             return Err(Error::forbidden("Access is restricted"));
@@ -245,7 +252,7 @@ impl Exchange {
             Ok(response) => self.encode(response, pattern.is_some()).await,
             Err(error) => Err(error),
         };
-        let (status, content_type, mut body) = encoded.unwrap_or_else(|error| {
+        let (mut status, content_type, mut body) = encoded.unwrap_or_else(|error| {
             log::failed(request, method, &error);
             (error.status, Some(PLAIN_TEXT), ResponseBody::bytes(error.text.into_bytes()))
         });
@@ -265,6 +272,15 @@ impl Exchange {
             }
         }
         if let Some(pattern) = pattern {
+            // The response of a write is never withheld, because the client could not learn its outcome otherwise.
+            if let Some(bytes) = body.as_bytes_mut().filter(|_| method == Method::GET) {
+                *bytes = request.connection.charge_response(std::mem::take(bytes)).unwrap_or_else(|| {
+                    status = StatusCode::TOO_MANY_REQUESTS;
+                    headers.remove(CONTENT_ENCODING);
+                    headers.insert(CONTENT_TYPE, PLAIN_TEXT);
+                    "Too many large responses to this client are unread, try again later".into()
+                });
+            }
             let elapsed = self.started.elapsed();
             pattern.record(method, elapsed);
             log::finished(request, method, elapsed);

@@ -12,9 +12,6 @@ use crate::{Route, routes};
 /// Values of the metric's `method` label. The last one stands for all other methods, so that clients cannot create series.
 const METHOD_LABELS: [&str; 7] = ["GET", "PUT", "DELETE", "POST", "OPTIONS", "HEAD", "OTHER"];
 
-/// The one pattern on which a suffix has verbs of its own. Elsewhere, a verb without a row for the suffix takes it as part of a name.
-const PREPARED_QUERY_PATTERN: &str = "/v1/query/";
-
 pub(crate) struct Router {
     /// The index of each pattern; `None` for a path that lacks only the final slash of one.
     paths: matchit::Router<Option<usize>>,
@@ -87,17 +84,23 @@ impl Pattern {
         self.matches(path).find(|(route, _)| route.verb.as_str() == method.as_str())
     }
 
-    /// The value of the `Allow` header for a decoded path.
-    pub(super) fn allowed(&self, path: &[u8]) -> String {
+    /// The verbs that have a row for a decoded path, in the order of an `Allow` header.
+    pub(super) fn verbs(&self, path: &[u8]) -> Vec<&'static str> {
         let mut verbs: Vec<_> = self.matches(path).map(|(route, _)| route.verb).collect();
         verbs.sort_unstable();
         verbs.dedup();
-        verbs.iter().fold("OPTIONS".to_owned(), |list, verb| list + "," + verb.as_str())
+        verbs.iter().map(|verb| verb.as_str()).collect()
+    }
+
+    /// True for the one pattern whose verbs Consul checks in the handler. There a suffix has verbs of its own; elsewhere, a verb without
+    /// a row for the suffix takes it as part of a name.
+    pub(super) fn is_prepared_query(&self) -> bool {
+        self.text == "/v1/query/"
     }
 
     fn matches<'a>(&self, path: &'a [u8]) -> impl Iterator<Item = (&'static Route, &'a [u8])> {
         let rest = path.get(self.text.len()..).unwrap_or_default();
-        let has_own_verbs = self.text == PREPARED_QUERY_PATTERN
+        let has_own_verbs = self.is_prepared_query()
             && self.routes.iter().any(|(_, suffix)| !suffix.is_empty() && rest.ends_with(suffix.as_bytes()));
         let candidates = self.routes.iter().filter(move |(_, suffix)| !(has_own_verbs && suffix.is_empty()));
         candidates.filter_map(move |(route, suffix)| Some((*route, rest.strip_suffix(suffix.as_bytes())?)))

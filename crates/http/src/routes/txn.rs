@@ -52,8 +52,12 @@ async fn run(request: &Request) -> Result<Response> {
 
 fn decode(body: &[u8], value_bytes_max: u64, local_datacenter: &GoStr) -> Result<Vec<TxnOp>> {
     let too_large = |text: String| Error::new(StatusCode::PAYLOAD_TOO_LARGE, text);
-    let written: Option<Vec<Option<operations::TxnOp>>> = json::decode(body, Mode::Strict)
-        .map_err(|error| Error::bad_request(format!("Failed to parse body: {error}")))?;
+    let written: Option<Vec<Option<operations::TxnOp>>> = json::decode(body, Mode::Strict).map_err(|error| {
+        // In Go, these types are in the package of the client.
+        let error =
+            error.to_string().replace("type []structs.TxnOp", "type api.TxnOps").replace("type structs.", "type api.");
+        Error::bad_request(format!("Failed to parse body: {error}"))
+    })?;
     let written = written.unwrap_or_default();
     if written.len() > OPERATIONS_MAX {
         return Err(too_large(format!(
