@@ -86,7 +86,7 @@ pub(crate) struct Put {
     #[command(flatten)]
     http: QueryFlags,
     /// The key, then its value: a text, @FILE, or - for the standard input. Default: an empty value.
-    #[arg(value_name = "KEY [VALUE]")]
+    #[arg(value_name = "KEY VALUE")]
     arguments: Vec<OsString>,
 }
 

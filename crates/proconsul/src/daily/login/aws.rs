@@ -58,6 +58,7 @@ struct AwsRequest<'a> {
     service: &'a str,
     region: &'a str,
     body: String,
+    /// Names have the spelling of Go's `http.Header`, as Consul's servers find no other.
     headers: BTreeMap<&'a str, String>,
 }
 
@@ -89,7 +90,7 @@ impl Flags {
             Some(host) => format!("https://{host}/"),
             None => format!("https://sts.{region}.{domain}/"),
         };
-        let server_id = self.aws_server_id_header_value.clone().map(|value| ("X-Consul-IAM-ServerID", value));
+        let server_id = self.aws_server_id_header_value.clone().map(|value| ("X-Consul-Iam-Serverid", value));
         let headers = BTreeMap::from_iter(server_id);
         let mut sts = AwsRequest { url, service: "sts", region: &region, body: CALLER_IDENTITY.to_owned(), headers };
         if self.aws_include_entity {
@@ -97,10 +98,10 @@ impl Flags {
             let (url, headers) = (format!("https://{iam_host}/"), sts.headers.clone());
             let iam = AwsRequest { url, service: "iam", region: iam_region, body, headers };
             sts.headers.extend([
-                ("X-Consul-IAM-GetEntity-Method", "POST".to_owned()),
-                ("X-Consul-IAM-GetEntity-Headers", as_json(iam.signed(&credentials, &now())?)),
-                ("X-Consul-IAM-GetEntity-URL", iam.url),
-                ("X-Consul-IAM-GetEntity-Body", iam.body),
+                ("X-Consul-Iam-Getentity-Method", "POST".to_owned()),
+                ("X-Consul-Iam-Getentity-Headers", as_json(iam.signed(&credentials, &now())?)),
+                ("X-Consul-Iam-Getentity-Url", iam.url),
+                ("X-Consul-Iam-Getentity-Body", iam.body),
             ]);
         }
         let token = json!({
@@ -171,6 +172,7 @@ impl<'a> AwsRequest<'a> {
         let url: Uri = self.url.parse().with_context(|| format!("{:?} is not a URL", self.url))?;
         let mut headers = self.headers.clone();
         headers.insert("Content-Type", "application/x-www-form-urlencoded; charset=utf-8".to_owned());
+        headers.insert("Content-Length", self.body.len().to_string());
         headers.insert("X-Amz-Date", time.to_owned());
         headers.extend(credentials.session.clone().map(|token| ("X-Amz-Security-Token", token)));
         let folded = |value: &str| value.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -243,6 +245,23 @@ fn setting(file: &str, profile: &str, key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The signature is from a token of `consul login` 1.21.4.
+    #[test]
+    fn a_request_is_signed_as_by_the_aws_sdk() {
+        let request = AwsRequest {
+            url: "https://iam.amazonaws.com/".to_owned(),
+            service: "iam",
+            region: "us-east-1",
+            body: "Action=GetRole&RoleName=web&Version=2010-05-08".to_owned(),
+            headers: [("X-Consul-Iam-Serverid", "one".to_owned())].into(),
+        };
+        let credentials = Credentials { id: "ID".into(), secret: "secret".into(), session: Some("session".into()) };
+        let expected = "AWS4-HMAC-SHA256 Credential=ID/20261226/us-east-1/iam/aws4_request, \
+            SignedHeaders=content-length;content-type;host;x-amz-date;x-amz-security-token;x-consul-iam-serverid, \
+            Signature=f69caa422c0f0465eade5889f31f1a0345ec6e46282c0f673ec52cb4374833a0";
+        assert_eq!(request.signed(&credentials, "20261226T080550Z").unwrap()["Authorization"], expected);
+    }
 
     #[test]
     fn the_entity_of_a_caller_is_its_role_or_user() {
