@@ -9,6 +9,7 @@ mod certs; // test certificates with one fault each
 mod cli; // help, versions and exit codes
 mod cluster; // clusters of server processes
 mod completion; // shell completion
+mod daily; // commands over the HTTP API
 mod decode; // proconsul decode
 #[cfg(target_os = "linux")]
 mod descriptors; // servers that run out of file descriptors

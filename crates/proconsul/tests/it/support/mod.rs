@@ -45,6 +45,8 @@ pub(crate) fn proconsul() -> Command {
     command.stdin(Stdio::null());
     for name in [
         "RUST_LOG",
+        "CONSUL_HTTP_ADDR",
+        "CONSUL_HTTP_SSL",
         "CONSUL_HTTP_TOKEN",
         "CONSUL_HTTP_TOKEN_FILE",
         "PROCONSUL_ADMIN",

@@ -1,0 +1,166 @@
+//! The commands that talk to an agent's HTTP API.
+//!
+//! The files `daily/*.txt` are transcripts of Consul's command, which ours must reproduce. A line with `$` is a script for `sh`. The
+//! lines after it are its standard output (`|`), its standard error (`!`) and an exit code other than 0 (`?`). `[..]` stands for any
+//! text.
+mod locks; // locks that are lost
+mod transports; // addresses, HTTPS, and the choice of a transport
+
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::Path,
+    process::{Command, Output, Stdio},
+};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{BINARY, Running, code, err, out, proconsul};
+
+/// Defines `eventually SCRIPT`, which repeats a script until it succeeds.
+const PRELUDE: &str =
+    r#"eventually() { for _ in $(seq 200); do eval "$1" >/dev/null 2>&1 && return; sleep 0.1; done; }"#;
+
+/// An agent, and a shell whose commands talk to it.
+struct Shell {
+    agent: Running,
+    folder: TempDir,
+}
+
+impl Shell {
+    /// Starts an agent. `more` is given the working directory, and returns a second configuration file.
+    fn new(more: impl FnOnce(&Path) -> Value) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let common = json!({
+            "node_name": "one",
+            "node_id": "11111111-2222-3333-4444-555555555555",
+            "node_meta": {"rack": "1"},
+            "encrypt": "BBBBBBBBBBBBBBBBBBBBBA==",
+            "log_level": "info",
+            "ports": {"http": 0, "dns": -1, "server": 0, "serf_lan": 0, "serf_wan": 0, "grpc": -1, "grpc_tls": 0},
+        });
+        for name in ["bin", "conf"] {
+            fs::create_dir(path(name)).unwrap();
+        }
+        fs::write(path("conf/1.json"), common.to_string()).unwrap();
+        fs::write(path("conf/2.json"), more(folder.path()).to_string()).unwrap();
+        fs::write(path("good.jwt"), include_str!("daily/good.jwt")).unwrap();
+        fs::write(path("jwt.json"), include_str!("daily/jwt.json")).unwrap();
+        for name in ["bin/proconsul", "bin/consul"] {
+            symlink(BINARY, path(name)).unwrap();
+        }
+        let flags = ["agent", "-dev", "--json", "--admin-port", "0", "-config-dir"];
+        Self { agent: Running::of(proconsul().args(flags).arg(path("conf"))), folder }
+    }
+
+    fn plain() -> Self {
+        Self::new(|_| json!({}))
+    }
+
+    fn with_acls() -> Self {
+        Self::new(
+            |_| json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}}}),
+        )
+    }
+
+    fn listening(&self, port: &str) -> &str {
+        self.agent.announced["listening"][port].as_str().unwrap_or_else(|| panic!("{}", self.agent.announced))
+    }
+
+    /// Returns a shell for a script, with `$RPC` and `$ADMIN` for the agent's other listeners.
+    fn command(&self, script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.arg("-c").arg(format!("{PRELUDE}\n{script}")).current_dir(&self.folder).stdin(Stdio::null()).env_clear();
+        shell.env("PATH", format!("{}/bin:{}", self.folder.path().display(), std::env::var("PATH").unwrap()));
+        shell.env("CONSUL_HTTP_ADDR", self.listening("http")).env("CONSUL_HTTP_TOKEN", "root").env("LC_ALL", "C");
+        shell.env("RPC", self.listening("rpc")).env("ADMIN", self.listening("admin"));
+        shell
+    }
+
+    fn run(&self, script: &str) -> Output {
+        self.command(script).output().unwrap()
+    }
+
+    /// Returns the output of a script that must succeed.
+    fn prints(&self, script: &str) -> String {
+        let output = self.run(script);
+        assert_eq!(code(&output), Some(0), "{script}: {}{}", out(&output), err(&output));
+        out(&output)
+    }
+
+    /// Checks that a script exits with this code, and has this text in its error.
+    fn fails(&self, script: &str, exit_code: i32, part: &str) {
+        let output = self.run(script);
+        assert!(code(&output) == Some(exit_code) && err(&output).contains(part), "{script}: {output:?}");
+    }
+
+    fn replay(&self, transcript: &str) {
+        for step in transcript.split("\n$ ").skip(1) {
+            let mut lines = step.lines();
+            let (script, expected) = (lines.next().unwrap(), lines.collect::<Vec<_>>());
+            let output = self.run(script);
+            let mut found = [marked('|', &out(&output)), marked('!', &err(&output))].concat();
+            found.extend(code(&output).filter(|code| *code != 0).map(|code| format!("? {code}")));
+            let is_same = found.len() == expected.len() && expected.iter().zip(&found).all(|(it, line)| fits(it, line));
+            assert!(is_same, "$ {script}\nConsul:\n{}\nproconsul:\n{}", expected.join("\n"), found.join("\n"));
+        }
+    }
+}
+
+fn marked(mark: char, text: &str) -> Vec<String> {
+    assert!(text.is_empty() || text.ends_with('\n'), "the last line has no end: {text}");
+    text.lines().map(|line| format!("{mark}{line}")).collect()
+}
+
+fn fits(pattern: &str, line: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once("[..]") else { return pattern == line };
+    line.strip_prefix(start)
+        .is_some_and(|line| (0..=line.len()).any(|at| line.get(at..).is_some_and(|it| fits(rest, it))))
+}
+
+#[test]
+fn kv_prints_what_consul_prints() {
+    Shell::plain().replay(include_str!("daily/kv.txt"));
+}
+
+#[test]
+fn services_catalog_watch_and_maint_print_what_consul_prints() {
+    Shell::plain().replay(include_str!("daily/services.txt"));
+}
+
+#[test]
+fn lock_prints_what_consul_prints() {
+    Shell::plain().replay(include_str!("daily/lock.txt"));
+}
+
+#[test]
+fn login_and_the_cluster_commands_print_over_http_what_consul_prints() {
+    Shell::with_acls().replay(include_str!("daily/cluster.txt"));
+}
+
+#[test]
+fn damaged_input_writes_nothing_and_no_write_is_reported_that_did_not_happen() {
+    let shell = Shell::plain();
+    shell.fails("proconsul kv put -base64 a 'aGk=!'", 1, "Cannot base 64 decode data");
+    shell.fails(r#"proconsul kv import '[{"key": "a", "value": "aGk="}, {"key": "b", "value": "!"}]'"#, 1, "for key b");
+    shell.fails(r#"proconsul kv import '[{"key": "a"}, null]'"#, 1, "not an object");
+    assert_eq!(shell.prints("proconsul kv get -keys"), "");
+    shell.prints("proconsul kv put a/b old");
+    shell.fails("proconsul kv put a//b new", 1, "301");
+    assert_eq!(shell.prints("proconsul --json kv get a/b | grep -c b2xk"), "1\n");
+    if Path::new("/dev/full").exists() {
+        shell.fails("proconsul kv export > /dev/full", 1, "Error writing the output");
+    }
+}
+
+#[test]
+fn monitor_follows_the_log_until_it_is_stopped_or_the_agent_ends() {
+    let shell = Shell::plain();
+    let follow = "proconsul monitor -log-json > log & eventually 'proconsul reload; grep -q @message log'";
+    assert_eq!(shell.prints(&format!("{follow}; kill $!; wait $! && head -c 1 log; rm log")), "{");
+    let ended = shell.run(&format!("{follow}; kill -9 {}; wait $!", shell.agent.id()));
+    assert_eq!(code(&ended), Some(1));
+    assert!(shell.prints("cat log").ends_with("remote side has exited or crashed.\n"));
+}
