@@ -31,3 +31,4 @@ mod support; // starts the binary and reads its output
 mod tls; // TLS commands and options
 mod validate; // proconsul validate
 mod visibility; // metrics and traces
+mod watches; // watches of the configuration
