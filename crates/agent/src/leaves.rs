@@ -3,6 +3,7 @@
 //! The private key is made here and never leaves the agent except in the response to its client. A leaf is renewed by the requests
 //! for it: by one that finds it due, or by a blocking query that waits until it is due. There is no background task.
 mod cache; // leaves by token, datacenter and service
+mod key; // the PEM form of a private key
 mod renewal; // decides when a leaf is replaced
 #[cfg(test)]
 mod tests;
@@ -202,7 +203,7 @@ impl LeafRequest<'_> {
         let request =
             CaSignRequest { datacenter: datacenter.clone(), csr, write_request: WriteRequest { token: token.clone() } };
         let mut certificate = self.backend.call::<Sign>(self.origin, request).await?;
-        certificate.private_key_pem = Secret::new(key.reveal_pem().map_err(key_error)?);
+        certificate.private_key_pem = Secret::new(key::sec1_pem(&key).map_err(key_error)?);
         tracing::debug!(?service, serial = %certificate.serial_number, "obtained a leaf certificate");
         Ok(HeldLeaf::new(certificate, &roots, Instant::now(), std::time::SystemTime::now()))
     }
