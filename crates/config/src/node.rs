@@ -31,7 +31,7 @@ pub struct NodeSettings {
     pub disable_host_node_id: bool,
     /// `enable_agent_tls_for_checks`.
     pub enable_agent_tls_for_checks: bool,
-    /// `server_name`; empty: the node's name.
+    /// `server_name`, which is only shown.
     pub server_name: String,
     /// `acl.tokens.config_file_service_registration`.
     pub registration_token: Token,

@@ -228,8 +228,6 @@ impl Host for ServerHost {
         agent.ca_pems = tls.manual_ca_pems();
         agent.certificate =
             dial.map(|dial| Arc::clone(&dial.config.client_auth_cert_resolver)).filter(|it| it.has_certs());
-        agent.server_name =
-            if settings.server_name.is_empty() { node.name.to_string() } else { settings.server_name.clone() };
         Some(agent)
     }
 

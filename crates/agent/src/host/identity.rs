@@ -104,6 +104,4 @@ pub struct AgentTls {
     pub ca_pems: Vec<String>,
     /// Client certificate, for `ClientConfig::client_auth_cert_resolver`; `None`: the agent has none.
     pub certificate: Option<Arc<dyn ResolvesClientCert>>,
-    /// Server name of a check without `tls_server_name`: `server_name`, or else the node's name.
-    pub server_name: String,
 }

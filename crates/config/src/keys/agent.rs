@@ -314,7 +314,7 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("server_name", Text).applies(
         |to, value| fields::string(to, value, |all| &mut all.node.server_name),
-        "TLS server name of checks with `enable_agent_tls_for_checks` that name none. Default: the node's name",
+        "shown in `/v1/agent/self`. As in Consul 1.21, no connection uses it",
     ),
     key("server_rejoin_age_max", Duration).default("168h").sets(
         cluster::rejoin_age_max,

@@ -14,8 +14,6 @@ pub struct HostSettings {
     pub rpc_max_burst: u32,
     /// `enable_agent_tls_for_checks`.
     pub enable_agent_tls_for_checks: bool,
-    /// `server_name`; empty: the node's name.
-    pub server_name: String,
     /// `disable_coordinates`.
     pub disable_coordinates: bool,
     /// `DebugConfig` of `/v1/agent/self`: a JSON object without secrets.
@@ -29,7 +27,6 @@ impl Default for HostSettings {
             rpc_rate: -1.0,
             rpc_max_burst: 1000,
             enable_agent_tls_for_checks: false,
-            server_name: String::new(),
             disable_coordinates: false,
             debug_config: Value::Object(serde_json::Map::new()),
         }

@@ -72,7 +72,6 @@ impl Node {
         let listening = Listening { server: &self.server, http: self.http.endpoints(), dns: &self.dns_addresses };
         HostSettings {
             enable_agent_tls_for_checks: self.started.node.enable_agent_tls_for_checks,
-            server_name: self.started.node.server_name.clone(),
             disable_coordinates: self.started.agent.disable_coordinates,
             ..host_settings(config, &listening)
         }

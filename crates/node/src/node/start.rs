@@ -92,7 +92,6 @@ pub(super) fn host_settings(config: &Loaded, listening: &Listening<'_>) -> HostS
         rpc_rate: config.node.rpc_rate.unwrap_or(-1.0),
         rpc_max_burst: config.node.rpc_max_burst,
         enable_agent_tls_for_checks: config.node.enable_agent_tls_for_checks,
-        server_name: config.node.server_name.clone(),
         disable_coordinates: config.agent.disable_coordinates,
         debug_config: debug_config::describe(config, listening),
     }
