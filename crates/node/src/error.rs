@@ -1,5 +1,5 @@
 //! Errors of a node's start and of a reload.
-use std::io;
+use std::{io, path::PathBuf};
 
 use proconsul_agent::LoadError;
 use proconsul_http::ListenError;
@@ -20,6 +20,14 @@ pub enum StartError {
     /// A DNS port that the configuration asks for cannot be opened.
     #[error(transparent)]
     Dns(io::Error),
+    /// `unix_sockets` cannot be applied to a socket of gRPC.
+    #[error("cannot apply unix_sockets to {}", path.display())]
+    SocketPermissions {
+        /// Path of the socket.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
     /// The node's saved services and checks cannot be read.
     #[error("cannot load the node's services and checks")]
     Agent(#[from] LoadError),

@@ -97,14 +97,19 @@ fn bind_unix(path: &Path, ownership: Ownership) -> io::Result<BoundSocket> {
     socket.bind(&SockAddr::unix(path)?)?;
     let file = SocketFile { path: path.into(), inode: fs::symlink_metadata(path)?.ino() };
     // Nobody can connect before `listen`, so nobody connects under the default permissions.
-    if ownership.user.is_some() || ownership.group.is_some() {
-        chown(path, ownership.user, ownership.group)?;
-    }
-    if let Some(mode) = ownership.mode {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
-    }
+    ownership.apply(path)?;
     socket.listen(BACKLOG)?;
     Ok(BoundSocket::Unix(OwnedFd::from(socket).into(), file))
+}
+
+impl UnixSocketPermissions {
+    /// Sets the owner and the mode of a socket that another listener of the process has created.
+    ///
+    /// # Errors
+    /// A field is invalid, or the process may not make the change.
+    pub fn apply(&self, path: &Path) -> io::Result<()> {
+        Ownership::parse(self).map_err(io::Error::other)?.apply(path)
+    }
 }
 
 /// [`UnixSocketPermissions`] as numbers.
@@ -115,6 +120,13 @@ struct Ownership {
 }
 
 impl Ownership {
+    fn apply(self, path: &Path) -> io::Result<()> {
+        if self.user.is_some() || self.group.is_some() {
+            chown(path, self.user, self.group)?;
+        }
+        self.mode.map_or(Ok(()), |mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)))
+    }
+
     fn parse(permissions: &UnixSocketPermissions) -> Result<Self, ListenError> {
         let field = |key: &str, text: &str, expected: &str, parse: fn(&str) -> Option<u32>| {
             let invalid = || ListenError::Settings(format!("unix_sockets.{key} is {text:?}: write {expected}"));

@@ -3,14 +3,16 @@ use std::{sync::Arc, time::Duration};
 
 use proconsul_agent::{Agent, watches::Watches};
 use proconsul_config::Loaded;
-use proconsul_http::HttpPorts;
+use proconsul_http::Address;
 use proconsul_server::Server;
 
-use super::{Node, Observability};
+use super::{
+    Node, Observability,
+    listeners::{bind_dns, bind_http, restrict_grpc_sockets},
+};
 use crate::{
     HostSettings, ServerHost, StartError,
     debug_config::{self, Listening},
-    dns::DnsPorts,
     settle_node_id,
 };
 
@@ -27,10 +29,11 @@ impl Node {
         config.create_data_dir().map_err(StartError::DataDir)?;
         settle_node_id(&mut config);
         // A port that was asked for fails the start before the data directory is opened. A default port is bound after the server's
-        // ports, so that it gives way if the configuration has its number for one of them.
-        let asked_http = config.http.endpoints.iter().all(|endpoint| !endpoint.is_optional);
+        // ports, so that it gives way if the configuration has its number for one of them. So is a unix socket: binding replaces its file,
+        // and a second process, which fails on the server port, must not take the socket from the first.
+        let asked_http =
+            config.http.endpoints.iter().all(|at| !at.is_optional && matches!(at.address, Address::Tcp(_)));
         let http_ports = asked_http.then(|| bind_http(&config)).transpose()?;
-        let bind_dns = |config: &Loaded| DnsPorts::bind(&config.dns).map_err(StartError::Dns);
         let dns_ports = (!config.dns.is_optional).then(|| bind_dns(&config)).transpose()?;
 
         let mut setup = config.setup();
@@ -39,6 +42,7 @@ impl Node {
         config.server.restore = None;
 
         let rest = async {
+            restrict_grpc_sockets(&config)?;
             let http_ports = http_ports.map_or_else(|| bind_http(&config), Ok)?;
             let dns_ports = dns_ports.map_or_else(|| bind_dns(&config), Ok)?;
             let dns_addresses = dns_ports.addresses().to_vec();
@@ -73,17 +77,6 @@ impl Node {
             reloaded,
         })
     }
-}
-
-/// Binds the listeners of the HTTP API. If the default port cannot be opened for any reason, the node runs without it.
-fn bind_http(config: &Loaded) -> Result<HttpPorts, StartError> {
-    HttpPorts::bind(&config.http).or_else(|error| {
-        let mut asked = config.http.clone();
-        asked.endpoints.retain(|endpoint| !endpoint.is_optional);
-        let ports = HttpPorts::bind(&asked)?;
-        tracing::warn!(%error, "the server runs without the default HTTP port");
-        Ok(ports)
-    })
 }
 
 pub(super) fn host_settings(config: &Loaded, listening: &Listening<'_>) -> HostSettings {
