@@ -87,6 +87,7 @@ impl Settings {
     pub(super) fn enter_agent_dev(&mut self) {
         self.is_server = true;
         self.log_level = "debug".to_owned();
+        self.http.enable_debug = true;
         if let Some(name) = host_name() {
             self.server.node_name = name;
         }

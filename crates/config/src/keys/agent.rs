@@ -232,7 +232,7 @@ pub(crate) static TOP: Keys = Keys(&[
         "mesh gateways of the primary datacenter, each with its port; a secondary datacenter joins through them",
     ),
     key("primary_gateways_interval", Duration).default("30s")
-        .needless("`primary_gateways` are fixed addresses, whose names are resolved at each connection"),
+        .needless("`primary_gateways` are fixed addresses, so there is nothing to refresh"),
     key("protocol", Int).default("2").harmful("members see version 2, which works with every supported Consul"),
     key("raft_protocol", Int).default("3").sets(
         cluster::raft_protocol,

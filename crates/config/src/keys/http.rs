@@ -31,11 +31,11 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
 pub(super) static UNIX_SOCKETS: Keys = Keys(&[
     key("group", Text).applies(
         |to, value| string(to, value, |all| &mut all.http.unix_sockets.group),
-        "numeric group ID of the HTTP API's unix sockets",
+        "numeric group ID of the unix sockets of HTTP and gRPC",
     ),
-    key("mode", Text).applies(http::socket_mode, "permission bits of the HTTP API's unix sockets, in octal"),
+    key("mode", Text).applies(http::socket_mode, "permission bits of the unix sockets of HTTP and gRPC, in octal"),
     key("user", Text).applies(
         |to, value| string(to, value, |all| &mut all.http.unix_sockets.user),
-        "name or numeric ID of the owner of the HTTP API's unix sockets",
+        "name or numeric ID of the owner of the unix sockets of HTTP and gRPC",
     ),
 ]);

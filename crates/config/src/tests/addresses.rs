@@ -74,7 +74,10 @@ fn grpc_ports_take_several_addresses_and_unix_sockets() {
     assert_eq!(server.grpc_tls_listen, [ListenAt::Unix("/run/grpc.sock".into()), ListenAt::Ip(ip("::"))]);
     let (server, problems, warnings) = on(&here, r#"client_addr = "{{ GetInterfaceIP \"none\" }}""#);
     assert_eq!((server.grpc, server.grpc_tls, problems.len()), (PortAt::Off, PortAt::Off, 0));
-    assert!(warnings[0].starts_with("a.hcl:1: client_addr gives no address: the gRPC ports are off"), "{warnings:?}");
+    assert!(
+        warnings[0].starts_with("a.hcl:1: client_addr gives no address: the HTTP, HTTPS, DNS and gRPC ports are off"),
+        "{warnings:?}"
+    );
 }
 
 #[test]

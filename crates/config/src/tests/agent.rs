@@ -20,7 +20,7 @@ limits {
   rpc_rate = 2.5, rpc_max_burst = 12
 }
 disable_http_unprintable_char_filter = true, translate_wan_addrs = true, discovery_max_stale = "13s"
-use_streaming_backend = false
+use_streaming_backend = false, enable_debug = true
 check_output_max_size = 14, check_update_interval = "15s", discard_check_output = true, disable_coordinates = true
 enable_script_checks = true, enable_local_script_checks = false, enable_central_service_config = false
 enable_agent_tls_for_checks = true, server_name = "name", disable_host_node_id = false
@@ -102,6 +102,7 @@ fn every_key_reaches_its_setting() {
     let turned_on = [
         http.disable_unprintable_char_filter,
         http.translate_wan_addrs,
+        http.enable_debug,
         agent.discard_check_output,
         agent.disable_coordinates,
         agent.enable_script_checks,
@@ -112,7 +113,7 @@ fn every_key_reaches_its_setting() {
         metrics.disable_hostname,
         metrics.enable_host_metrics,
     ];
-    assert_eq!(turned_on, [true; 11]);
+    assert_eq!(turned_on, [true; 12]);
     let turned_off = [
         http.use_cache,
         http.use_streaming_backend,
@@ -183,7 +184,7 @@ fn agent_runs_servers_only() {
     }
     assert_eq!(clustered("server = true").unwrap().log.level, "info");
     let dev = read(true, "", &[]).unwrap();
-    assert_eq!((dev.log.level.as_str(), dev.agent.enable_script_checks), ("debug", false));
+    assert_eq!((dev.log.level.as_str(), dev.http.enable_debug, dev.agent.enable_script_checks), ("debug", true, false));
 }
 
 #[test]
