@@ -26,6 +26,7 @@ mod rpc; // proconsul rpc over net/rpc
 mod rpc_grpc; // proconsul rpc over gRPC
 mod server; // start of a server
 mod snapshot; // proconsul snapshot
+mod startup; // proconsul agent, the name `consul`, systemd and reloads
 mod stop; // signals and shutdown
 mod support; // starts the binary and reads its output
 mod tls; // TLS commands and options

@@ -1,0 +1,282 @@
+//! `proconsul agent`, the name `consul`, systemd, and reloads.
+use std::{
+    fs,
+    io::{Read, Write},
+    net::{TcpListener, TcpStream, UdpSocket},
+    os::unix::{
+        fs::{PermissionsExt, symlink},
+        net::{UnixDatagram, UnixStream},
+    },
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{BINARY, PROMPTLY, Running, code, err, out, proconsul, run};
+
+/// Ports that the operating system picks. Those of HTTP and DNS follow the server port.
+const PORTS: [&str; 2] =
+    ["-hcl", "ports { server = 0, serf_lan = 0, serf_wan = -1, grpc = -1, grpc_tls = -1, admin = -1 }"];
+
+/// A folder with the configuration directory `conf`, and a link `consul` to the binary.
+struct Installation(TempDir);
+
+impl Installation {
+    fn new(config: &str) -> Self {
+        let folder = Self(TempDir::new().unwrap());
+        fs::create_dir(folder.0.path().join("conf")).unwrap();
+        symlink(BINARY, folder.0.path().join("consul")).unwrap();
+        folder.configure(config);
+        folder
+    }
+
+    fn configure(&self, config: &str) {
+        fs::write(self.0.path().join("conf/a.hcl"), config).unwrap();
+    }
+
+    /// `proconsul agent -dev` or `proconsul server -dev`.
+    fn command(&self, name: &str) -> Command {
+        let mut command = proconsul();
+        command.current_dir(&self.0).args([name, "-dev", "-json", "-log-level=info", "-config-dir=conf"]).args(PORTS);
+        command
+    }
+
+    fn consul(&self) -> Command {
+        let mut command = Command::new(self.0.path().join("consul"));
+        command.current_dir(&self.0).stdin(Stdio::null());
+        command
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
+    }
+}
+
+/// Sends a request without a body, and returns the status and the body of the response.
+fn request(address: &str, line: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PROMPTLY)).unwrap();
+    write!(stream, "{line} HTTP/1.0\r\nContent-Length: 0\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head[9..12].parse().unwrap(), body.to_owned())
+}
+
+fn http(server: &Running) -> &str {
+    server.announced["listening"]["http"].as_str().expect("it has an HTTP port")
+}
+
+fn get(server: &Running, path: &str) -> Value {
+    let (status, body) = request(http(server), &format!("GET {path}"));
+    assert_eq!(status, 200, "{path}: {body}");
+    serde_json::from_str(&body).unwrap()
+}
+
+fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < PROMPTLY, "{what}");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn the_services_and_watches_of_the_files_are_served() {
+    let folder = Installation::new(
+        r#"service { name = "web", port = 80, check { ttl = "1h", status = "passing" } }
+           watches { type = "service", service = "web", args = ["sh", "-c", "cat >> watched"] }"#,
+    );
+    let server = Running::of(&mut folder.command("agent"));
+    eventually("web is in the catalog", || get(&server, "/v1/health/service/web?passing")[0]["Service"]["Port"] == 80);
+    eventually("the watch has seen web", || folder.read("watched").contains(r#""Port":80"#));
+
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(PROMPTLY)).unwrap();
+    let query = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x07service\x06consul\x00\x00\x01\x00\x01";
+    socket.send_to(query, server.announced["listening"]["dns"].as_str().unwrap()).unwrap();
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response).unwrap();
+    assert!(response[..length].windows(6).any(|data| data == [0, 4, 127, 0, 0, 1]), "{:?}", &response[..length]);
+}
+
+#[test]
+fn the_configuration_is_shown_without_its_secrets() {
+    let folder = Installation::new(
+        r#"encrypt = "czNjcmV0czNjcmV0czNjcg=="
+           acl { tokens { agent = "s3cret" } }
+           retry_join = ["exec=false s3cret"]
+           check { name = "a", ttl = "1h", token = "s3cret", header { Authorization = ["s3cret"] } }"#,
+    );
+    let server = Running::of(&mut folder.command("agent"));
+    let shown = &get(&server, "/v1/agent/self")["DebugConfig"];
+    assert_eq!(shown["HTTPAddrs"], json!([format!("tcp://{}", http(&server))]));
+    assert_eq!((&shown["EncryptKey"], &shown["Checks"][0]["Name"]), (&json!("hidden"), &json!("a")));
+    assert!(!shown.to_string().contains("s3cret") && !shown.to_string().contains("czNj"), "{shown}");
+}
+
+#[test]
+fn a_client_agent_is_refused_with_the_remedy() {
+    let folder = TempDir::new().unwrap();
+    let output =
+        run(&["agent", "-bind=127.0.0.1", "-data-dir", &folder.path().display().to_string(), PORTS[0], PORTS[1]]);
+    assert!(code(&output) == Some(1) && err(&output).contains("add -server or -dev"), "{}", err(&output));
+}
+
+#[test]
+fn a_port_that_was_asked_for_must_be_free() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    for (flag, protocol) in [("-http-port", "HTTP"), ("-dns-port", "DNS")] {
+        let output = Installation::new("").command("server").arg(format!("{flag}={port}")).output().unwrap();
+        assert!(
+            code(&output) == Some(1) && err(&output).contains(&format!("listen for {protocol}")),
+            "{}",
+            err(&output)
+        );
+    }
+}
+
+#[test]
+fn server_starts_with_what_released_versions_ignored_and_agent_does_not() {
+    for (config, fault) in [
+        ("pid_file = \"missing/a.pid\"", "pid_file"),
+        ("addresses { http = \"unix://missing/http.sock\" }", "listen for HTTP"),
+        ("log_file = \"consul/a.log\"", "log_file"),
+        ("check { name = \"a\", args = [\"true\"], interval = \"1h\" }", "cripts are disabled"),
+    ] {
+        let folder = Installation::new(config);
+        let warning = Running::of(&mut folder.command("server")).logged("NOT IN EFFECT");
+        assert!(warning.contains(fault), "{config}: {warning}");
+        let output = folder.command("agent").output().unwrap();
+        assert!(code(&output) == Some(1) && err(&output).contains(fault), "{config}: {}", err(&output));
+    }
+}
+
+#[test]
+fn unix_sockets_get_their_mode_and_stay_with_the_first_process() {
+    let folder = Installation::new(
+        r#"addresses { http = "unix://http.sock", grpc = "unix://grpc.sock" }
+           unix_sockets { mode = "0640" }"#,
+    );
+    let with_grpc = Running::of(folder.command("agent").args(["-hcl", "ports { grpc = 1 }"]));
+    let same_port = format!("ports {{ server = {}, dns = -1 }}", with_grpc.address.port());
+    assert_eq!(code(&folder.command("agent").args(["-hcl", &same_port]).output().unwrap()), Some(1));
+    for name in ["http.sock", "grpc.sock"] {
+        let socket = folder.0.path().join(name);
+        assert_eq!(fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o640, "{name}");
+        UnixStream::connect(socket).unwrap();
+    }
+}
+
+#[test]
+fn a_reload_applies_what_it_can_and_names_the_keys_that_need_a_restart() {
+    let folder = Installation::new("service { name = \"old\" }");
+    let server = Running::of(&mut folder.command("agent"));
+    folder.configure(
+        r#"service { name = "new" }
+           node_meta { rack = "r2" }
+           limits { kv_max_value_size = 1 }
+           config_entries { bootstrap { kind = "service-defaults", name = "new", protocol = "http" } }"#,
+    );
+    assert_eq!(request(http(&server), "PUT /v1/agent/reload").0, 200);
+    assert!(server.logged("until a restart").contains("limits.kv_max_value_size"));
+    assert_eq!(get(&server, "/v1/config/service-defaults/new")["Protocol"], "http");
+    let services = json!({"consul": [], "new": []});
+    eventually("the catalog has the new service only", || get(&server, "/v1/catalog/services") == services);
+    eventually("the node has its new metadata", || get(&server, "/v1/catalog/nodes")[0]["Meta"]["rack"] == "r2");
+
+    folder.configure("servcie { name = \"newer\" }");
+    let (status, body) = request(http(&server), "PUT /v1/agent/reload");
+    assert!(status == 500 && body.contains("a.hcl:1: servcie"), "{status} {body}");
+    assert!(get(&server, "/v1/agent/services")["new"].is_object());
+}
+
+#[test]
+fn a_changed_file_is_reloaded_except_for_its_tls_policy() {
+    let folder = Installation::new("auto_reload_config = true");
+    let server = Running::of(&mut folder.command("agent"));
+    folder.configure(
+        "auto_reload_config = true\nservice { name = \"new\" }\ntls { defaults { tls_min_version = \"TLSv1_3\" } }",
+    );
+    server.logged("does not change the TLS policy");
+    server.logged("the configuration is reloaded");
+    assert!(get(&server, "/v1/agent/services")["new"].is_object());
+    assert_eq!(get(&server, "/v1/agent/self")["DebugConfig"]["TLS"]["InternalRPC"]["TLSMinVersion"], "TLSv1_2");
+}
+
+#[test]
+fn systemd_follows_start_reload_and_stop_and_the_pid_file_lasts_as_long() {
+    let folder = Installation::new("pid_file = \"a.pid\"");
+    let socket = folder.0.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    systemd.set_read_timeout(Some(PROMPTLY)).unwrap();
+    let expect = |state: &str| {
+        let mut message = [0; 512];
+        let length = systemd.recv(&mut message).unwrap();
+        assert!(message[..length].starts_with(state.as_bytes()), "{}", String::from_utf8_lossy(&message[..length]));
+    };
+    let mut server =
+        Running::of(folder.command("agent").env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "7200000000"));
+    expect("READY=1\nSTATUS=");
+    expect("WATCHDOG=1");
+    assert_eq!(folder.read("a.pid"), server.id().to_string());
+    server.signal("HUP");
+    expect("RELOADING=1\nMONOTONIC_USEC=");
+    expect("READY=1");
+    server.signal("TERM");
+    expect("STOPPING=1");
+    assert!(server.ended(PROMPTLY).success() && !folder.0.path().join("a.pid").exists());
+}
+
+#[test]
+fn a_command_supplies_the_members_to_join() {
+    let first = Running::dev();
+    let gossip = first.announced["listening"]["serf_lan"].as_str().unwrap();
+    let folder =
+        Installation::new(&format!("node_name = \"second\"\nretry_join = [\"provider=none\", \"exec=echo {gossip}\"]"));
+    let second = Running::of(&mut folder.command("agent"));
+    assert!(second.logged("NOT IN EFFECT").contains("exec=COMMAND"));
+    eventually("both are members", || get(&first, "/v1/agent/members").as_array().unwrap().len() == 2);
+}
+
+#[test]
+fn under_consuls_name_it_has_consuls_version_and_exit_codes() {
+    let folder = Installation::new("");
+    let consul = |arguments: &[&str]| folder.consul().args(arguments).output().unwrap();
+    assert!(out(&consul(&["version"])).starts_with("Consul v1.21.4\nRevision proconsul-"));
+    assert_eq!(out(&consul(&["-v"])), out(&consul(&["version"])));
+    let version: Value = serde_json::from_slice(&consul(&["version", "-format=json"]).stdout).unwrap();
+    assert_eq!((&version["Version"], &version["RPC"]["Max"]), (&json!("1.21.4"), &json!(3)));
+    assert!(out(&consul(&["--help", "members"])).contains("consul members"));
+    for (arguments, expected) in
+        [(&["nonsense"][..], 127), (&[], 127), (&["agent", "-nonsense"], 1), (&["agent", "-h"], 0)]
+    {
+        assert_eq!(code(&consul(arguments)), Some(expected), "{arguments:?}");
+    }
+    let refused = consul(&["agent", "-dev", "-hcl", "nonsense = 1"]);
+    assert!(code(&refused) == Some(1) && err(&refused).starts_with("==> "), "{}", err(&refused));
+}
+
+#[test]
+fn under_consuls_name_the_banner_precedes_the_log_and_only_a_leave_exits_with_zero() {
+    for (leaves, expected) in [(false, 1), (true, 0)] {
+        let folder = Installation::new(&format!("leave_on_terminate = {leaves}"));
+        let output = fs::File::create(folder.0.path().join("output")).unwrap();
+        let mut command = folder.consul();
+        let mut agent = command.args(["agent", "-dev", "-config-dir=conf"]).args(PORTS).stdout(output).spawn().unwrap();
+        let start = Instant::now();
+        while !folder.read("output").contains("Consul agent running!") && start.elapsed() < PROMPTLY {
+            thread::sleep(Duration::from_millis(20));
+        }
+        assert!(Command::new("kill").arg(agent.id().to_string()).status().unwrap().success());
+        assert_eq!(agent.wait().unwrap().code(), Some(expected));
+        let output = folder.read("output");
+        let (banner, log) = output.split_once("==> Log data will now stream in as it occurs:\n").unwrap();
+        assert!(banner.starts_with("==> Starting Consul agent...\n               Version: '1.21.4'\n"), "{banner}");
+        assert!(log.contains("Consul agent running!"), "{log}");
+    }
+}
