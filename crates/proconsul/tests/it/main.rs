@@ -20,6 +20,7 @@ mod http_recordings; // the HTTP API, compared with recordings of Consul
 mod limits; // rate limits
 mod manual; // the commands of the README and of the manual
 mod peer; // faulty servers
+mod process; // metrics, logs, members, tokens and limits of an agent
 mod registrations; // services and checks of the node, across restarts and reloads
 mod released; // commands, keys and data of released versions
 mod rpc; // proconsul rpc over net/rpc
