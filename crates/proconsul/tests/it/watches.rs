@@ -72,7 +72,7 @@ fn handlers_get_consuls_payloads_without_an_http_port_and_follow_a_reload() {
     ];
     let server = Running::dev_with(&["--config-file", &write_config(directory, &watches)]);
     wait_for_payload(&directory.join("key"), "null");
-    server.put("a/b", "v");
+    server.put("a/b", "dg==");
 
     let payloads = || PAYLOADS.lines().map(|line| line.split_once(' ').unwrap());
     for (kind, payload) in payloads().filter(|(kind, _)| *kind != "keyprefix") {
