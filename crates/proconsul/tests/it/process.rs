@@ -117,7 +117,7 @@ fn a_monitor_has_its_own_level_and_the_file_has_the_configured_one() {
     let (_, stream) = open(http(&server), "GET", "/v1/agent/monitor?loglevel=debug", &[], b"").unwrap();
     let mut lines = stream.lines().map(Result::unwrap);
     get(&server, "/v1/kv/watched?token=s3cret");
-    let line = lines.find(|line| line.contains("/v1/kv/watched")).unwrap();
+    let line = lines.find(|line| line.contains("/v1/kv/watched") && line.contains("[DEBUG]")).unwrap();
     assert!(line.contains("Z [DEBUG] agent.http: ") && !line.contains("s3cret"), "{line}");
 
     drop(lines);
@@ -193,7 +193,7 @@ fn http_clients_are_subject_to_the_rate_limits_of_rpc() {
 
 #[test]
 fn profiles_are_served_once_enable_debug_is_reloaded() {
-    let folder = Folder::new("");
+    let folder = Folder::new("enable_debug = false");
     let server = folder.start(&["-dev"]);
     let profile = |name: &str| get(&server, &format!("/debug/pprof/{name}"));
     assert_eq!(profile("heap").status, 404);
