@@ -23,18 +23,24 @@ fn reads(server: &Running, at_most: usize) -> usize {
     (0..at_most).take_while(|_| code(&server.call("KVS.Get", READ)) == Some(0)).count()
 }
 
+/// Waits for the log line of a read above the limit. The calls of the server's own anti-entropy have such lines too.
+fn exceeded(server: &Running) -> String {
+    let mut lines = std::iter::repeat_with(|| server.logged("RPC exceeded allowed rate limit"));
+    lines.find(|line| line.contains("KVS.Get")).expect("the lines have no end")
+}
+
 const READ: &str = r#"{"Key": "a"}"#;
 const WRITE: &str = r#"{"Op": "set", "DirEnt": {"Key": "a", "Value": "MQ=="}}"#;
 
 #[test]
 fn sighup_changes_the_rates_of_a_server_that_runs() {
     let folder = tempfile::tempdir().expect("a folder");
-    // A rate below one lets one call through, and the next after a minute and more.
+    // A rate below one lets one call through, and the next after a minute and more. As in Consul, anti-entropy may make that call.
     write(&folder, "enforcing", 0.01);
     let server = server(&folder);
-    assert_eq!(reads(&server, 2), 1);
-    let said = server.logged("RPC exceeded allowed rate limit");
-    for word in ["KVS.Get", "global/read", "limit_enforced=true"] {
+    assert!(reads(&server, 2) <= 1);
+    let said = exceeded(&server);
+    for word in ["global/read", "limit_enforced=true"] {
         assert!(said.contains(word), "{said}");
     }
     let refused = server.call("KVS.Get", READ);
@@ -49,7 +55,7 @@ fn sighup_changes_the_rates_of_a_server_that_runs() {
     server.signal("HUP");
     assert!(server.logged("SIGHUP").contains("INFO"));
     assert_eq!(reads(&server, 2), 2);
-    assert!(server.logged("RPC exceeded allowed rate limit").contains("limit_enforced=false"));
+    assert!(exceeded(&server).contains("limit_enforced=false"));
     server.reply("KVS.Apply", WRITE);
 
     write(&folder, "strict", 0.01);
@@ -65,7 +71,8 @@ fn sighup_changes_the_rates_of_a_server_that_runs() {
     server.signal("USR1");
     let mut told = Vec::new();
     for _ in 0..PROMPTLY.as_millis() / 10 {
-        told.extend(server.log_lines().into_iter().filter(|line| line.contains("rpc.rate_limit.exceeded{")));
+        let is_of_kv = |line: &String| line.contains("rpc.rate_limit.exceeded{") && line.contains("op=\"KVS.");
+        told.extend(server.log_lines().into_iter().filter(is_of_kv));
         if told.len() >= 4 {
             break;
         }
