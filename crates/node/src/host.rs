@@ -38,8 +38,8 @@ const USER_EVENTS_MAX: usize = 256;
 /// Requests for a reload that are queued. Further callers wait for room.
 const RELOADS_QUEUED_MAX: usize = 16;
 
-/// Date that Consul reports for a build without one. Builds of proconsul record none.
-const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
+/// Build date that goes with [`CONSUL_VERSION`], as `consul version` prints it.
+const BUILD_DATE: &str = "2025-08-13T12:03:12Z";
 
 /// Request of an HTTP client to reload the configuration. The client waits for [`finish`](Self::finish).
 #[derive(Debug)]
