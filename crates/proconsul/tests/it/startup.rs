@@ -127,6 +127,21 @@ fn a_client_agent_is_refused_with_the_remedy() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_default_port_that_is_taken_is_only_a_warning() {
+    // A loopback address of this test's own. If a bind fails, the port is taken all the same.
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    let ip = format!("127.85.{high}.{}", low | 1);
+    let _taken = [8500, 8600].map(|port| TcpListener::bind((ip.as_str(), port)));
+    let server_port = TcpListener::bind((ip.as_str(), 0)).unwrap().local_addr().unwrap().port();
+    let folder = Installation::new(&format!("bind_addr = {ip:?}\nclient_addr = {ip:?}"));
+    let server = Running::of(folder.command("agent").args(["-hcl", &format!("ports {{ server = {server_port} }}")]));
+    assert!(server.logged(":8500").contains("WARN") && server.logged(":8600").contains("WARN"));
+    assert!(server.announced["listening"]["http"].is_null() && server.announced["listening"]["dns"].is_null());
+    server.put("a", "MQ==");
+}
+
+#[test]
 fn a_port_that_was_asked_for_must_be_free() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
