@@ -6,19 +6,22 @@ use std::{
 };
 
 use proconsul_msgpack::GoStr;
-use proconsul_structs::check::{CRITICAL, HealthCheck};
+use proconsul_structs::{
+    Token,
+    check::{CRITICAL, HealthCheck},
+};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::{Agent, Inner, State, now};
 use crate::{
     RegistrationError::{self, Failed},
     checks::{CheckSink, CheckSpec, LocalHealth, Report},
-    host::TokenKind,
+    host::{Access, BoxFuture, TokenKind},
     local::{
         CheckUpdate,
         sync::{is_leaders_check, is_leaders_service},
     },
-    registrations::{Changes, CheckEntry, Registrations},
+    registrations::{Changes, CheckEntry, Registrations, Source},
 };
 
 /// Lower limit of `check_reap_interval`.
@@ -133,7 +136,8 @@ impl Agent {
         let token =
             if entry.token.is_anonymous() { self.host().token(TokenKind::Default) } else { entry.token.clone() };
         spec.token = token.reveal().clone();
-        let sink = Sink { agent: Arc::downgrade(&self.0), changes: self.changes() };
+        let client = (entry.source == Source::Api).then(|| entry.token.clone());
+        let sink = Sink { agent: Arc::downgrade(&self.0), changes: self.changes(), client };
         match self.0.runners.start(spec, Arc::new(sink)) {
             Ok(runner) => drop(state.runners.insert(id.clone(), runner)),
             Err(error) => {
@@ -182,6 +186,8 @@ fn warn_if_not_in_dns(name: &GoStr) {
 struct Sink {
     agent: Weak<Inner>,
     changes: watch::Receiver<()>,
+    /// Token of the client that registered the check; `None` for a check of a configuration file.
+    client: Option<Token>,
 }
 
 impl CheckSink for Sink {
@@ -206,6 +212,15 @@ impl CheckSink for Sink {
             checks: checks.map(|check| HealthCheck::clone(check)).collect(),
             service_exists: state.local.service(service_id).is_some(),
         }
+    }
+
+    fn may_read<'a>(&'a self, service: &'a GoStr) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(token) = &self.client else { return true };
+            let Some(host) = self.agent.upgrade().map(|agent| Arc::clone(&agent.host)) else { return false };
+            let token = if token.is_anonymous() { host.token(TokenKind::Default) } else { token.clone() };
+            host.rights(&token).await.is_ok_and(|rights| rights.allows(Access::ServiceRead(service)))
+        })
     }
 
     fn local_changes(&self) -> watch::Receiver<()> {

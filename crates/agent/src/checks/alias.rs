@@ -6,7 +6,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
     catalog::NodeSpecificRequest,
-    check::{CRITICAL, HealthCheck, WARNING},
+    check::{CRITICAL, HealthCheck, PASSING, WARNING},
     methods::{catalog::NodeServices, health::NodeChecks},
     query::QueryOptions,
 };
@@ -58,7 +58,15 @@ impl Alias {
         let mut changes = reporter.sink().local_changes();
         loop {
             changes.mark_unchanged();
-            let health = reporter.sink().local_health(&self.service_id);
+            let mut health = reporter.sink().local_health(&self.service_id);
+            // Whoever may read a service may read the checks of its node too, in `/v1/agent/health/service/`.
+            for check in
+                health.checks.iter_mut().filter(|check| !check.service_id.is_empty() && check.status != PASSING)
+            {
+                if !reporter.sink().may_read(&check.service_name).await {
+                    (check.name, check.output) = ("hidden".into(), "the token of this check lacks service:read".into());
+                }
+            }
             let (status, output) = self.evaluate(&health.checks.iter().collect::<Vec<_>>(), health.service_exists);
             drop(health);
             reporter.report(status, output);

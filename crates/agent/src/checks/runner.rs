@@ -30,6 +30,9 @@ pub trait CheckSink: Send + Sync + 'static {
     /// Returns what a local alias check copies.
     fn local_health(&self, service_id: &GoStr) -> LocalHealth;
 
+    /// Returns true if the check may copy the names and outputs of the checks of the service with this name.
+    fn may_read<'a>(&'a self, service: &'a GoStr) -> BoxFuture<'a, bool>;
+
     /// Returns a receiver that is marked as changed when a service or check is added or removed, or a check's status changes.
     fn local_changes(&self) -> watch::Receiver<()>;
 }

@@ -46,7 +46,10 @@ pub(super) fn encode_service(entry: &ServiceEntry) -> io::Result<Vec<u8>> {
         "Source": source_name(entry.source),
         "LocallyRegisteredAsSidecar": entry.service.locally_registered_as_sidecar,
     });
-    Ok(file.to_string().into())
+    let bytes = file.to_string().into_bytes();
+    // A proxy's opaque settings may be nested too deeply for the parser. The service would then be lost at the next start.
+    decode_service(&bytes).map_err(|fault| io::Error::other(format!("the service could not be read back: {fault}")))?;
+    Ok(bytes)
 }
 
 pub(super) fn decode_service(bytes: &[u8]) -> Decoded<ServiceEntry> {

@@ -34,6 +34,10 @@ impl CheckSink for World {
         self.local.lock().clone()
     }
 
+    fn may_read<'a>(&'a self, _: &'a GoStr) -> crate::host::BoxFuture<'a, bool> {
+        Box::pin(async { true })
+    }
+
     fn local_changes(&self) -> watch::Receiver<()> {
         self.local_changes.subscribe()
     }
