@@ -25,7 +25,7 @@ use self::{
 pub(crate) use self::{gzip::CompressedBodies, router::Router, url::QUERY_ESCAPES};
 use crate::{
     Settings,
-    clients::{Connection, InFlight},
+    clients::{BufferReservation, Connection, InFlight},
     error::{Error, Result},
     json::Style,
     request::{Request, header_value},
@@ -38,6 +38,9 @@ pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = HttpResponse> + Sen
 
 /// Size of the largest request head if `http_config.max_header_bytes` is not set.
 const HEADER_BYTES_DEFAULT: usize = 1 << 20;
+
+/// Bytes that a header counts beyond its name and value, as in HTTP/2.
+const HEADER_OVERHEAD_BYTES: usize = 32;
 
 const INDEX_PAGE: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
@@ -78,6 +81,17 @@ pub(crate) fn respond_to(
         let closing = plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server has too many open connections");
         return (Box::pin(std::future::ready(closing)), false);
     };
+    let is_http1 = parts.version <= Version::HTTP_11;
+    let mut head_room = BufferReservation::new(connection);
+    if !head_room.grow_to(head_bytes(&parts)) {
+        let mut rejection =
+            plain_error(StatusCode::TOO_MANY_REQUESTS, "Too many large requests are in flight, try again later");
+        if is_http1 {
+            connection.set_closing();
+            rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        return (Box::pin(std::future::ready(rejection.map(|body| body.holding(in_flight)))), false);
+    }
     let has_body = body.as_ref().is_some_and(|body| !http_body::Body::is_end_stream(body));
     let accepts_gzip = parts.headers.get(ACCEPT_ENCODING).is_some_and(|value| gzip::is_accepted(value.as_bytes()));
     let mut request = Request::new(Arc::clone(state), Arc::clone(connection), parts.headers, body);
@@ -87,9 +101,21 @@ pub(crate) fn respond_to(
         in_flight.set_blocking();
         request.headers = detached_headers(&request.headers);
     }
-    let is_http1 = parts.version <= Version::HTTP_11;
-    let exchange = Exchange { request, method: parts.method, accepts_gzip, is_http1, started: Instant::now() };
+    let exchange = Exchange {
+        request,
+        method: parts.method,
+        accepts_gzip,
+        is_http1,
+        started: Instant::now(),
+        _head_room: head_room,
+    };
     (Box::pin(Box::new(exchange).run(target, in_flight)), may_block)
+}
+
+/// Returns the size of a decoded head. In HTTP/2 it may be thousands of times the size on the wire.
+fn head_bytes(parts: &http::request::Parts) -> usize {
+    let headers = parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES);
+    parts.uri.path_and_query().map_or(0, |target| target.as_str().len()) + headers.sum::<usize>()
 }
 
 /// Where a request goes.
@@ -206,6 +232,8 @@ struct Exchange {
     accepts_gzip: bool,
     is_http1: bool,
     started: Instant,
+    /// The head is charged to the client until the request has its response.
+    _head_room: BufferReservation,
 }
 
 impl Exchange {

@@ -118,7 +118,13 @@ async fn read(request: &Request) -> Result<Response> {
 
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
+    let is_large = request.content_length().is_none_or(|bytes| bytes >= proconsul_budget::LARGE_REQUEST_BYTES as u64);
     let mut definition: Box<ServiceDefinition> = Box::new(request.decode().await?);
+    // A definition is validated before it is authorised, on this thread. Only a caller with the permission may order much of that work.
+    if is_large && !definition.name.is_empty() {
+        let rights = request.rights().await?;
+        rights.demand(Access::ServiceWrite(&definition.name)).map_err(|denied| Error::other(denied.text))?;
+    }
     definition.token = request.token();
     let replaces_checks =
         request.params("replace-existing-checks").next().is_some_and(|it| it.is_empty() || *it == "true");

@@ -8,7 +8,12 @@ use tokio::{
 };
 
 use super::fixture::{Client, FakeServer, get, http2, http2_request, put};
-use crate::{Settings, clients::Clients, connection, state::State};
+use crate::{
+    Settings,
+    clients::{BufferReservation, Clients},
+    connection,
+    state::State,
+};
 
 struct Api {
     server: Arc<FakeServer>,
@@ -220,5 +225,40 @@ async fn the_query_wins_over_the_header_and_the_header_over_a_bearer_token() {
     ] {
         client.send(&get("a", query).replace("Host", &format!("{headers}Host"))).await;
         assert_eq!(client.response().await, format!("200 a by {token}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_head_of_a_waiting_request_is_charged_to_its_client() {
+    let api = Api::start().await;
+    let other_connection = api.clients.admit(None).unwrap();
+    let mut other_buffers = BufferReservation::new(&other_connection.connection);
+    assert!(other_buffers.grow_to((128 << 20) - 40_000));
+    let padding = "a".repeat(40_000);
+    let large = |target| {
+        let mut request = http2_request("GET", target);
+        request.headers_mut().insert("padding", padding.parse().unwrap());
+        request
+    };
+    let mut sender = http2(api.socket(1 << 20)).await;
+    let waiting = sender.send_request(large("a?index=1"));
+    api.server.until_waiting(1).await;
+    assert_eq!(sender.send_request(large("a")).await.unwrap().status(), 429);
+    assert_eq!(sender.send_request(http2_request("GET", "a")).await.unwrap().status(), 200);
+    api.server.release();
+    assert_eq!(waiting.await.unwrap().status(), 200);
+    assert_eq!(sender.send_request(large("a")).await.unwrap().status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_service_definition_is_authorised_before_it_is_validated() {
+    let api = Api::start().await;
+    let mut client = api.connect();
+    // The fake host resolves no token.
+    for (padding, expected) in [(0, "400 Invalid check"), (32 << 10, "500 No cluster leader")] {
+        let body = format!(r#"{{"Name": "a", "Checks": [{{"Name": "b"}}]}}{}"#, " ".repeat(padding));
+        client.send(&(put("a", body.len()).replace("kv/a", "agent/service/register") + &body)).await;
+        let response = client.response().await;
+        assert!(response.starts_with(expected), "{response:?} is not {expected:?}");
     }
 }

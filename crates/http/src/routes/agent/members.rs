@@ -98,13 +98,13 @@ pub(super) async fn list(request: &Request) -> Result<Response> {
         return Ok(Response::plain(&(!is_missing).then_some(members)));
     };
     // A filter may be costly, and never runs on the thread of a connection.
-    let filtering = tokio::task::spawn_blocking(move || {
+    proconsul_budget::run_on_pool(move || {
         let filter = Filter::<MemberRecord>::compile(expression.as_bytes());
         let filter = filter.map_err(|error| Error::other(format!("{CREATE_PREFIX}{error}")))?;
         filter.retain(&mut members).map_err(|error| Error::other(error.to_string()))?;
         Ok(Response::plain(&members))
-    });
-    filtering.await.map_err(|error| Error::other(error.to_string()))?
+    })
+    .await
 }
 
 pub(super) async fn join(request: &Request) -> Result<Response> {
