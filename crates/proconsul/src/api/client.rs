@@ -1,4 +1,4 @@
-//! Connections to an agent, and the exchange of a request. No request is ever sent twice.
+//! Connections to an agent, and the exchange of a request. No request is sent again after a failure.
 use std::{
     error::Error,
     io,
@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Full};
 use hyper::{
     HeaderMap, Method,
     body::Incoming,
@@ -40,7 +40,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_millis(500);
 /// Largest body that is read into memory: an export of a whole KV store.
 const BODY_BYTES_MAX: usize = 2 << 30;
 
-/// Most redirects of a read. An agent redirects a path with `//` or `..` to its clean form.
+/// Most redirects of a request. An agent redirects a path with `//` or `..` to its clean form.
 const REDIRECTS_MAX: usize = 3;
 
 trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -117,17 +117,25 @@ impl Client {
         request.target(&self.settings.endpoint.prefix, &self.settings.scope)
     }
 
-    /// Sends a request. Only a read follows redirects, and only within the agent, so that the token goes nowhere else. Go's client
-    /// turns a redirected write into a read, and then reports a success for which nothing was written.
+    /// Sends a request, and follows redirects within the agent, so that the token goes nowhere else.
+    ///
+    /// A write follows only a redirect that keeps its verb: after any other, Go's client reads, and reports a success for which
+    /// nothing was written. A write with `..` in its path follows none, since a name would then choose another route.
     async fn open(&self, request: Request) -> Result<Download, HttpError> {
         let target = self.target(&request);
-        let Request { verb, headers, body, .. } = request;
-        let mut download = self.exchange(&verb, &target, &headers, body).await?;
+        let Request { verb, headers, body, stream, .. } = request;
+        let is_repeatable = stream.is_none() && !target.split(['/', '?']).any(|segment| segment == "..");
+        let whole = || Full::new(body.clone()).map_err(|never| match never {}).boxed_unsync();
+        let mut download = self.exchange(&verb, &target, &headers, stream.unwrap_or_else(whole)).await?;
         for _ in 0..REDIRECTS_MAX {
             let location = download.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
-            let is_followed = verb == Method::GET && matches!(download.status, 301 | 302 | 307 | 308);
+            let is_followed = match download.status {
+                301 | 302 => verb == Method::GET,
+                307 | 308 => verb == Method::GET || is_repeatable,
+                _ => false,
+            };
             let Some(path) = location.filter(|path| is_followed && path.starts_with('/')) else { break };
-            download = self.exchange(&verb, path, &headers, Body::default()).await?;
+            download = self.exchange(&verb, path, &headers, whole()).await?;
         }
         Ok(download)
     }

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, fmt::Write as _, io};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::{HeaderMap, Method};
 use serde_json::Value;
 
@@ -21,13 +21,15 @@ pub(crate) struct Request {
     path: String,
     parameters: Vec<(&'static str, String)>,
     pub(super) headers: Vec<(String, String)>,
-    pub(super) body: Body,
+    pub(super) body: Bytes,
+    /// Body that is read while it is sent, in place of `body`.
+    pub(super) stream: Option<Body>,
 }
 
 impl Request {
     fn new(verb: Method, path: String) -> Self {
         let path = escaped(&path, "/");
-        Self { verb, path, parameters: Vec::new(), headers: Vec::new(), body: Body::default() }
+        Self { verb, path, parameters: Vec::new(), headers: Vec::new(), body: Bytes::new(), stream: None }
     }
 
     pub(crate) fn get(path: impl Into<String>) -> Self {
@@ -73,7 +75,7 @@ impl Request {
     }
 
     pub(crate) fn bytes(self, body: Vec<u8>) -> Self {
-        self.stream(Full::new(Bytes::from(body)).map_err(|never| match never {}).boxed_unsync())
+        Self { body: body.into(), ..self }
     }
 
     pub(crate) fn json(self, body: &Value) -> Self {
@@ -81,7 +83,7 @@ impl Request {
     }
 
     pub(crate) fn stream(self, body: UnsyncBoxBody<Bytes, io::Error>) -> Self {
-        Self { body, ..self }
+        Self { stream: Some(body), ..self }
     }
 
     /// Returns the escaped path and query. The request's own parameters replace those of the scope.

@@ -8,6 +8,7 @@ mod transports; // addresses, HTTPS, and the choice of a transport
 
 use std::{
     fs,
+    net::TcpListener,
     os::unix::fs::symlink,
     path::Path,
     process::{Command, Output, Stdio},
@@ -33,13 +34,15 @@ impl Shell {
     fn new(more: impl FnOnce(&Path) -> Value) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
+        // Peering tokens name this port, so the operating system cannot choose it at the start.
+        let grpc_tls = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let common = json!({
             "node_name": "one",
             "node_id": "11111111-2222-3333-4444-555555555555",
             "node_meta": {"rack": "1"},
             "encrypt": "BBBBBBBBBBBBBBBBBBBBBA==",
             "log_level": "info",
-            "ports": {"http": 0, "dns": -1, "server": 0, "serf_lan": 0, "serf_wan": 0, "grpc": -1, "grpc_tls": 0},
+            "ports": {"http": 0, "dns": -1, "server": 0, "serf_lan": 0, "serf_wan": 0, "grpc": -1, "grpc_tls": grpc_tls},
         });
         for name in ["bin", "conf"] {
             fs::create_dir(path(name)).unwrap();
@@ -148,7 +151,7 @@ fn damaged_input_writes_nothing_and_no_write_is_reported_that_did_not_happen() {
     shell.fails(r#"proconsul kv import '[{"key": "a"}, null]'"#, 1, "not an object");
     assert_eq!(shell.prints("proconsul kv get -keys"), "");
     shell.prints("proconsul kv put a/b old");
-    shell.fails("proconsul kv put a//b new", 1, "301");
+    shell.fails("proconsul kv put a/c/../b new", 1, "Unexpected response code: 307");
     assert_eq!(shell.prints("proconsul --json kv get a/b | grep -c b2xk"), "1\n");
     if Path::new("/dev/full").exists() {
         shell.fails("proconsul kv export > /dev/full", 1, "Error writing the output");
