@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use proconsul_budget::Work;
 use proconsul_types::{backoff::RetryBackoff, metric};
 use tokio::{
     io::AsyncWriteExt,
@@ -226,7 +227,11 @@ fn respond(
     message: &[u8],
 ) -> impl Future<Output = Vec<u8>> + Unpin + Send + use<> {
     let response = match accept(message) {
-        Accepted::Query(request) => Arc::clone(responder).respond(client, transport, message.to_vec(), request),
+        Accepted::Query(request) => {
+            // A response that takes more than a turn, for a service with thousands of instances, is built on the pool for costly calls.
+            let response = Arc::clone(responder).respond(client, transport, message.to_vec(), request);
+            Work::write(0, 0).complete(response).boxed()
+        }
         Accepted::Rejected(response) => std::future::ready(response).boxed(),
         Accepted::Ignored => std::future::ready(Vec::new()).boxed(),
     };

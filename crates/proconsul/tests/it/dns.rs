@@ -24,8 +24,7 @@ fn dns_address(server: &Running) -> SocketAddr {
 }
 
 fn register(server: &Running, service: &str, address: &str) {
-    let request =
-        json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": service, "Address": address, "Port": 80}});
+    let request = json!({"Datacenter": "dc1", "Node": "n1", "Address": "10.0.0.1", "Service": {"Service": service, "Address": address, "Port": 80}});
     server.reply("Catalog.Register", &request.to_string());
 }
 
@@ -115,7 +114,7 @@ fn services_are_found_over_udp_and_tcp_in_both_domains() {
 
 #[test]
 fn a_message_that_is_no_query_harms_no_later_one() {
-    let (server, dns) = start("");
+    let (server, dns) = start("dns_config {}");
     register(&server, "web", "10.0.0.2");
     let socket = connected(dns);
     let good = query("web.service.consul.", RecordType::A);
