@@ -7,6 +7,7 @@ pub(crate) mod data_dir; // files that keep Consul and long-absent servers from 
 mod leader_channel; // gRPC calls for the leader
 mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services
+mod log_age; // age of the oldest entry in the log
 mod machine; // the store as Raft's state machine
 mod membership; // founding, autopilot, leaving
 mod node_id; // the node's id on disk

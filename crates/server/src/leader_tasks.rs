@@ -32,6 +32,7 @@ impl LeaderTasks {
             ("peerings", Some(self.peering.clone().run().boxed())),
             ("virtual addresses", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
             ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
+            ("log age", cluster.map(|cluster| Arc::clone(cluster).report_log_age().boxed())),
             ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),
             ("coordinates", Some(Arc::clone(coordinates).run(Arc::clone(log)).boxed())),
             ("deleted resources", Some(self.reaper.clone().run().boxed())),

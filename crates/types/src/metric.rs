@@ -310,6 +310,8 @@ metrics! {
         "index of the last entry in the log";
     RAFT_LEADER_LAST_CONTACT = "raft.leader.lastContact", Histogram, Milliseconds, [],
         "time since a quorum last responded to this leader, sampled with each heartbeat";
+    RAFT_LEADER_OLDEST_LOG_AGE = "raft.leader.oldestLogAge", Gauge, Milliseconds, [],
+        "age of the oldest entry in the leader's log; a follower that needs longer to restore a snapshot never catches up";
     RAFT_RPC_APPEND_ENTRIES = "raft.rpc.appendEntries", Histogram, Milliseconds, [],
         "time to store and acknowledge a leader's entries";
     RAFT_RPC_INSTALL_SNAPSHOT = "raft.rpc.installSnapshot", Histogram, Milliseconds, [],
