@@ -220,7 +220,24 @@ fn parse_filter(text: &str) -> Result<Targets, LogError> {
     let level = if text.eq_ignore_ascii_case("err") { "error" } else { text };
     // The consensus library logs each failed message as an error. The Raft crate logs the events that matter.
     let quiet = if level.eq_ignore_ascii_case("trace") || level.contains("openraft") { "" } else { "openraft=off," };
-    format!("{quiet}{level}").parse().map_err(|_| LogError::Level(text.to_owned()))
+    format!("{quiet}{}", without_spans(level)).parse().map_err(|_| LogError::Level(text.to_owned()))
+}
+
+/// Removes the span from directives such as `proconsul_mux[conn{peer=…}]=debug`, so that the level holds for the whole module.
+fn without_spans(directives: &str) -> String {
+    let mut parts = directives.split('[');
+    let before = parts.next().unwrap_or_default();
+    let plain: String =
+        [before].into_iter().chain(parts.map(|part| part.split_once(']').map_or(part, |(_, after)| after))).collect();
+    plain.split(',').map(|directive| directive.trim_start_matches('=')).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+#[test]
+fn a_directive_with_a_span_sets_the_level_of_its_module() {
+    let filter = parse_filter("warn,proconsul_mux[conn{route=rpc,peer}]=debug").unwrap();
+    assert!(filter.would_enable("proconsul_mux", &Level::DEBUG) && !filter.would_enable("other", &Level::INFO));
+    assert!(parse_filter("[conn]=debug").unwrap().would_enable("other", &Level::DEBUG));
 }
 
 /// Adds to the metric of dropped lines. The log never calls this while it holds a queue's lock.
