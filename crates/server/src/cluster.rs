@@ -28,13 +28,10 @@ use proconsul_raft::{Raft, Role};
 use proconsul_router::{Destination, Outgoing};
 use proconsul_services::members::Here;
 use proconsul_state::Store;
-use proconsul_structs::catalog::RegisterRequest;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    sync::{mpsc, watch},
-    time::sleep,
-};
+use tokio::{sync::mpsc, time::sleep};
 
+pub(crate) use self::own_node::OwnReports;
 pub use self::{
     config::{Bootstrap, ClusterConfig, MixedRole},
     replicated::RESERVED_DESCRIPTORS,
@@ -111,12 +108,7 @@ impl Cluster {
     }
 
     /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        events: mpsc::Receiver<Event>,
-        duties: LeaderTasks,
-        own: watch::Receiver<RegisterRequest>,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: LeaderTasks, own: OwnReports) {
         tokio::join!(
             self.follow_pool(events),
             Box::pin(Arc::clone(&self.membership).run()),

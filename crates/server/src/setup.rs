@@ -20,4 +20,6 @@ pub struct Setup {
     pub features: Features,
     /// `limits.grpc_max_conns_per_client`: connections to each gRPC port that one client address may hold; 0: no limit. `None`: 100.
     pub grpc_max_conns_per_client: Option<usize>,
+    /// `disable_coordinates`: the server does not report its network coordinate.
+    pub disable_coordinates: bool,
 }

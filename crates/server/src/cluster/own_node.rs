@@ -22,14 +22,21 @@ use crate::gossip::{COORDINATE_INTERVAL, point};
 /// Time between two comparisons of the node with the catalog.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What a server reports of itself.
+pub(crate) struct OwnReports {
+    pub(crate) node: watch::Receiver<RegisterRequest>,
+    /// False with `disable_coordinates`.
+    pub(crate) has_coordinate: bool,
+}
+
 impl Cluster {
     /// Keeps the node's metadata, tagged addresses and coordinate in the catalog, until the future is dropped.
-    pub(super) async fn keep_own_node(&self, own: &watch::Receiver<RegisterRequest>, services: &Arc<Services>) {
+    pub(super) async fn keep_own_node(&self, reports: &OwnReports, services: &Arc<Services>) {
         let backend = ServerBackend::of(services);
         let mut reported = Instant::now();
         loop {
             sleep(COMPARE_INTERVAL).await;
-            let own = own.borrow().clone();
+            let own = reports.node.borrow().clone();
             let is_alive = self.pools.lan.member(&self.here.node).is_some_and(|member| member.status == Status::Alive);
             let node = self.store.snapshot().node(Peer::named(b""), &own.node, &mut WatchSet::off()).1;
             let Some(node) = node.filter(|_| is_alive && self.raft().has_caught_up()) else { continue };
@@ -40,7 +47,7 @@ impl Cluster {
                 let request = RegisterRequest { write_request: write_request.clone(), ..own.clone() };
                 note(backend.call::<Register>(Origin::local(), request).await.map(drop));
             }
-            if reported.elapsed() >= COORDINATE_INTERVAL {
+            if reports.has_coordinate && reported.elapsed() >= COORDINATE_INTERVAL {
                 reported = Instant::now();
                 let coord = self.pools.lan.coordinate(&self.here.node).map(point);
                 let (datacenter, node) = (own.datacenter.clone(), own.node.clone());

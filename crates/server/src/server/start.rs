@@ -18,6 +18,7 @@ use crate::{
     Config, Setup, StartError,
     admin::Bound,
     agent_tokens::with_persisted,
+    cluster::OwnReports,
     cluster::canonical_id,
     founding::{self, OwnNode},
     grpc_ports::GrpcPorts,
@@ -59,7 +60,7 @@ impl Server {
         let (membership, events) = Membership::join(&basis, &setup, &storage, replica).await?;
         let (backend, grpc) = Backend::assemble(&basis, &setup, &storage, &membership).await?;
         let registration = watch::Sender::new(founding::by_agent(&basis.own_node(&canonical_id(&storage.id))));
-        let own = registration.subscribe();
+        let own = OwnReports { node: registration.subscribe(), has_coordinate: !setup.disable_coordinates };
         let leader_tasks = tasks::start_leading(&basis, &storage, &membership, &backend, &grpc, events, own).await;
         let (health, dns) = (grpc.health.clone(), Arc::clone(grpc.dns()));
         let listeners = Listeners::serve(&basis, &setup, sockets, &storage, &membership, &backend, grpc)?;

@@ -4,12 +4,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use proconsul_gossip::Event;
 use proconsul_grpc::Surfaces;
-use proconsul_structs::catalog::RegisterRequest;
 use proconsul_tls::watch as files;
-use tokio::{
-    sync::{mpsc::Receiver, watch},
-    task::JoinHandle,
-};
+use tokio::{sync::mpsc::Receiver, task::JoinHandle};
 
 use super::{Backend, Basis, Membership, Storage};
 use crate::{gossip::Leader, leader_tasks::LeaderTasks, mesh_tls, methods, peer_network::TcpPeers};
@@ -30,7 +26,7 @@ pub(super) async fn start_leading(
     Backend { services, .. }: &Backend,
     grpc: &Surfaces,
     events: Option<Receiver<Event>>,
-    own: watch::Receiver<RegisterRequest>,
+    own: crate::cluster::OwnReports,
 ) -> Leading {
     if cluster.is_none() {
         // The first client finds the management token. After a failure the leader task tries again, and warns.
