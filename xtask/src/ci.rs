@@ -56,12 +56,12 @@ const STEPS: &[Step] = &[
     },
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
-    ours("fuzz", "cargo xtask fuzz --runs 20000 --seconds 30 --seed 1", || {
+    ours("fuzz", "cargo xtask fuzz --runs 20000 --seconds 30 --seed 1 --without-agent", || {
         if let Some(missing) = fuzz::missing_tool() {
             println!("{missing}: no target is fuzzed; the step `tests` replays the corpora");
             return Ok(());
         }
-        fuzz::run(&["--runs", "20000", "--seconds", "30", "--seed", "1"].map(str::to_owned))
+        fuzz::run(&["--runs", "20000", "--seconds", "30", "--seed", "1", "--without-agent"].map(str::to_owned))
     }),
 ];
 

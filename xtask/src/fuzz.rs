@@ -12,12 +12,13 @@ use crate::{
 
 /// Help text of `cargo xtask fuzz`.
 const USAGE: &str = "\
-cargo xtask fuzz [--seconds N] [--runs N] [--seed N] [--only TARGET] [--if-available] [--seeds]
+cargo xtask fuzz [--seconds N] [--runs N] [--seed N] [--only TARGET] [--without-agent] [--if-available] [--seeds]
 
   --seconds N      how long each target runs at most (default 60)
   --runs N         how many inputs each target gets at most (default: as many as the time allows)
   --seed N         where chance begins: the same inputs in the same order (default: another each run)
   --only TARGET    this one alone
+  --without-agent  leave out the targets of the HTTP API and the agent, which take long to build
   --if-available   without cargo-fuzz or a nightly toolchain, replay the corpora on this toolchain and say so
   --seeds          write the seed corpora in fuzz/corpus from tests/golden anew, and run nothing
 
@@ -27,6 +28,9 @@ worth keeping goes to fuzz/corpus-run, which is not committed; a crash is in fuz
 
 /// Turns the address sanitizer off. The workspace has no unsafe code to check, and a sanitized build takes half as long again.
 const SANITIZER: &str = "--sanitizer=none";
+
+/// Targets that need the feature `agent`.
+const AGENT_TARGETS: [&str; 3] = ["http_head", "http_body", "saved_registration"];
 
 /// Default run time of a target, in seconds.
 const SECONDS_DEFAULT: u32 = 60;
@@ -43,21 +47,24 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.seeds {
         return seeds::write();
     }
-    let targets: Vec<String> =
-        targets()?.into_iter().filter(|name| options.only.as_ref().is_none_or(|only| only == name)).collect();
+    let mut targets = targets()?;
+    targets.retain(|name| options.only.as_ref().is_none_or(|only| only == name));
+    targets.retain(|name| !(options.without_agent && AGENT_TARGETS.contains(&name.as_str())));
+    let has_agent = targets.iter().any(|name| AGENT_TARGETS.contains(&name.as_str()));
+    let build: &[&str] = if has_agent { &[SANITIZER, "--features=agent"] } else { &[SANITIZER] };
     ensure!(!targets.is_empty(), "no fuzz target has that name: see fuzz/Cargo.toml");
     if let Some(missing) = missing_tool() {
         ensure!(options.if_available, "{missing}\n\n{USAGE}");
         println!("{missing}: no target is fuzzed, the corpora are replayed instead");
         return succeed(&mut command("cargo", &["test", "-p", "proconsul-testkit", "--test", "it", "corpus::"]));
     }
-    succeed(&mut cargo_fuzz(&["build", SANITIZER])).context("building the fuzz targets")?;
+    succeed(&mut cargo_fuzz(&[&["build"], build].concat())).context("building the fuzz targets")?;
     for target in targets {
         println!("\n== {target}: {}", options.extent());
         let (found, corpus) = (format!("fuzz/corpus-run/{target}"), format!("fuzz/corpus/{target}"));
         fs::create_dir_all(workspace_root().join(&found))?;
         let time = format!("-max_total_time={}", options.seconds);
-        let mut args = vec!["run", SANITIZER, &target, &found, &corpus];
+        let mut args = [&["run"], build, &[&target, &found, &corpus]].concat();
         if target == seeds::STRUCTURES {
             args.push(seeds::structures()?);
         }
@@ -76,6 +83,7 @@ struct Options {
     /// 0 lets libFuzzer choose.
     seed: u32,
     only: Option<String>,
+    without_agent: bool,
     if_available: bool,
     seeds: bool,
 }
@@ -83,8 +91,15 @@ struct Options {
 impl Options {
     /// `None` when help was asked for.
     fn parse(args: &[String]) -> Result<Option<Self>> {
-        let mut options =
-            Self { seconds: SECONDS_DEFAULT, runs: -1, seed: 0, only: None, if_available: false, seeds: false };
+        let mut options = Self {
+            seconds: SECONDS_DEFAULT,
+            runs: -1,
+            seed: 0,
+            only: None,
+            without_agent: false,
+            if_available: false,
+            seeds: false,
+        };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().with_context(|| format!("{arg} needs a value"));
@@ -93,6 +108,7 @@ impl Options {
                 "--runs" => options.runs = value()?.parse::<u32>().context("--runs")?.into(),
                 "--seed" => options.seed = value()?.parse().context("--seed")?,
                 "--only" => options.only = Some(value()?.clone()),
+                "--without-agent" => options.without_agent = true,
                 "--if-available" => options.if_available = true,
                 "--seeds" => options.seeds = true,
                 "-h" | "--help" => return Ok(None),

@@ -3,6 +3,8 @@
 //! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/it/corpus.rs` runs them on every toolchain, with the corpora in `fuzz/corpus`
 //! and with truncated and changed copies of these inputs.
 mod acl_rules; // ACL rules
+#[cfg(feature = "agent")]
+mod agent; // requests of the HTTP API, and files of the agent
 mod bexpr; // filter expressions
 mod certificate; // certificates of peers and files
 mod config_entry; // config entries, and the small languages within them
@@ -24,6 +26,8 @@ mod structures; // structures of the wire protocol
 mod yamux; // input of a yamux session
 
 pub use acl_rules::acl_rules;
+#[cfg(feature = "agent")]
+pub use agent::{http_body, http_head, saved_registration};
 pub use bexpr::bexpr;
 pub use certificate::certificate;
 pub use config_entry::config_entry;
@@ -75,4 +79,10 @@ pub const TARGETS: &[Target] = &[
     ("peering", peering),
     ("raft_wire", raft_wire),
     ("raft_log", raft_log),
+    #[cfg(feature = "agent")]
+    ("http_head", http_head),
+    #[cfg(feature = "agent")]
+    ("http_body", http_body),
+    #[cfg(feature = "agent")]
+    ("saved_registration", saved_registration),
 ];
