@@ -6,9 +6,14 @@ use std::{
     time::Duration,
 };
 
-use tokio::{io::AsyncReadExt, process::Command, time::timeout};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::{
+    io::AsyncReadExt,
+    process::{Child, Command},
+    time::timeout,
+};
 
-/// Time after which a command is killed. The next attempt runs it again.
+/// Time after which a command is killed with its children. The next attempt runs it again.
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Most bytes that a command may print.
@@ -43,17 +48,30 @@ async fn run(command: &str) -> io::Result<Vec<String>> {
     let mut words = command.split_whitespace();
     let program = words.next().ok_or_else(|| io::Error::other("exec= names no program"))?;
     let mut command = Command::new(program);
-    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
-    let (mut child, mut output) = (command.spawn()?, Vec::new());
-    if let Some(stdout) = child.stdout.take() {
+    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
+    let (mut child, mut output) = (ProcessGroup(command.spawn()?), Vec::new());
+    if let Some(stdout) = child.0.stdout.take() {
         stdout.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output).await?;
     }
     if output.len() as u64 > OUTPUT_BYTES_MAX {
         return Err(io::Error::other(format!("it printed more than {OUTPUT_BYTES_MAX} bytes")));
     }
-    match child.wait().await? {
+    match child.0.wait().await? {
         status if status.success() => parse(&String::from_utf8_lossy(&output)),
         status => Err(io::Error::other(format!("it failed ({status}); run it by hand to see its error output"))),
+    }
+}
+
+/// A command that leads a process group. Dropping it before it has been waited for kills the group.
+struct ProcessGroup(Child);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        // The child has an ID only until it is reaped, so the signal never hits a stranger.
+        let group = self.0.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        if let Some(Err(error)) = group.map(|group| kill_process_group(group, Signal::KILL)) {
+            tracing::warn!(%error, "failed to kill a command of retry_join and its children");
+        }
     }
 }
 
