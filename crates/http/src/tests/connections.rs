@@ -255,8 +255,8 @@ async fn a_large_service_definition_is_authorised_before_it_is_validated() {
     let api = Api::start().await;
     let mut client = api.connect();
     // The fake host resolves no token.
-    for (padding, expected) in [(0, "400 Invalid check"), (32 << 10, "500 No cluster leader")] {
-        let body = format!(r#"{{"Name": "a", "Checks": [{{"Name": "b"}}]}}{}"#, " ".repeat(padding));
+    for (padding, expected) in [(0, "400 Invalid service address"), (32 << 10, "500 No cluster leader")] {
+        let body = format!(r#"{{"Name": "a", "Address": "0.0.0.0"}}{}"#, " ".repeat(padding));
         client.send(&(put("a", body.len()).replace("kv/a", "agent/service/register") + &body)).await;
         let response = client.response().await;
         assert!(response.starts_with(expected), "{response:?} is not {expected:?}");
