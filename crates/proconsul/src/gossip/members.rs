@@ -1,5 +1,5 @@
 //! `proconsul members`.
-use std::iter;
+use std::{iter, process};
 
 use anyhow::{Result, bail};
 use proconsul_admin::view::MemberView;
@@ -9,7 +9,10 @@ use super::{
     arguments::MembersArguments,
     request,
 };
-use crate::print;
+use crate::{as_consul::is_named_consul, print};
+
+/// Exit code of `consul members` if no member matches. It prints nothing then.
+const CONSULS_EXIT_NO_MEMBERS: i32 = 2;
 
 /// Value of `--segment` that stands for all segments.
 const ALL_SEGMENTS: &str = "_all";
@@ -26,6 +29,9 @@ pub(super) fn run(arguments: &MembersArguments, json: bool) -> Result<()> {
         return Ok(());
     }
     if members.is_empty() {
+        if is_named_consul() {
+            process::exit(CONSULS_EXIT_NO_MEMBERS);
+        }
         bail!("no member matches; without --status and --segment, `proconsul members` lists all");
     }
     print::line(&text(members, arguments));

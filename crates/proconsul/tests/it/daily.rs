@@ -34,15 +34,16 @@ impl Shell {
     fn new(more: impl FnOnce(&Path) -> Value) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        // Peering tokens name this port, so the operating system cannot choose it at the start.
-        let grpc_tls = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        // Peering and the WAN pool need a real number for their ports.
+        let [grpc_tls, serf_wan] =
+            [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|free| free.local_addr().unwrap().port());
         let common = json!({
             "node_name": "one",
             "node_id": "11111111-2222-3333-4444-555555555555",
             "node_meta": {"rack": "1"},
             "encrypt": "BBBBBBBBBBBBBBBBBBBBBA==",
             "log_level": "info",
-            "ports": {"http": 0, "dns": -1, "server": 0, "serf_lan": 0, "serf_wan": 0, "grpc": -1, "grpc_tls": grpc_tls},
+            "ports": {"http": 0, "dns": -1, "server": 0, "serf_lan": 0, "serf_wan": serf_wan, "grpc": -1, "grpc_tls": grpc_tls},
         });
         for name in ["bin", "conf"] {
             fs::create_dir(path(name)).unwrap();

@@ -55,6 +55,7 @@ fn an_explicit_address_chooses_the_transport() {
     let elsewhere = format!("CONSUL_HTTP_ADDR={}", nobody.address);
     shell.fails(&format!("{elsewhere} proconsul operator raft list-peers"), 4, "connection refused");
     shell.fails(&format!("{elsewhere} proconsul members"), 4, "connection refused");
+    shell.fails("consul members -status failed", 2, "");
     shell.fails(&format!("{elsewhere} consul members"), 1, "connection refused");
     shell.fails(&format!("{elsewhere} consul intention check a b"), 2, "connection refused");
     shell.fails(&format!("{elsewhere} proconsul kv get a"), 1, "connection refused");
