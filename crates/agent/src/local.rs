@@ -67,6 +67,8 @@ pub(crate) struct LocalState {
     /// Checks with a `deferred_until`, in its order.
     deferred: BTreeSet<(Instant, GoStr)>,
     has_compared: bool,
+    /// See [`Settings::anti_entropy_since`].
+    since_index: u64,
     check_update_interval: Duration,
     deregister_after_min: Duration,
     discards_output: bool,
@@ -85,6 +87,7 @@ impl LocalState {
             removed_checks: BTreeMap::new(),
             deferred: BTreeSet::new(),
             has_compared: false,
+            since_index: settings.anti_entropy_since,
             check_update_interval: settings.check_update_interval,
             deregister_after_min: settings.check_deregister_interval_min,
             discards_output: settings.discard_check_output,

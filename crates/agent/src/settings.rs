@@ -48,6 +48,8 @@ pub struct Settings {
     pub anti_entropy_interval: Duration,
     /// `disable_coordinates`.
     pub disable_coordinates: bool,
+    /// Raft index up to which this node had no agent. Anti-entropy leaves alone the records that clients registered on the node up to it.
+    pub anti_entropy_since: u64,
 }
 
 impl Settings {
@@ -76,6 +78,7 @@ impl Default for Settings {
             locality: None,
             anti_entropy_interval: Duration::from_secs(60),
             disable_coordinates: false,
+            anti_entropy_since: 0,
         }
     }
 }

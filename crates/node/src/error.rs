@@ -8,7 +8,7 @@ use proconsul_http::ListenError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// `data_dir` cannot be created.
+    /// `data_dir` cannot be created, read or written.
     #[error(transparent)]
     DataDir(io::Error),
     /// The server does not start.

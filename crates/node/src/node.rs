@@ -1,4 +1,5 @@
 //! A running node.
+mod anti_entropy_since; // keeps the records of a version without an agent
 mod listeners; // opens the listeners of HTTP and DNS
 mod reload; // changes of the configuration at run time
 mod start; // assembly of a node

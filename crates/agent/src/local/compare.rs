@@ -4,7 +4,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{Map, Shared, catalog::NodeServiceList, check::HealthCheck, node::Node, service::NodeService};
+use proconsul_structs::{
+    Map, Shared, catalog::NodeServiceList, check::HealthCheck, node::Node, raft::RaftIndex, service::NodeService,
+};
 
 use super::LocalState;
 
@@ -27,6 +29,11 @@ impl LocalState {
         has_adopted
     }
 
+    /// True for a record that a version without an agent has acknowledged. Removing it would lose data at the upgrade.
+    fn predates_agent(&self, record: &RaftIndex) -> bool {
+        (1..=self.since_index).contains(&record.create_index)
+    }
+
     fn compare_services(&mut self, catalog: &[Shared<NodeService>]) -> bool {
         let mut has_adopted = false;
         // A record that is to be deleted stays pending even if it is not listed, since the agent's token may be unable to read it.
@@ -34,7 +41,9 @@ impl LocalState {
         self.pending_services.extend(self.services.keys().cloned());
         for remote in catalog {
             let Some(local) = self.services.get_mut(&remote.id) else {
-                self.pending_services.insert(remote.id.clone());
+                if !self.predates_agent(&remote.raft_index) {
+                    self.pending_services.insert(remote.id.clone());
+                }
                 continue;
             };
             let mut service = NodeService::clone(&local.service);
@@ -66,7 +75,8 @@ impl LocalState {
             });
             if is_in_sync {
                 self.pending_checks.remove(&remote.check_id);
-            } else {
+            } else if !self.predates_agent(&remote.raft_index) {
+                // A local check is pending already.
                 self.pending_checks.insert(remote.check_id.clone());
             }
         }

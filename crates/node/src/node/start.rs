@@ -7,7 +7,7 @@ use proconsul_http::Address;
 use proconsul_server::Server;
 
 use super::{
-    Node, Observability,
+    Node, Observability, anti_entropy_since,
     listeners::{bind_dns, bind_http, restrict_grpc_sockets},
 };
 use crate::{
@@ -36,6 +36,12 @@ impl Node {
         let http_ports = asked_http.then(|| bind_http(&config)).transpose()?;
         let dns_ports = (!config.dns.is_optional).then(|| bind_dns(&config)).transpose()?;
 
+        let data_dir = config.cluster.as_ref().map(|cluster| cluster.config.data_dir.clone());
+        let since = match &data_dir {
+            Some(directory) => anti_entropy_since::read(directory).map_err(StartError::DataDir)?,
+            None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),
+        };
+
         let mut setup = config.setup();
         setup.recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
         let server = Server::start_with_setup(config.server_config(), setup).await?;
@@ -49,7 +55,14 @@ impl Node {
             let listening = Listening { server: &server, http: http_ports.endpoints(), dns: &dns_addresses };
             let Observability { log, telemetry } = observability.clone();
             let (host, reload_requests) = ServerHost::new(&server, host_settings(&config, &listening), telemetry, log);
-            let agent = Agent::start(config.agent.clone(), host.backend(), Arc::clone(&host) as _).await?;
+            let mut settings = config.agent.clone();
+            settings.anti_entropy_since = match (since, &data_dir, server.raft()) {
+                (None, Some(directory), Some(raft)) => {
+                    anti_entropy_since::write(directory, raft.progress().last.index).map_err(StartError::DataDir)?
+                }
+                _ => since.unwrap_or(0),
+            };
+            let agent = Agent::start(settings, host.backend(), Arc::clone(&host) as _).await?;
             Ok::<_, StartError>((http_ports, dns_ports, dns_addresses, host, reload_requests, agent))
         };
         let (http_ports, dns_ports, dns_addresses, host, reload_requests, agent) = match rest.await {

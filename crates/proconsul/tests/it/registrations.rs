@@ -113,6 +113,30 @@ fn acknowledged_changes_survive_a_kill() {
 }
 
 #[test]
+fn anti_entropy_removes_only_what_was_registered_after_the_upgrade() {
+    let folder = Folder::new(&json!({}));
+    // The agent's own registration returns after the first full sync, and the next one is a minute away.
+    let register = |node: &Node, name: &str| {
+        node.put("agent/service/register", &json!({"Name": "own"}));
+        let (service, check) = (json!({"Service": name}), json!({"Name": name}));
+        node.put(
+            "catalog/register",
+            &json!({"Node": "alone", "SkipNodeUpdate": true, "Service": service, "Check": check}),
+        );
+    };
+    register(&folder.start(), "before");
+    // Version 0.1.1 did not write this file.
+    fs::remove_file(folder.0.path().join("data/anti-entropy-since")).unwrap();
+    register(&folder.start(), "later");
+    let node = folder.start();
+    node.put("agent/service/register", &json!({"Name": "own"}));
+    node.wait_for_catalog(&["before", "consul", "own"]);
+    node.wait_for("health/node/alone", |checks| {
+        checks.as_array().into_iter().flatten().map(|check| &check["CheckID"]).eq(["before", "serfHealth"])
+    });
+}
+
+#[test]
 fn a_damaged_file_is_reported_and_kept_and_harms_no_other_service() {
     let folder = Folder::new(&json!({}));
     let node = folder.start();
