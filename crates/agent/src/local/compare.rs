@@ -22,7 +22,11 @@ impl LocalState {
     /// Schedules a sync of exactly what differs from the catalog's records of this node. No write may be in flight. Returns true if a local
     /// service has taken over something from the catalog.
     pub(crate) fn compare(&mut self, catalog: &NodeServiceList, checks: &[Shared<HealthCheck>]) -> bool {
-        self.is_node_pending = !catalog.node.as_ref().is_some_and(|node| is_same_node(&self.node, node));
+        self.is_node_pending = match &catalog.node {
+            Some(node) => !is_same_node(&self.node, node),
+            // A server that was started on a snapshot shows that catalog as it is, until something is registered with its agent.
+            None => self.since_index == 0 || !self.services.is_empty() || !self.checks.is_empty(),
+        };
         let has_adopted = self.compare_services(catalog.services.as_deref().unwrap_or_default());
         self.compare_checks(checks);
         self.has_compared = true;

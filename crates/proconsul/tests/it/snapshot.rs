@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use crate::support::{Refusing, Running, code, err, out, run};
 
 const RICH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/snapshots/rich.snap");
+const OTHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/8473260/state.snap");
 
 fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -48,7 +49,8 @@ fn what_is_restored_is_saved_again() {
     // Its prepared query has two fields that Consul 1.21.4 does not have, which are kept too.
     assert_eq!(inspected(&saved)["Stats"], inspected(Path::new(RICH))["Stats"]);
 
-    let other = Running::dev();
+    // The agent of a server that was not started on a snapshot would add its node.
+    let other = Running::dev_with(&["--restore", OTHER]);
     let address = other.address.to_string();
     let output = run(&["snapshot", "restore", "--server", &address, &saved.display().to_string()]);
     assert_eq!((code(&output), &*out(&output)), (Some(0), "Restored snapshot\n"), "{}", err(&output));
