@@ -6,8 +6,8 @@ use std::{
 
 /// Files without an original: the project's own lists about the recordings.
 const OURS: &[&str] = &["DEVIATIONS.md", "WAITING.json"];
-/// Folder without an original: the output of `proconsul decode` for the cassettes.
-const DECODED: &str = "decoded";
+/// Folders without an original: the output of `proconsul decode` for the cassettes, and the project's recordings of the HTTP API.
+const OUR_FOLDERS: &[&str] = &["decoded", "http"];
 /// Folder of copies whose originals lie elsewhere. Only files that tests use are copied.
 const WIRE: &str = "wire";
 
@@ -33,9 +33,7 @@ fn the_copies_are_the_originals() {
     let copies = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
     let originals = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden");
     let mut here = files_below(&copies).unwrap();
-    here.retain(|file| {
-        !file.starts_with(WIRE) && !file.starts_with(DECODED) && !OURS.iter().any(|ours| file == Path::new(ours))
-    });
+    here.retain(|file| !file.starts_with(WIRE) && !OURS.iter().chain(OUR_FOLDERS).any(|ours| file.starts_with(ours)));
     assert!(here.iter().any(|file| file == Path::new("base.jsonl")), "the copies are not there");
     if !originals.is_dir() {
         println!("no originals at {}: nothing to compare {} copies with", originals.display(), here.len());

@@ -18,6 +18,7 @@ const LARGE_VALUE_BYTES: usize = 192 * 1024;
 
 /// Layout of the JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Style {
     /// No white space, and no final newline.
     #[default]
