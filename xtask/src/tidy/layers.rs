@@ -6,10 +6,13 @@ use crate::metadata::Package;
 
 /// Layer of every crate of the workspace. `None` marks crates for tests and tools: they may use every crate, and none may use them.
 pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
-    ("proconsul", Some(9)),
+    ("proconsul", Some(10)),
+    ("proconsul-node", Some(9)),
     ("proconsul-config", Some(8)),
     ("proconsul-telemetry", Some(7)),
     ("proconsul-server", Some(7)),
+    ("proconsul-http", Some(7)),
+    ("proconsul-agent", Some(6)),
     ("proconsul-grpc", Some(6)),
     ("proconsul-admin", Some(6)),
     ("proconsul-client", Some(6)),
@@ -24,6 +27,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-gossip", Some(4)),
     ("proconsul-stream", Some(4)),
     ("proconsul-entries", Some(4)),
+    ("proconsul-dns", Some(4)),
     ("proconsul-login", Some(3)),
     ("proconsul-layers", Some(3)),
     ("proconsul-yamux", Some(3)),
@@ -33,7 +37,6 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-methods", Some(3)),
     ("proconsul-backend", Some(3)),
     ("proconsul-convert", Some(3)),
-    ("proconsul-dns", Some(3)),
     ("proconsul-acl", Some(2)),
     ("proconsul-structs", Some(2)),
     ("proconsul-proto", Some(2)),
