@@ -27,10 +27,11 @@ func start(binary string) *server {
 		listener.Close()
 	}
 	config := fmt.Sprintf(`ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = %d, grpc_tls = -1 }
-		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 100000 }`, ports...)
+		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
 	s := &server{dir: must(os.MkdirTemp("", "agentbench"))}
 	s.http, s.dns = fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1])
 	s.process = exec.Command(binary, "agent", "-server", "-bootstrap", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config)
+	s.process.Stderr = os.Stderr
 	must(0, s.process.Start())
 	for range 600 {
 		if response, err := http.Get("http://" + s.http + "/v1/catalog/service/consul"); err == nil {
