@@ -12,6 +12,7 @@ use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
+use proconsul_agent::host::GrpcStatus;
 use proconsul_client::{
     Transport,
     grpc::{GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY, is_answer},
@@ -34,27 +35,6 @@ use crate::{
 
 /// Largest reply, which is Consul's limit for its gRPC ports.
 const REPLY_BYTES_MAX: usize = 50 * 1024 * 1024;
-
-/// Names of status codes by number, as in Go's library.
-const CODES: [&str; 17] = [
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-];
 
 /// Error status that the server answered with.
 #[derive(Debug, thiserror::Error)]
@@ -244,7 +224,7 @@ fn failed(arguments: &CallArguments, status: &Status) -> anyhow::Error {
 
 /// Converts a status to [`Refused`] if the server sent it, and else to [`NoAnswer`] with the hint.
 pub(crate) fn status_error(status: &Status, server: String, method: &str, hint: String) -> anyhow::Error {
-    let code = usize::try_from(i32::from(status.code())).ok().and_then(|code| CODES.get(code)).unwrap_or(&"Unknown");
+    let code = GrpcStatus::new(status.code() as u8, "").code_name();
     if is_answer(status) {
         return Refused { code, message: status.message().to_owned() }.into();
     }
