@@ -126,7 +126,7 @@ pub trait Host: Send + Sync + 'static {
     /// Describes the process and its configuration, without secrets.
     fn describe(&self) -> Description;
 
-    /// Returns the statistics of `consul info`, except those of the agent's own services and checks.
+    /// Returns the statistics of `consul info`, except the counts of the agent's own services and checks.
     fn stats(&self) -> Stats;
 
     /// Describes the machine as `/v1/agent/host` does.

@@ -1,6 +1,6 @@
 //! Watches: blocking queries of the HTTP API whose changes are handed to a command or an HTTP endpoint.
 //!
-//! [`Watch::parse`] reads an entry of `watches`. [`Watches`] runs those of the configuration. A program that has its own handler
+//! [`Watch::parse`] reads an entry of `watches`. [`Watches`] runs the configured watches. A program that has its own handler
 //! parses a [`WatchQuery`] and follows it with a [`Follower`]. Both reach the API through [`WatchApi`].
 mod follow; // repeats the query of a watch, and detects changes
 mod handler; // hands a change to a command or an HTTP endpoint

@@ -83,7 +83,7 @@ impl Addresses {
         self.by_key.values().chain(lists).any(|placed| placed.value.contains("{{") || is_any(&placed.value))
     }
 
-    /// Expands all addresses, sets them in the configuration of the server and of gossip, and returns those of the other ports.
+    /// Expands all addresses, sets them in the configuration of the server and of gossip, and returns the other ports' addresses.
     pub(super) fn take(
         &self,
         machine: &Machine,
@@ -273,7 +273,7 @@ impl Expansion<'_> {
         None
     }
 
-    /// Sets the addresses that the gRPC ports listen on, and returns those of the HTTP, HTTPS and DNS ports.
+    /// Sets the addresses that the gRPC ports listen on, and returns the addresses of the HTTP, HTTPS and DNS ports.
     fn client_ports(&mut self, server: &mut Config) -> ClientAddresses {
         let client = self.ips("client_addr");
         if client.as_ref().is_some_and(Vec::is_empty)

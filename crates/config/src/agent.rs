@@ -83,7 +83,7 @@ pub(super) fn port_range(to: &mut Settings, value: &Value, end: RangeEnd) -> Res
 }
 
 impl Settings {
-    /// Sets the defaults of `consul agent -dev` that differ from those of `server --dev`, before any file is read.
+    /// Sets the defaults of `consul agent -dev` that differ from the defaults of `server --dev`, before any file is read.
     pub(super) fn enter_agent_dev(&mut self) {
         self.is_server = true;
         self.log_level = "debug".to_owned();

@@ -17,7 +17,7 @@ pub(super) struct Checker<'a> {
     pub(super) settings: &'a mut Settings,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<Warning>,
-    /// Effect of the enclosing block, which holds for those of its keys that have none of their own.
+    /// Effect of the enclosing block, which applies to each key that has no effect of its own.
     inherited: Effect,
 }
 

@@ -32,7 +32,7 @@ pub(super) fn path(to: &mut Settings, value: &Value, field: Field<Option<PathBuf
     Ok(())
 }
 
-/// Appends texts to those of earlier files.
+/// Appends texts to the texts from earlier files.
 pub(super) fn list(to: &mut Settings, value: &Value, field: Field<Vec<String>>) -> Result<(), String> {
     field(to).extend(texts(value).map(str::to_owned));
     Ok(())

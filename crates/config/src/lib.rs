@@ -97,7 +97,7 @@ pub struct Loaded {
     pub metrics: MetricsSettings,
     /// Settings of the node that belong to none of its parts.
     pub node: NodeSettings,
-    /// The configuration is that of the command `agent`, which does not start where Consul does not. `server` starts with whatever a
+    /// The configuration is for the command `agent`, which does not start where Consul does not. `server` starts with whatever a
     /// released version started with, and warns of the parts that it runs without.
     pub is_agent: bool,
     /// Warnings, in the order of the files.

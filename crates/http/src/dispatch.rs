@@ -179,7 +179,7 @@ fn find_target(request: &mut Request, method: &Method, uri: &Uri, version: Versi
     }
 }
 
-/// Status 307 makes a client repeat its method and body. After a 301 it would send a `GET`, and take the result for that of its write.
+/// Status 307 makes a client repeat its method and body. After a 301 it would send a `GET`, and mistake that result for its write's.
 fn redirect(request: &Request, method: &Method, path: String, query: Option<&str>) -> Response {
     let location = url::location(&path, query);
     request.response_headers.lock().insert(LOCATION, header_value(location.as_bytes()));

@@ -49,7 +49,7 @@ impl Error {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text).classified()
     }
 
-    /// Replaces the status if the text is that of an ACL error or a rate limit. Use it where another error's text is wrapped.
+    /// Replaces the status if the text reports an ACL error or a rate limit. Use it where another error's text is wrapped.
     pub(crate) fn classified(self) -> Self {
         let has = |phrase: WireText| self.contains(phrase.as_str());
         let status = if has(WireText::PERMISSION_DENIED) || has(WireText::ACL_NOT_FOUND) {

@@ -24,7 +24,7 @@ use std::{fmt, pin::Pin};
 
 use crate::{error::Result, request::Request, response::Response};
 
-/// Future of a [`Handler`]. That of a blocking query is dropped when its client goes; that of a write always runs to its end.
+/// Future of a [`Handler`]. A blocking query is cancelled when its client disconnects; a write always runs to its end.
 pub(crate) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = Result<Response>> + Send + 'a>>;
 
 /// Function that serves a route. See [`handler`].

@@ -41,7 +41,7 @@ pub trait CheckSink: Send + Sync + 'static {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LocalHealth {
-    /// The checks of the service and those of the node. Checks of other services are ignored.
+    /// The service's checks and the node's checks. Checks of other services are ignored.
     pub checks: Vec<HealthCheck>,
     /// True if the service is registered.
     pub service_exists: bool,

@@ -8,8 +8,8 @@ use http::HeaderMap;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct GrpcRequest {
-    /// Path of the method, such as `/hashicorp.consul.internal.peering.PeeringService/PeeringList`. Internal methods and those of
-    /// the gRPC ports can be called.
+    /// Path of the method, such as `/hashicorp.consul.internal.peering.PeeringService/PeeringList`. Internal methods and public
+    /// methods can be called.
     pub path: &'static str,
     /// Metadata: the token as `x-consul-token`, and query options such as `min_query_index`.
     pub metadata: HeaderMap,

@@ -100,7 +100,7 @@ impl TokenKind {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct AgentTls {
-    /// Trusted CA certificates in PEM; empty: those of the operating system.
+    /// Trusted CA certificates in PEM; empty: the operating system's CAs.
     pub ca_pems: Vec<String>,
     /// Client certificate, for `ClientConfig::client_auth_cert_resolver`; `None`: the agent has none.
     pub certificate: Option<Arc<dyn ResolvesClientCert>>,

@@ -179,7 +179,7 @@ fn remove_field(object: &mut Value, name: &str) {
     }
 }
 
-/// Adapts JSON to the way Go reads it: unknown fields, such as those of a newer Consul, are ignored, and a number without a type is a
+/// Adapts JSON to the way Go reads it: unknown fields, which a newer Consul may write, are ignored, and a number without a type is a
 /// float. The depth is limited by the parser.
 fn read_as_go(shape: Shape, value: &mut Value) {
     match (shape, value) {

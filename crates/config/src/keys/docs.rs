@@ -126,7 +126,7 @@ fn rows(
         let aliases = key.aliases.iter().map(|alias| format!("also `{alias}`"));
         let notes = std::iter::once(note).chain(moved).chain(same.clone()).chain(aliases);
         let notes: Vec<String> = notes.filter(|note| !note.is_empty()).collect();
-        // A block needs no row besides those of its keys, which repeat its effect.
+        // A block needs no row, because its keys' rows repeat its effect.
         if below.is_none() || same.is_some() || !key.moved.is_empty() {
             *text += &row(&path, key, &notes.join("; "));
         }

@@ -1,6 +1,6 @@
 //! The names and texts that Go's errors have for values, types and fields.
 //!
-//! They are those of Go 1.24 and later. Earlier versions leave embedded structures out of a field's path.
+//! They follow Go 1.24 and later. Earlier versions leave embedded structures out of a field's path.
 use proconsul_types::GoQuoted;
 
 use super::{

@@ -76,7 +76,7 @@ impl Request {
         let is_identifying = |name: &GoStr| !["index", "wait", "pretty"].iter().any(|other| name == other);
         let params: Vec<_> = self.params.iter().filter(|(name, _)| is_identifying(name)).collect();
         let was_known = self.state.cached_queries.insert((&self.path, params, &options.token));
-        // Consul keeps its other cache entries current with a blocking query, so only those of prepared queries expire.
+        // Consul keeps its other cache entries current with a blocking query, so only prepared query results expire.
         let has_expired = options.must_revalidate && self.path.starts_with(b"/v1/query/");
         let is_hit = was_known && !has_expired && options.min_query_index == 0;
         self.set_header("x-cache", if is_hit { "HIT" } else { "MISS" });

@@ -96,7 +96,7 @@ impl Node {
     }
 }
 
-/// Settings of DNS responses. The domains and the datacenter are those of the start.
+/// Settings of DNS responses. The domains and the datacenter keep their values from the start.
 fn dns_responses(started: &Loaded, current: &Loaded) -> proconsul_dns::Settings {
     proconsul_dns::Settings {
         domains: proconsul_dns::Domains::new(&started.server.domain, &started.server.alt_domain),

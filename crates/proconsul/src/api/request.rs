@@ -86,7 +86,7 @@ impl Request {
         Self { stream: Some(body), ..self }
     }
 
-    /// Returns the escaped path and query. The request's own parameters replace those of the scope.
+    /// Returns the escaped path and query. The request's own parameters replace the scope's parameters.
     pub(super) fn target(&self, prefix: &str, scope: &[(&'static str, String)]) -> String {
         let is_own = |name: &str| self.parameters.iter().any(|(own, _)| *own == name);
         let all = scope.iter().filter(|(name, _)| !is_own(name)).chain(&self.parameters);
@@ -99,7 +99,7 @@ impl Request {
     }
 }
 
-/// Escapes every byte but the unreserved characters of URLs and those of `kept`.
+/// Escapes every byte but the unreserved characters of URLs and the bytes in `kept`.
 fn escaped(text: &str, kept: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

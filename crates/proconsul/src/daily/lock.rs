@@ -1,6 +1,6 @@
 //! `proconsul lock`: runs a program while it holds a lock or a slot of a semaphore.
 //!
-//! The keys, flags and values are those of Consul's Go client, so both may contend for the same prefix.
+//! The keys, flags and values are the same as in Consul's Go client, so both may contend for the same prefix.
 mod claim; // the lock and the semaphore
 mod session; // the session behind a claim
 

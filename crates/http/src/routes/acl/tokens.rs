@@ -127,7 +127,7 @@ pub(super) async fn delete(request: &Request) -> Result<Response> {
     deleted(request.call_encoded::<acl::TokenDelete>(&args).await, "token")
 }
 
-/// Writes ignore `?dc`: the server forwards those of global tokens to the primary datacenter.
+/// Writes ignore `?dc`: the server forwards writes of global tokens to the primary datacenter.
 fn set_request(request: &Request, acl_token: AclToken, write: Write) -> AclTokenSetRequest {
     AclTokenSetRequest {
         acl_token,

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::prelude::*;
 
-/// A local service with its checks and those of the node.
+/// A local service with its checks and the node's checks.
 struct Instance {
     service: Arc<NodeService>,
     checks: Vec<Arc<HealthCheck>>,

@@ -64,7 +64,7 @@ fn write(collection: &str, id: Option<&str>, record: &Value) -> Request {
     Request::put(format!("/v1/acl/{collection}{id}")).json(&writable(record))
 }
 
-/// The response has the fields of a token beside those of its expansion. The reply has the token in a field.
+/// The response has the fields of a token beside the fields of its expansion. The reply has the token in a field.
 fn with_token_apart(response: Value) -> Value {
     let mut fields = response.as_object().cloned().unwrap_or_default();
     fields.insert("Token".to_owned(), response);
