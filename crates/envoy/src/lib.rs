@@ -1,0 +1,1 @@
+//! The part of Envoy's API that Consul's mesh uses.

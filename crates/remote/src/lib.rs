@@ -1,0 +1,1 @@
+//! The typed entry of a client agent.
