@@ -3,6 +3,7 @@
 //! The generated files are committed, so building the crates needs no code generation. The tests run `--check`.
 mod breaking; // breaking changes of the public messages
 mod compile; // .proto files to descriptors and Rust
+mod envoy; // the types and descriptors of Envoy's API
 mod methods; // rows and types of the gRPC methods
 mod secrets; // `Debug` for messages with secrets
 
@@ -10,13 +11,14 @@ use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::interop::servers::workspace_root;
+use crate::{interop::servers::workspace_root, metadata};
 
 /// Help text of `cargo xtask codegen`.
 const USAGE: &str = "\
 cargo xtask codegen [--check | --baseline]
 
-Writes src/generated in proto and proto-public from the .proto files there.
+Writes src/generated in proto and proto-public from the .proto files there, and in crates/envoy from the .proto
+files of the crate envoy-types, which cargo fetches.
 
   --check      write nothing; say what is not as it would be written, and what change of proto-public would break its users
   --baseline   take proto-public as it is now for what its users have: after a release, or when a break is meant";
@@ -102,7 +104,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 
 /// Generates the files of every crate.
 fn make() -> Result<Files> {
-    let mut files = Files::new();
+    let mut files = envoy::make(&metadata::dependency_directory(envoy::SOURCE)?, &workspace_root())?;
     for (at, crate_) in CRATES.iter().enumerate() {
         let compiled = compile::compile(crate_, &CRATES[..at])?;
         let out = PathBuf::from(crate_.dir).join(OUT);
@@ -148,8 +150,8 @@ fn check(files: &Files) -> Result<()> {
 /// Files in the folders for generated files that are not among the generated ones.
 fn left_over(files: &Files) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for crate_ in CRATES {
-        let out = PathBuf::from(crate_.dir).join(OUT);
+    for dir in CRATES.iter().map(|crate_| crate_.dir).chain([envoy::DIR]) {
+        let out = PathBuf::from(dir).join(OUT);
         let Ok(entries) = fs::read_dir(workspace_root().join(&out)) else { continue };
         for entry in entries {
             let path = out.join(entry?.file_name());

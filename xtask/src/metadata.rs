@@ -34,16 +34,23 @@ pub(crate) struct Target {
 
 /// The packages of the workspace, as `cargo metadata` lists them.
 pub(crate) fn members() -> Result<Vec<Package>> {
-    parse(&load()?)
+    parse(&load(&["--no-deps"])?)
 }
 
 /// The folder that cargo builds in.
 pub(crate) fn target_directory() -> Result<PathBuf> {
-    load()?["target_directory"].as_str().map(PathBuf::from).context("target_directory")
+    load(&["--no-deps"])?["target_directory"].as_str().map(PathBuf::from).context("target_directory")
 }
 
-fn load() -> Result<Value> {
-    let out = command("cargo", &["metadata", "--format-version", "1", "--locked", "--no-deps"])
+/// The folder with the source of a dependency. Cargo fetches the dependencies that it does not have yet.
+pub(crate) fn dependency_directory(name: &str) -> Result<PathBuf> {
+    let found = parse(&load(&[])?)?.into_iter().find(|package| package.name == name);
+    Ok(found.with_context(|| format!("{name} is not a dependency of the workspace"))?.dir)
+}
+
+fn load(flags: &[&str]) -> Result<Value> {
+    let out = command("cargo", &["metadata", "--format-version", "1", "--locked"])
+        .args(flags)
         .output()
         .context("running cargo metadata")?;
     ensure!(out.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&out.stderr).trim());

@@ -54,15 +54,19 @@ pub(super) fn bare_descriptors(crate_: &Crate) -> Result<Vec<u8>> {
 
 /// Every `.proto` file of a crate, relative to its folder, sorted.
 fn proto_files(crate_: &Crate) -> Result<Vec<String>> {
-    let root = workspace_root().join(crate_.dir);
-    let (mut files, mut dirs) = (Vec::new(), vec![root.clone()]);
+    proto_files_below(&workspace_root().join(crate_.dir))
+}
+
+/// Every `.proto` file below a folder, relative to the folder, sorted.
+pub(super) fn proto_files_below(root: &Path) -> Result<Vec<String>> {
+    let (mut files, mut dirs) = (Vec::new(), vec![root.to_owned()]);
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir).with_context(|| dir.display().to_string())? {
             let path = entry?.path();
             if path.is_dir() {
                 dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "proto") {
-                files.push(with_slashes(path.strip_prefix(&root)?));
+                files.push(with_slashes(path.strip_prefix(root)?));
             }
         }
     }

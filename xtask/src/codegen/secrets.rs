@@ -57,7 +57,7 @@ fn items(out: &mut String, path: &str, all: &[Item]) -> Result<()> {
 }
 
 /// True if prost left `Debug` out. It does so for a message and all types declared in it.
-fn is_without_debug(attributes: &[Attribute]) -> bool {
+pub(super) fn is_without_debug(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
         Meta::List(list) => list.path.is_ident("prost") && list.tokens.to_string() == "skip_debug",
         Meta::Path(_) | Meta::NameValue(_) => false,
