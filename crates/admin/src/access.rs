@@ -11,7 +11,7 @@ use hyper::{
 use crate::{
     guard::TOKEN,
     request::Endpoint,
-    view::{GossipRequest, KeyringOperation, MemberView},
+    view::{GossipRequest, KeyringOperation, MemberView, ProxiesView},
 };
 
 static CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
@@ -36,6 +36,10 @@ pub enum Permission<'a> {
     KeyringWrite,
     /// `event:write` on an event's name.
     EventWrite(&'a str),
+    /// `service:read` on a service: the xDS streams of its proxies.
+    ServiceRead(&'a str),
+    /// `acl:write`: the configuration of a proxy, which has everything that the proxy's own token may read.
+    AclWrite,
 }
 
 /// Permissions of one ACL token, as [`Source::authorizer`](crate::Source::authorizer) resolves them.
@@ -81,6 +85,14 @@ impl Caller {
         }
         members
     }
+
+    /// Removes the streams of services that the caller may not read.
+    pub(crate) fn filter_proxies(&self, mut proxies: ProxiesView) -> ProxiesView {
+        for list in [&mut proxies.open, &mut proxies.closed] {
+            list.retain(|proxy| self.allows(Permission::ServiceRead(&proxy.service)));
+        }
+        proxies
+    }
 }
 
 /// Returns the ACL token of a request, from `X-Consul-Token`, `Authorization: Bearer` or the admin token's header, so that a
@@ -117,9 +129,11 @@ impl Endpoint {
             | Self::Routes
             | Self::Methods
             | Self::Server
+            | Self::Proxies
             | Self::Snapshot => Some(Permission::AgentRead),
             Self::Servers | Self::Raft => Some(Permission::OperatorRead),
             Self::AgentToken | Self::Kill(_) => Some(Permission::AgentWrite),
+            Self::Proxy(_) => Some(Permission::AclWrite),
             // Members are filtered one by one, and the permissions of a gossip request depend on its body.
             Self::Page | Self::Healthz | Self::Members { .. } | Self::Gossip => None,
         }

@@ -12,10 +12,10 @@ use hyper::{
     },
 };
 use serde::Serialize;
-use tokio::{sync::watch, time::timeout};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use crate::{
-    ANSWER_TIME_MAX, Page, Source,
+    ANSWER_TIME_MAX, Page, Proxies, Source,
     access::{Caller, acl_token, gossip_permissions},
     events::{Feed, Subscription, snapshot_with_members},
     guard::{Denied, Guard},
@@ -129,6 +129,14 @@ impl<S: Source> Handler<S> {
                 Some(raft) => json(&raft),
                 None => plain(StatusCode::NOT_FOUND, "this server replicates nothing\n"),
             },
+            Endpoint::Proxies => {
+                let caller = caller.clone();
+                self.about_proxies(move |proxies| json(&caller.filter_proxies(proxies.list()))).await
+            }
+            Endpoint::Proxy(stream) => {
+                let absent = move || plain(StatusCode::NOT_FOUND, format!("there is no open xDS stream {stream}\n"));
+                self.about_proxies(move |proxies| proxies.explain(stream).as_ref().map_or_else(absent, json)).await
+            }
             Endpoint::Gossip => self.gossip(caller, body).await,
             Endpoint::AgentToken => self.set_agent_token(body).await,
             Endpoint::Kill(id) if source.kill(id).await => {
@@ -137,6 +145,15 @@ impl<S: Source> Handler<S> {
             }
             Endpoint::Kill(id) => plain(StatusCode::NOT_FOUND, format!("there is no connection {id}\n")),
         }
+    }
+
+    /// Builds a response about the xDS streams on a thread of its own, because there may be thousands of streams or resources.
+    async fn about_proxies(&self, respond: impl FnOnce(&dyn Proxies) -> Answer + Send + 'static) -> Answer {
+        let Some(proxies) = self.source.proxies() else {
+            return plain(StatusCode::NOT_FOUND, "this process does not serve xDS\n");
+        };
+        let failed = |_| plain(StatusCode::INTERNAL_SERVER_ERROR, "the report failed; the log has the cause\n");
+        spawn_blocking(move || respond(&*proxies)).await.unwrap_or_else(failed)
     }
 
     /// Adds a subscriber of snapshots; `None`: there are too many already.

@@ -36,7 +36,7 @@ pub use {
         ANSWER_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, GOSSIP_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX,
         HEADERS_MAX,
     },
-    source::{Recorded, Source},
+    source::{Proxies, Recorded, Source},
     token::Token,
     write_timeout::WRITE_TIME_MAX,
 };

@@ -41,6 +41,9 @@ pub(crate) enum Endpoint {
     },
     Servers,
     Raft,
+    Proxies,
+    /// Explains the configuration of an xDS stream.
+    Proxy(u64),
     /// Joins, leaves and changes gossip pools.
     Gossip,
     /// Sets one of the server's own ACL tokens.
@@ -85,6 +88,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     ("/v1/members/wan", Endpoint::Members { wan: true }),
     ("/v1/servers", Endpoint::Servers),
     ("/v1/raft", Endpoint::Raft),
+    ("/v1/proxies", Endpoint::Proxies),
 ];
 
 /// Path of gossip requests.
@@ -108,15 +112,18 @@ pub(crate) fn find_endpoint(method: &Method, path: &str) -> Result<Endpoint, Rou
         Some((_, endpoint)) => (*endpoint, Method::GET),
         None if path == GOSSIP => (Endpoint::Gossip, Method::POST),
         None if path == AGENT_TOKEN => (Endpoint::AgentToken, Method::POST),
-        None => (Endpoint::Kill(killed_conn(path).ok_or(RouteError::Unknown)?), Method::POST),
+        None => match number_in(path, "/v1/proxies/", "") {
+            Some(stream) => (Endpoint::Proxy(stream), Method::GET),
+            None => (Endpoint::Kill(number_in(path, "/v1/conns/", "/kill").ok_or(RouteError::Unknown)?), Method::POST),
+        },
     };
     let only = if by == Method::GET { "GET" } else { "POST" };
     if *method == by { Ok(endpoint) } else { Err(RouteError::Only(only)) }
 }
 
-/// Parses the connection's number in `/v1/conns/{id}/kill`.
-fn killed_conn(path: &str) -> Option<u64> {
-    let id = path.strip_prefix("/v1/conns/")?.strip_suffix("/kill")?;
+/// Parses the number in a path such as `/v1/conns/{id}/kill`.
+fn number_in(path: &str, prefix: &str, suffix: &str) -> Option<u64> {
+    let id = path.strip_prefix(prefix)?.strip_suffix(suffix)?;
     // `parse` would take a sign.
     if id.bytes().all(|byte| byte.is_ascii_digit()) { id.parse().ok() } else { None }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use crate::Authorizer;
 use crate::view::{
     AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
-    MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
+    MethodView, ProxiesView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
 };
 
 /// Error of a source without gossip.
@@ -68,6 +68,11 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
+    /// The xDS streams of the process. The default is for a source that serves none.
+    fn proxies(&self) -> Option<Arc<dyn Proxies>> {
+        None
+    }
+
     /// Answers a request about the gossip pools within [`GOSSIP_TIME_MAX`](crate::GOSSIP_TIME_MAX). The default is for a source without
     /// gossip.
     ///
@@ -110,6 +115,15 @@ pub trait Source: Send + Sync + 'static {
 
     /// Name, version and address of the server.
     fn server(&self) -> ServerView;
+}
+
+/// The xDS streams of a process. The listener checks the permissions, and calls the methods on a thread that may block.
+pub trait Proxies: Send + Sync + 'static {
+    /// Lists the streams.
+    fn list(&self) -> ProxiesView;
+
+    /// Describes the configuration of an open stream and its sources, without private keys; `None`: no open stream has this number.
+    fn explain(&self, stream: u64) -> Option<serde_json::Value>;
 }
 
 /// Readings of a process's metrics recorder. A server that embeds no recorder has none, and its [`Source`] answers from

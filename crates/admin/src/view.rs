@@ -3,6 +3,7 @@
 //! A peer chooses the names in its certificate: a program that shows them must escape markup and control characters.
 mod agent_token; // change of a server's own ACL tokens
 mod gossip; // members of the gossip pools, requests to them
+mod proxies; // Envoy's xDS streams
 mod raft; // a server's place in its cluster
 mod routed; // servers that calls are forwarded to
 
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use agent_token::{AgentTokenRequest, AgentTokenSet};
 pub use gossip::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, MemberStatus, MemberView, StatusPattern};
+pub use proxies::{LeafView, NackView, ProxiesView, ProxyView};
 pub use raft::{PeerView, RaftView};
 pub use routed::RoutedServerView;
 

@@ -25,6 +25,7 @@ mod server_discovery; // servers that are ready
 mod subscribe; // subscriptions to events
 #[cfg(test)]
 mod test_server; // server for tests
+mod xds; // the place of Envoy's configuration service
 
 pub use cluster::{Cluster, LeaderChannel};
 pub use health::{Health, LEADER, READY};
@@ -44,6 +45,7 @@ pub use registered::{Deps, Surfaces};
 pub use resource::{Reaper, SECOND_PASS_DELAY, WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, WATCHES_MAX};
 pub use server_discovery::READY_SERVERS_EVERY;
 pub use tonic_reflection::server::Error as ReflectionError;
+pub use xds::{XDS_METHODS, XdsRoute};
 
 /// Blocking reads that wait at once. One more is answered without a wait.
 pub const WAITING_MAX: usize = proconsul_services::WAITING_MAX;

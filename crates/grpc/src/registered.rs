@@ -24,7 +24,7 @@ use proconsul_types::{
 use tonic_reflection::server::Error;
 
 use crate::{
-    Cluster, EXTERNAL_MESSAGE_BYTES_MAX, Health, OtherDatacenters, Surface,
+    BUILTIN_METHODS, Cluster, EXTERNAL_MESSAGE_BYTES_MAX, Health, OtherDatacenters, Surface, XDS_METHODS, XdsRoute,
     acl::Acl,
     config_entry::ConfigEntries,
     connect_ca::ConnectCa,
@@ -81,15 +81,17 @@ pub struct Surfaces {
     /// Task of the leader that replicates with peered clusters.
     pub peering: PeeringDuty,
     dns: Arc<Answerer<ServerBackend>>,
+    xds: XdsRoute,
     resource_watches: Arc<Watches>,
     read_waiters: Arc<ReadWaiters>,
 }
 
 impl Surfaces {
-    /// Returns the methods that any surface implements, sorted by path.
+    /// Returns the methods that any surface implements, sorted by path. [xDS](Self::xds) is not included, as another crate implements it.
     pub fn served(&self) -> Vec<&'static GrpcRow> {
         let surfaces = [&self.internal, &self.external, &self.raft_forwarding];
         let mut served: Vec<_> = surfaces.iter().flat_map(|surface| surface.served()).collect();
+        served.retain(|row| XDS_METHODS.iter().all(|xds| xds.path != row.path));
         served.sort_unstable_by_key(|row| row.path);
         served.dedup_by_key(|row| row.path);
         served
@@ -136,7 +138,9 @@ impl Surfaces {
             None => Arc::new(SoleServer::new(&deps.context, &deps.node_id, deps.version)),
         };
         let routing = Routing { context: Arc::clone(&deps.context), cluster: cluster.clone() };
-        let new = |listener| Surface::new(listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
+        let rows = || proconsul_proto::methods::all().chain(&BUILTIN_METHODS).chain(&XDS_METHODS);
+        let new = |listener| Surface::with_methods(rows(), listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
+        let xds = XdsRoute::default();
         let (health, health_service) = Health::new();
         let acl = AclServiceServer::new(Acl {
             services: Arc::clone(services),
@@ -184,12 +188,14 @@ impl Surfaces {
             new(RaftForwarding).with(FieldLimit(ForwardingServiceServer::new(Forwarding::new(&deps.context))));
         Ok(Self {
             internal: Arc::new(reflection::with(internal)?),
-            external: Arc::new(reflection::with(external)?),
+            // Reflection does not list xDS, because it does not have Envoy's descriptors.
+            external: Arc::new(reflection::with(external)?.with(xds.clone())),
             raft_forwarding: Arc::new(raft_forwarding),
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),
             peering: PeeringDuty::new(&peers),
             dns: answerer,
+            xds,
             resource_watches,
             read_waiters,
         })
@@ -199,6 +205,11 @@ impl Surfaces {
     #[doc(hidden)]
     pub fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
         &self.dns
+    }
+
+    /// The place of Envoy's configuration service on the external surface.
+    pub fn xds(&self) -> &XdsRoute {
+        &self.xds
     }
 
     /// Ends the streams that have no end of their own and answers the waiting reads, as the server stops.

@@ -189,6 +189,10 @@ impl Source for AdminSource {
         Some(raft::view(raft, &known))
     }
 
+    fn proxies(&self) -> Option<Arc<dyn proconsul_admin::Proxies>> {
+        self.0.port.grpc().proxies()
+    }
+
     async fn authorizer(&self, token: &str) -> Result<Option<Arc<dyn Authorizer>>, String> {
         acl::authorizer(&self.0.services, token).await
     }

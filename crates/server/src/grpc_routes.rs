@@ -5,13 +5,14 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
 
 use parking_lot::Mutex;
-use proconsul_grpc::{Connection, End, Reach, Surface, Surfaces};
+use proconsul_admin::Proxies;
+use proconsul_grpc::{Connection, End, Handler, Reach, Surface, Surfaces};
 use proconsul_mux::{
     HTTP2_PREFACE, Reason, Route,
     driver::{Accepted, Entry},
@@ -32,6 +33,8 @@ pub(crate) struct GrpcRoutes {
     /// Connections by their id in the port's registry.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     stopping: AtomicBool,
+    /// The xDS streams, for the admin listeners. The owner of the service keeps it alive.
+    proxies: OnceLock<Weak<dyn Proxies>>,
     /// Number of connections on unix sockets and within the process since the start.
     socket_connections: AtomicU64,
 }
@@ -43,8 +46,20 @@ impl GrpcRoutes {
             datacenter: datacenter.into(),
             connections: Mutex::default(),
             stopping: AtomicBool::new(false),
+            proxies: OnceLock::new(),
             socket_connections: AtomicU64::new(0),
         }
+    }
+
+    /// Serves xDS with `service` for as long as the service exists.
+    pub(crate) fn serve_xds(&self, service: Weak<dyn Handler>, proxies: Weak<dyn Proxies>) {
+        self.surfaces.xds().serve(service);
+        self.proxies.get_or_init(|| proxies);
+    }
+
+    /// The xDS streams; `None`: xDS is not served.
+    pub(crate) fn proxies(&self) -> Option<Arc<dyn Proxies>> {
+        self.proxies.get()?.upgrade()
     }
 
     /// Returns true if the route carries gRPC.

@@ -1,14 +1,18 @@
 //! Access to a running server for the agent and the listeners of its own process.
 mod client_backend; // the typed entry behind the limits and metrics of a client's call
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
-use proconsul_admin::view::AgentTokenRequest;
+use proconsul_admin::{Proxies, view::AgentTokenRequest};
 use proconsul_backend::SharedBackend;
 use proconsul_gossip::Pool;
+use proconsul_grpc::Handler;
 use proconsul_raft::Raft;
-use proconsul_services::Services;
+use proconsul_services::{Consensus, Services, autopilot::ready_servers};
 use proconsul_structs::{Token, catalog::RegisterRequest};
 use proconsul_tls::Tls;
 use tokio::{
@@ -130,6 +134,18 @@ impl LocalServer {
         let cause = std::sync::OnceLock::new();
         self.port.snapshots().serve(io, |why| drop(cause.set(why))).await;
         cause.into_inner().map_or(Ok(()), Err)
+    }
+
+    /// Serves xDS on the gRPC ports with `service`, and its streams on the admin listeners, for as long as the service exists. Only the
+    /// first call has an effect.
+    pub fn serve_xds<S: Handler + Proxies>(&self, service: &Arc<S>) {
+        let service: Weak<S> = Arc::downgrade(service);
+        self.port.grpc().serve_xds(service.clone(), service);
+    }
+
+    /// Number of servers of the datacenter that autopilot finds ready, this one included if it is.
+    pub fn ready_server_count(&self) -> usize {
+        self.cluster.as_ref().map_or(1, |cluster| ready_servers(&Consensus::state(&*cluster.membership)).count())
     }
 
     /// Serves HTTP/2 on `io` for the client at `peer`, with the internal gRPC services or with those of the gRPC ports.

@@ -33,6 +33,7 @@ impl TokenAuthorizer {
             Permission::KeyringRead => decide(Access::KeyringRead),
             Permission::KeyringWrite => decide(Access::KeyringWrite),
             Permission::EventWrite(name) => decide(Access::EventWrite(&name.into())),
+            Permission::ServiceRead(service) => decide(Access::ServiceRead(&service.into())),
             // A permission that is not mapped above is granted to management tokens only.
             _ => decide(Access::AclWrite),
         }
