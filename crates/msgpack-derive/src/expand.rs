@@ -151,6 +151,11 @@ impl Structure<'_> {
         let (ser, _, _) = ser.split_for_impl();
         let (de, _, _) = de.split_for_impl();
         let keys = self.keys();
+        // The length of an array cannot depend on a generic parameter.
+        let names = types.to_token_stream().is_empty().then(|| {
+            let keys = quote!(<#name as __p::Fields>::KEYS);
+            quote!(const NAMES: &'static [&'static str] = &#keys.exact::<{ #keys.len() }>();)
+        });
         let field_number = self.field_number();
         let present = self.present();
         let write_field = self.by_number(
@@ -184,6 +189,7 @@ impl Structure<'_> {
             #[automatically_derived]
             impl #ser __p::Fields for #name #types #wheres {
                 const KEYS: &'static __p::Keys = &__p::Keys::NONE #keys;
+                #names
                 #[inline]
                 fn field_number(key: &[u8]) -> ::core::option::Option<usize> {
                     #field_number
@@ -301,7 +307,7 @@ impl Structure<'_> {
                         return ::core::option::Option::Some(number + #number + #base);
                     }
                 });
-                base = quote!(#base + <#ty as __p::Fields>::KEYS.len());
+                base = quote!(#base + <#ty as __p::Fields>::NAMES.len());
                 continue;
             }
             let key = proc_macro2::Literal::byte_string(field.key.as_bytes());
@@ -363,10 +369,10 @@ impl Structure<'_> {
                 let code = embedded(field);
                 let ty = field.ty;
                 out.extend(quote! {
-                    if number < <#ty as __p::Fields>::KEYS.len() {
+                    if number < <#ty as __p::Fields>::NAMES.len() {
                         return #code;
                     }
-                    let number = number - <#ty as __p::Fields>::KEYS.len();
+                    let number = number - <#ty as __p::Fields>::NAMES.len();
                 });
             }
         }

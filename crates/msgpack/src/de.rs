@@ -186,19 +186,30 @@ impl<'de> Deserializer<'de> {
     /// Runs `visit` one level deeper, then skips the parts that it did not read.
     #[inline]
     fn within<T>(&mut self, parts: Parts, visit: impl FnOnce(&mut Items<'_, 'de>) -> Result<T>) -> Result<T> {
+        self.enter()?;
+        let mut items = Items { de: self, parts };
+        let value = visit(&mut items)?;
+        let unread = items.parts;
+        self.leave(unread)?;
+        Ok(value)
+    }
+
+    #[inline]
+    fn enter(&mut self) -> Result<()> {
         if self.depth >= DEPTH_MAX {
             return Err(DecodeError::TooDeep);
         }
         self.depth += 1;
-        let mut items = Items { de: self, parts };
-        let value = visit(&mut items)?;
-        let rest = items.parts;
-        if rest.left > 0 {
-            let open = if rest.keyed { Open::map(rest.left) } else { Open::list(rest.left) };
-            self.r.skip_open(open)?;
+        Ok(())
+    }
+
+    #[inline]
+    fn leave(&mut self, unread: Parts) -> Result<()> {
+        if unread.left > 0 {
+            self.r.skip_open(if unread.keyed { Open::map(unread.left) } else { Open::list(unread.left) })?;
         }
         self.depth -= 1;
-        Ok(value)
+        Ok(())
     }
 
     #[inline]
@@ -207,26 +218,26 @@ impl<'de> Deserializer<'de> {
     }
 
     #[inline]
-    fn visit_map<V: Visitor<'de>>(&mut self, len: u64, many: bool, visitor: V) -> Result<V::Value> {
-        if many && len > 0 {
+    fn visit_map<V: Visitor<'de>>(&mut self, len: u64, visitor: V) -> Result<V::Value> {
+        if len > 0 {
             memory::charge(memory::MAP_BYTES)?;
         }
-        self.within(Parts { left: len * 2, keyed: true, many }, |items| visitor.visit_map(items))
+        self.within(Parts { left: len * 2, keyed: true, many: true }, |items| visitor.visit_map(items))
     }
 
     #[inline]
     fn visit_struct<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+        let parts = self.struct_parts()?;
+        self.within(parts, |items| if parts.keyed { visitor.visit_map(items) } else { visitor.visit_seq(items) })
+    }
+
+    /// Reads the head of a structure, which is a map by key, a list by position, or nil.
+    fn struct_parts(&mut self) -> Result<Parts> {
         let byte = self.r.byte()?;
         match kind(byte) {
-            Some(Kind::Map) => {
-                let len = self.r.map_len(byte)?;
-                self.visit_map(len, false, visitor)
-            }
-            Some(Kind::Nil) => self.visit_map(0, false, visitor),
-            Some(Kind::List) => {
-                let len = self.r.list_len(byte)?;
-                self.visit_list(len, visitor)
-            }
+            Some(Kind::Map) => Ok(Parts { left: self.r.map_len(byte)? * 2, keyed: true, many: false }),
+            Some(Kind::Nil) => Ok(Parts { left: 0, keyed: true, many: false }),
+            Some(Kind::List) => Ok(Parts { left: self.r.list_len(byte)?, keyed: false, many: true }),
             Some(other) => Err(DecodeError::NotStruct(other)),
             None => Err(DecodeError::NoKind(byte)),
         }
@@ -252,7 +263,7 @@ impl<'de> Deserializer<'de> {
             }
             Kind::Map => {
                 let len = self.r.map_len(byte)?;
-                self.visit_map(len, true, visitor)
+                self.visit_map(len, visitor)
             }
             Kind::Ext => {
                 let (tag, data) = self.r.ext(byte)?;
@@ -409,7 +420,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let byte = self.r.byte()?;
         let len = self.r.map_len(byte)?;
-        self.visit_map(len, true, visitor)
+        self.visit_map(len, visitor)
     }
 
     #[inline]

@@ -3,7 +3,6 @@
 //! Not for use by hand. Fields are numbered in declaration order, those of embedded structures in place.
 
 use std::fmt;
-use std::marker::PhantomData;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::SerializeStruct;
@@ -49,9 +48,15 @@ impl Keys {
         self.len == 0
     }
 
-    /// Returns the keys.
-    pub fn as_slice(&self) -> &[&'static str] {
-        &self.names[..self.len]
+    /// Returns the first `N` keys.
+    pub const fn exact<const N: usize>(&self) -> [&'static str; N] {
+        let mut out = [""; N];
+        let mut i = 0;
+        while i < N {
+            out[i] = self.names[i];
+            i += 1;
+        }
+        out
     }
 }
 
@@ -130,6 +135,9 @@ const fn compare(a: &[u8], b: &[u8]) -> i8 {
 pub trait Fields {
     /// Keys in declaration order.
     const KEYS: &'static Keys;
+    /// The same keys, for use at run time. Code that refers to `KEYS` would put all [`FIELDS_MAX`] slots into the program, 4 KB for each
+    /// structure, so the derive replaces this default with an array of the exact length wherever the structure is not generic.
+    const NAMES: &'static [&'static str] = Self::KEYS.names.split_at(Self::KEYS.len).0;
     /// Field numbers in writing order.
     const ORDER: &'static Order = &Order::of(Self::KEYS);
 
@@ -228,7 +236,7 @@ pub fn read_struct<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
 ) -> Result<T, D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
     let mut out = T::default();
-    deserializer.deserialize_struct(name, T::KEYS.as_slice(), FieldsVisitor(&mut out))?;
+    deserializer.deserialize_struct(name, T::NAMES, FieldsVisitor(&mut out))?;
     Ok(out)
 }
 
@@ -244,7 +252,7 @@ pub fn read_struct_in_place<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
 ) -> Result<(), D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
     *place = T::default();
-    deserializer.deserialize_struct(name, T::KEYS.as_slice(), FieldsVisitor(place))
+    deserializer.deserialize_struct(name, T::NAMES, FieldsVisitor(place))
 }
 
 /// Reads fields into a structure that has its default value.
@@ -262,7 +270,7 @@ impl<'de, T: ReadFields<'de>> Visitor<'de> for FieldsVisitor<'_, T> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let mut expected = Expected::<T>::first();
+        let mut expected = Expected { at: 0, names: T::NAMES, order: T::ORDER, field_number: T::field_number };
         while let Some(number) = map.next_key_seed(&mut expected)? {
             match number {
                 Some(number) => {
@@ -277,7 +285,7 @@ impl<'de, T: ReadFields<'de>> Visitor<'de> for FieldsVisitor<'_, T> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        for number in 0..T::KEYS.len() {
+        for number in 0..T::NAMES.len() {
             if !self.0.read_field(number, &mut FromSeq(&mut seq))? {
                 break;
             }
@@ -288,21 +296,21 @@ impl<'de, T: ReadFields<'de>> Visitor<'de> for FieldsVisitor<'_, T> {
 
 /// Reads a key as the number of its field. Peers usually write all fields in sorted order, so the next key in that order is tried
 /// first.
-struct Expected<T> {
+///
+/// It is not generic, so one copy of this code serves all structures.
+struct Expected {
     at: usize,
-    of: PhantomData<T>,
+    names: &'static [&'static str],
+    order: &'static Order,
+    field_number: fn(&[u8]) -> Option<usize>,
 }
 
-impl<T: Fields> Expected<T> {
-    fn first() -> Self {
-        Self { at: 0, of: PhantomData }
-    }
-
+impl Expected {
     #[inline]
     fn number_of(&mut self, key: &[u8]) -> Option<usize> {
-        if let Some(&number) = T::ORDER.as_slice().get(self.at) {
+        if let Some(&number) = self.order.as_slice().get(self.at) {
             let number = usize::from(number);
-            if same(key, T::KEYS.names[number].as_bytes()) {
+            if self.names.get(number).is_some_and(|name| same(key, name.as_bytes())) {
                 self.at += 1;
                 return Some(number);
             }
@@ -312,8 +320,8 @@ impl<T: Fields> Expected<T> {
 
     #[cold]
     fn unexpected(&mut self, key: &[u8]) -> Option<usize> {
-        let number = T::field_number(key)?;
-        if let Some(place) = T::ORDER.places.get(number) {
+        let number = (self.field_number)(key)?;
+        if let Some(place) = self.order.places.get(number) {
             self.at = usize::from(*place) + 1;
         }
         Some(number)
@@ -335,7 +343,7 @@ fn same(a: &[u8], b: &[u8]) -> bool {
     a.iter().eq(b)
 }
 
-impl<'de, T: Fields> DeserializeSeed<'de> for &mut Expected<T> {
+impl<'de> DeserializeSeed<'de> for &mut Expected {
     type Value = Option<usize>;
 
     #[inline]
@@ -344,7 +352,7 @@ impl<'de, T: Fields> DeserializeSeed<'de> for &mut Expected<T> {
     }
 }
 
-impl<T: Fields> Visitor<'_> for &mut Expected<T> {
+impl Visitor<'_> for &mut Expected {
     type Value = Option<usize>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -155,7 +155,7 @@ pub(crate) fn write_fields<'a, T: Fields, S: Serializer>(
     inner: &UnknownFields,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let keys = T::KEYS.as_slice();
+    let keys = T::NAMES;
     // The parts are completed in their encoded form, which a human-readable format does not have.
     let inner = if serializer.is_human_readable() { UnknownFields::NONE } else { inner };
     let mut out = Entries(serializer.serialize_map(Some(value.fields_present() + rest.clone().count()))?, inner);
@@ -203,7 +203,7 @@ pub fn read_with_rest<'de, T: ReadFields<'de> + KeepsRest, D: Deserializer<'de>>
     deserializer: D,
 ) -> Result<T, D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
-    deserializer.deserialize_struct(name, T::KEYS.as_slice(), RestVisitor(PhantomData))
+    deserializer.deserialize_struct(name, T::NAMES, RestVisitor(PhantomData))
 }
 
 /// As [`read_with_rest`], in place. The old content is dropped.
@@ -250,7 +250,7 @@ impl<'de, T: ReadFields<'de> + KeepsRest> Visitor<'de> for RestVisitor<T> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<T, A::Error> {
         let mut out = T::default();
-        for number in 0..T::KEYS.len() {
+        for number in 0..T::NAMES.len() {
             if !out.read_field(number, &mut FromSeq(&mut seq))? {
                 break;
             }

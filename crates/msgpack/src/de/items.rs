@@ -38,21 +38,31 @@ impl<'de> Items<'_, 'de> {
     /// [`EXPANSION_BYTES_MAX`].
     #[inline]
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
+        let start = self.begin_part()?;
+        let value = seed.deserialize(&mut *self.de)?;
+        if self.parts.many && size_of::<T::Value>() > EXPANSION_FREE {
+            self.count_expansion(start, size_of::<T::Value>())?;
+        }
+        Ok(value)
+    }
+
+    /// Charges an element, and returns its position.
+    #[inline]
+    fn begin_part(&mut self) -> Result<usize> {
         if self.parts.many {
             memory::charge(memory::ELEMENT_BYTES)?;
         }
-        if !self.parts.many || size_of::<T::Value>() <= EXPANSION_FREE {
-            return seed.deserialize(&mut *self.de);
-        }
-        let start = self.de.r.at();
-        let value = seed.deserialize(&mut *self.de)?;
-        let free = EXPANSION_FREE.saturating_mul(self.de.r.at() - start);
-        let excess = size_of::<T::Value>().saturating_sub(free);
-        if excess == 0 || (size_of::<T::Value>() <= STORED_FREE_BYTES && is_decoding_stored()) {
-            return Ok(value);
+        Ok(self.de.r.at())
+    }
+
+    /// Counts the memory of an element that began at `start`. It is not generic, so one copy serves all types.
+    fn count_expansion(&mut self, start: usize, memory: usize) -> Result<()> {
+        let excess = memory.saturating_sub(EXPANSION_FREE.saturating_mul(self.de.r.at() - start));
+        if excess == 0 || (memory <= STORED_FREE_BYTES && is_decoding_stored()) {
+            return Ok(());
         }
         self.de.expansion += excess;
-        if self.de.expansion > EXPANSION_BYTES_MAX { Err(DecodeError::TooSparse) } else { Ok(value) }
+        if self.de.expansion > EXPANSION_BYTES_MAX { Err(DecodeError::TooSparse) } else { Ok(()) }
     }
 }
 
