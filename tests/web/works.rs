@@ -30,7 +30,9 @@ fn a_call_is_seen_counted_and_a_connection_is_ended() {
     let mut page = browser.page();
     page.open(&server.page);
     page.until("document.getElementById('link-text').innerText === 'live'");
-    assert_eq!(page.eval("document.querySelectorAll('#methods tbody tr').length"), json!(0), "nobody has called yet");
+    // The table may have rows already, as the server's own agent compares its node with the catalog.
+    let ping = row("methods", 0, "Status.Ping");
+    assert_eq!(page.eval(&format!("{ping} === undefined")), json!(true), "nobody has pinged yet");
     assert_eq!(page.until("document.getElementById('live-rpc') && 'there'"), "there", "the diagram is in the page");
 
     // A connection of type 0, and three calls on it.
@@ -42,7 +44,6 @@ fn a_call_is_seen_counted_and_a_connection_is_ended() {
         runtime.block_on(client.call_raw("Status.Ping", b"\x80", None)).expect("a ping is answered");
     }
     drop(client);
-    let ping = row("methods", 0, "Status.Ping");
     page.until(&format!("{ping}.cells[4].innerText === '3'"));
     page.until("document.getElementById('live-rpc').textContent === '1'");
     let conn = row("conns", 1, &here);
