@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 pub(crate) use cache::LeafCache;
 use cache::{Key, Slot};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use proconsul_backend::{Backend, CallError, Origin, SharedBackend};
+use proconsul_backend::{Backend, CallError, ErrorKind, Origin, SharedBackend};
 use proconsul_ca::{KeyKind, Names, PrivateKey};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
@@ -32,9 +32,6 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Pause before a blocking query asks for the roots again after a failure.
 const ROOTS_RETRY_PAUSE: Duration = Duration::from_secs(5);
-
-/// Error text of a CA that has reached `csr_max_per_second` or `csr_max_concurrent`.
-const RATE_LIMITED: &str = "Rate limit reached, try again later";
 
 /// Characters that Go escapes in the path of a URL.
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -175,8 +172,7 @@ impl LeafRequest<'_> {
             }
             Err(error) => error,
         };
-        let is_rate_limited =
-            matches!(&error, LeafError::Call(CallError::Failed(text)) if text.ends_with(RATE_LIMITED.as_bytes()));
+        let is_rate_limited = matches!(&error, LeafError::Call(error) if error.kind() == ErrorKind::SigningRateLimited);
         if is_rate_limited && slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.expires_at) {
             tracing::debug!(service = ?self.key.service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
             slot.update(|held| held.postpone(Instant::now()));

@@ -1,4 +1,5 @@
 #![doc = include_str!("../README.md")]
+mod kind; // what an error means to its caller
 mod shared; // a backend as a trait object
 mod watch; // repeats a blocking query
 
@@ -7,6 +8,7 @@ use std::{
     time::Instant,
 };
 
+pub use kind::ErrorKind;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};
 use proconsul_types::WireText;
@@ -97,4 +99,15 @@ pub enum CallError {
     /// The method or the connection to another server failed with this text. A write may have been applied.
     #[error("{0}")]
     Failed(GoStr),
+}
+
+impl CallError {
+    /// Returns what this error means. Callers decide by the kind, never by the text.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NoLeader => ErrorKind::NoLeader,
+            Self::UnknownDatacenter => ErrorKind::Other,
+            Self::Failed(text) => ErrorKind::of(text),
+        }
+    }
 }

@@ -3,7 +3,7 @@ use std::fmt;
 
 use http::StatusCode;
 use proconsul_agent::host::{GrpcStatus, HostError};
-use proconsul_backend::CallError;
+use proconsul_backend::{CallError, ErrorKind};
 use proconsul_msgpack::GoStr;
 use proconsul_types::WireText;
 
@@ -11,9 +11,6 @@ use crate::json::EncodeError;
 
 /// Result of a handler or a helper.
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
-
-/// Error text of the CA when it signs too many certificates.
-const CA_RATE_LIMITED: &str = "Rate limit reached, try again later";
 
 /// A failed request. The response has its status, its text as a plain body, and the headers that were set on the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,22 +48,18 @@ impl Error {
 
     /// Replaces the status if the text reports an ACL error or a rate limit. Use it where another error's text is wrapped.
     pub(crate) fn classified(self) -> Self {
-        let has = |phrase: WireText| self.contains(phrase.as_str());
-        let status = if has(WireText::PERMISSION_DENIED) || has(WireText::ACL_NOT_FOUND) {
-            StatusCode::FORBIDDEN
-        } else if has(WireText::RPC_RATE_EXCEEDED) || has(WireText::RATE_LIMITED) || self.text == CA_RATE_LIMITED {
-            StatusCode::TOO_MANY_REQUESTS
-        } else if has(WireText::RATE_LIMITED_AT_LEADER) {
-            StatusCode::SERVICE_UNAVAILABLE
-        } else {
-            self.status
+        let status = match self.kind() {
+            ErrorKind::PermissionDenied | ErrorKind::UnknownToken => StatusCode::FORBIDDEN,
+            ErrorKind::RateLimited | ErrorKind::SigningRateLimited => StatusCode::TOO_MANY_REQUESTS,
+            ErrorKind::RateLimitedAtLeader => StatusCode::SERVICE_UNAVAILABLE,
+            _ => self.status,
         };
         Self { status, ..self }
     }
 
-    /// True if the text contains this phrase. Errors of net/rpc methods have nothing but their text.
-    pub(crate) fn contains(&self, phrase: &str) -> bool {
-        self.text.to_str_lossy().contains(phrase)
+    /// Returns what the error means.
+    pub(crate) fn kind(&self) -> ErrorKind {
+        ErrorKind::of(&self.text)
     }
 }
 

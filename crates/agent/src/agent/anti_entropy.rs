@@ -8,14 +8,14 @@ use std::{
     time::Duration,
 };
 
-use proconsul_backend::{Backend, CallError, Origin};
+use proconsul_backend::{Backend, CallError, ErrorKind, Origin};
 use proconsul_structs::{
     Token,
     catalog::NodeSpecificRequest,
     methods::{catalog, health},
     query::{QueryMeta, QueryOptions},
 };
-use proconsul_types::{WireText, metric};
+use proconsul_types::metric;
 use tokio::sync::{Notify, watch};
 
 use super::{Agent, catalog_node, now};
@@ -209,14 +209,10 @@ impl Agent {
     }
 }
 
-/// Errors of other servers have nothing but their text.
 fn classify(error: &CallError, is_removal: bool) -> Outcome {
-    let text = error.to_string();
-    if is_removal && (text.contains("Unknown service") || text.contains("Unknown check")) {
-        Outcome::Applied
-    } else if text.contains(WireText::PERMISSION_DENIED.as_str()) || text.contains(WireText::ACL_NOT_FOUND.as_str()) {
-        Outcome::Denied
-    } else {
-        Outcome::Failed
+    match error.kind() {
+        ErrorKind::NotFound if is_removal => Outcome::Applied,
+        kind if kind.is_acl_error() => Outcome::Denied,
+        _ => Outcome::Failed,
     }
 }

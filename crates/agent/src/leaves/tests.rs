@@ -10,6 +10,8 @@ use tokio::sync::watch;
 
 use super::{cache::LEAVES_MAX, *};
 
+const RATE_LIMITED: &str = "Rate limit reached, try again later";
+
 const LIFETIME_SECS: i64 = 600;
 
 /// A CA whose leaves have the indexes 1, 2, 3, and so on.

@@ -6,7 +6,7 @@
 use std::{any::Any, cell::Cell, collections::HashMap, net::Ipv4Addr, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use proconsul_backend::{Backend, CallError, Callable, Origin};
+use proconsul_backend::{Backend, CallError, Callable, ErrorKind, Origin};
 use proconsul_budget::{TURN, move_to_pool, within};
 use proconsul_structs::{
     HasQueryMeta, HasQueryOptions, Shared,
@@ -28,9 +28,6 @@ const DEFERRED_MAX: usize = 16;
 
 /// Age of the data above which a lookup counts in `dns.stale_queries`.
 const STALE_AGE: Duration = Duration::from_secs(5);
-
-/// End of the error of a prepared query that does not exist. The query may run on another server, which has only this text to say so.
-const QUERY_NOT_FOUND: &[u8] = b"Query not found";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Lookup {
@@ -204,7 +201,7 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
                 }
                 Ok(Some(reply))
             }
-            Err(CallError::Failed(text)) if text.ends_with(QUERY_NOT_FOUND) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(lookup_error(&error)),
         }
     }

@@ -5,6 +5,7 @@ mod templates; // templated policies
 mod tokens; // tokens, the bootstrap and replication
 
 use bytes::Bytes;
+use proconsul_backend::ErrorKind;
 use proconsul_msgpack::Shaped;
 use proconsul_types::WireText;
 use serde::{Serialize, de::DeserializeOwned};
@@ -250,7 +251,7 @@ fn found<T: Serialize + Shaped>(record: Option<&T>, noun: &str) -> Result<Respon
 fn deleted(reply: Result<Bytes>, noun: &str) -> Result<Response> {
     match reply {
         Ok(_) => Ok(Response::boolean(true)),
-        Err(error) if error.contains(WireText::ACL_NOT_FOUND.as_str()) => {
+        Err(error) if error.kind() == ErrorKind::UnknownToken => {
             Err(Error::not_found(format!("Cannot find {noun} to delete")))
         }
         Err(error) => Err(error),

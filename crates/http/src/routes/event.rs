@@ -1,5 +1,6 @@
 //! Routes of user events.
 use proconsul_agent::events::UserEvent;
+use proconsul_backend::ErrorKind;
 use proconsul_structs::query::QueryOptions;
 use proconsul_types::WireText;
 
@@ -38,7 +39,7 @@ async fn fire(request: &Request) -> Result<Response> {
     let denied = WireText::PERMISSION_DENIED;
     match fired.map_err(|error| Error::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())) {
         Ok(event) => Ok(Response::typed(&event)),
-        Err(error) if error.contains(denied.as_str()) => Err(Error::forbidden(denied.as_str())),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(Error::forbidden(denied.as_str())),
         Err(error) => Err(error),
     }
 }

@@ -3,6 +3,7 @@ mod names; // sources and destinations in query parameters
 
 use std::collections::BTreeMap;
 
+use proconsul_backend::ErrorKind;
 use proconsul_structs::{
     intention::{
         IndexedIntentions, Intention, IntentionListRequest, IntentionMatchEntry, IntentionMatchType, IntentionOp,
@@ -169,14 +170,10 @@ async fn read_by_id(request: &Request) -> Result<Response> {
 
 /// Responds with one intention. Like Consul, it sets no headers of a query.
 async fn read(request: &Request, args: IntentionQueryRequest) -> Result<Response> {
-    let reply = request.call::<intention::Get>(args).await.map_err(|error| {
-        if error.contains("Intention not found") {
-            Error::not_found(error.text)
-        } else if error.contains("UUID") {
-            Error::bad_request(error.text).classified()
-        } else {
-            error
-        }
+    let reply = request.call::<intention::Get>(args).await.map_err(|error| match error.kind() {
+        ErrorKind::NotFound => Error::not_found(error.text),
+        ErrorKind::MalformedId => Error::bad_request(error.text),
+        _ => error,
     })?;
     let found = reply.intentions.iter().flatten().next();
     Ok(found.map_or_else(|| Response::status(StatusCode::NOT_FOUND), Response::typed))

@@ -17,9 +17,6 @@ use super::{
 };
 use crate::{prelude::*, request::decode_reply};
 
-/// Error text of the servers for an unknown ID or name.
-const QUERY_NOT_FOUND: &str = "Query not found";
-
 pub(super) static ROUTES: &[Route] = &[
     Route::get("/v1/query", handler!(serve, list))
         .calls("PreparedQuery.List")
@@ -75,7 +72,7 @@ fn list(request: &Request) -> Result<Read> {
 fn get(request: &Request) -> Result<Read> {
     let mut args = PreparedQuerySpecificRequest { query_id: request.argument().clone(), ..Default::default() };
     request.parse_query(&mut args)?;
-    let query = Query::discovery::<prepared_query::Get>(request, args)?.not_found_if(QUERY_NOT_FOUND);
+    let query = Query::discovery::<prepared_query::Get>(request, args)?.or_not_found();
     Ok(query.select(|reply| Document::reply::<IndexedPreparedQueries>(reply).field("Queries")))
 }
 
@@ -113,7 +110,7 @@ fn execute(request: &Request) -> Result<Read> {
     // Consul's cache passes the error on with status 500.
     let is_cached = args.query_options.use_cache;
     let query = Query::cacheable::<prepared_query::Execute>(request, args)?;
-    let query = if is_cached { query } else { query.not_found_if(QUERY_NOT_FOUND) };
+    let query = if is_cached { query } else { query.or_not_found() };
     // A failover decides which datacenter responds, so only the reply tells whether its addresses are translated.
     let local = request.settings().translate_wan_addrs.then(|| request.local_datacenter().clone());
     Ok(query.compute(move |reply, query_meta| {
@@ -128,7 +125,7 @@ fn execute(request: &Request) -> Result<Read> {
 
 fn explain(request: &Request) -> Result<Read> {
     let query = Query::discovery::<prepared_query::Explain>(request, parse_execution(request)?)?;
-    Ok(query.not_found_if(QUERY_NOT_FOUND).compute(|reply, query_meta| {
+    Ok(query.or_not_found().compute(|reply, query_meta| {
         Ok(Response::typed(&PreparedQueryExplainResponse { query_meta, ..decode_reply(&reply)? }))
     }))
 }

@@ -3,13 +3,12 @@
 //! A route prepares a [`Read`] without waiting, and [`serve`] runs it. So a parked blocking query holds its encoded request and little
 //! else, and the future is compiled once for all of these routes.
 use bytes::Bytes;
-use proconsul_backend::{Callable, EncodedBackend, EncodedCall};
+use proconsul_backend::{Callable, EncodedBackend, EncodedCall, ErrorKind};
 use proconsul_budget::{LARGE_REQUEST_BYTES, run_on_pool};
 use proconsul_structs::{
     GoDuration, HasQueryOptions,
     query::{QueryBackend, QueryMeta},
 };
-use proconsul_types::WireText;
 
 use crate::{json, prelude::*, request::consistency_level};
 
@@ -36,8 +35,8 @@ pub(super) struct Query {
     /// Value of `X-Consul-Effective-Consistency`; empty if the route does not send it.
     level: GoStr,
     headers: Headers,
-    /// Phrase of the error that has status 404.
-    not_found: Option<&'static str>,
+    /// True if an error of the kind [`ErrorKind::NotFound`] has status 404.
+    not_found: bool,
 }
 
 /// Condition on which a second call is made.
@@ -64,7 +63,7 @@ impl Query {
     /// A query that is made once.
     pub(super) fn plain<M: Callable>(request: &Request, args: &M::Request) -> Result<Self> {
         let call = EncodedCall::new::<M>(request.origin(), args)?;
-        Ok(Self { call, retry: None, level: GoStr::EMPTY, headers: Headers::Always, not_found: None })
+        Ok(Self { call, retry: None, level: GoStr::EMPTY, headers: Headers::Always, not_found: false })
     }
 
     /// A query that reports its consistency, and is repeated at the leader if its reply is staler than `?max_stale`.
@@ -109,9 +108,9 @@ impl Query {
         Self { headers, ..self }
     }
 
-    /// Gives status 404 to an error with this phrase.
-    pub(super) fn not_found_if(self, phrase: &'static str) -> Self {
-        Self { not_found: Some(phrase), ..self }
+    /// Gives status 404 to the error that the record does not exist.
+    pub(super) fn or_not_found(self) -> Self {
+        Self { not_found: true, ..self }
     }
 
     /// Responds with a part of the reply, which is not decoded.
@@ -161,7 +160,7 @@ pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Rea
         if headers == Headers::Always {
             request.set_meta(&QueryMeta::default());
         }
-        if not_found.is_some_and(|phrase| error.contains(phrase)) { Error::not_found(error.text) } else { error }
+        if not_found && error.kind() == ErrorKind::NotFound { Error::not_found(error.text) } else { error }
     })?;
     if headers == Headers::Streaming {
         meta = QueryMeta { index: meta.index, backend: QueryBackend::STREAMING, ..QueryMeta::default() };
@@ -196,7 +195,7 @@ impl Retry {
     fn applies_to(self, outcome: &Result<(Bytes, QueryMeta)>) -> bool {
         match (self, outcome) {
             (Self::StalerThan(limit), Ok((_, meta))) => meta.last_contact > limit,
-            (Self::NoLeader, Err(error)) => error.contains(WireText::NO_LEADER.as_str()),
+            (Self::NoLeader, Err(error)) => error.kind() == ErrorKind::NoLeader,
             _ => false,
         }
     }

@@ -1,4 +1,5 @@
 //! Handlers of tokens, the bootstrap and the replication status.
+use proconsul_backend::ErrorKind;
 use proconsul_msgpack::Wire;
 use proconsul_structs::{
     Token,
@@ -38,7 +39,7 @@ pub(super) async fn bootstrap(request: &Request) -> Result<Response> {
         args.bootstrap_secret = body.bootstrap_secret;
     }
     let token = request.call::<acl::BootstrapTokens>(args).await.map_err(|error| {
-        if error.contains(WireText::ACL_BOOTSTRAP_NOT_ALLOWED.as_str()) {
+        if error.kind() == ErrorKind::BootstrapClosed {
             Error::forbidden(format!("{}: {error}", WireText::PERMISSION_DENIED))
         } else {
             error
