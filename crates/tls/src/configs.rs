@@ -79,6 +79,7 @@ impl Listener {
         material: &Material,
         automatic: &[CertificateDer<'static>],
         mesh: &[CertificateDer<'static>],
+        is_issued: bool,
     ) -> Result<Self, Fault> {
         let own = match (&material.pair, &policy.cert_file, &policy.key_file) {
             (Some(pair), Some(cert), Some(key)) => {
@@ -96,7 +97,7 @@ impl Listener {
         if policy.verify_incoming && combined.is_none() {
             return Err(Fault::IncomingWithoutCa);
         }
-        if policy.verify_incoming && own.is_none() {
+        if policy.verify_incoming && own.is_none() && !is_issued {
             return Err(Fault::IncomingWithoutCertificate);
         }
         if policy.verify_outgoing && combined.is_none() {
@@ -121,7 +122,9 @@ impl Configs {
         let external = |fault: Fault| fault.at(Place::Grpc);
 
         let provider = provider::with_suites(&policy.cipher_suites, policy.min_version).map_err(internal)?;
-        let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots).map_err(internal)?;
+        // The servers issue a client agent's certificate after its start. A listener without a certificate accepts nobody.
+        let is_issued = policy.use_auto_cert;
+        let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());
         let capable = listener.combined.is_some() && shown.is_some();
         let server = |demand: Option<&Pool>, alpn: &[&'static str]| {
@@ -138,7 +141,7 @@ impl Configs {
         let dials = Dials::new(&Parts {
             provider: &provider,
             min: policy.min_version,
-            certificate: listener.own.as_ref(),
+            certificate: if is_issued { shown } else { listener.own.as_ref() },
             pool: listener.combined.as_ref(),
             verify_outgoing: policy.verify_outgoing,
             verify_server_hostname: policy.verify_server_hostname,
@@ -149,7 +152,7 @@ impl Configs {
 
         let grpc_provider =
             provider::with_suites(&grpc_policy.cipher_suites, grpc_policy.min_version).map_err(external)?;
-        let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots).map_err(external)?;
+        let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots, is_issued).map_err(external)?;
         let grpc_automatic = mesh_leaf.as_ref().or(certificate.as_ref()).filter(|_| grpc_policy.use_auto_cert);
         let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);
         let grpc_demanded = grpc_listener.of_clients.as_ref().filter(|_| grpc_policy.verify_incoming);

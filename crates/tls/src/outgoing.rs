@@ -47,6 +47,23 @@ pub struct Dial {
     pub name: ServerName<'static>,
 }
 
+impl Dial {
+    /// Creates a dial that encrypts, and verifies nothing. It is for the first request of a client agent that has `auto_encrypt` and
+    /// no CA, which learns the CAs from the reply.
+    ///
+    /// # Errors
+    /// The provider of cryptography lacks the protocol versions.
+    #[doc(hidden)]
+    pub fn unverified(min: MinVersion, server: std::net::IpAddr) -> Result<Self, rustls::Error> {
+        let config = ClientConfig::builder_with_provider(Arc::clone(provider::provider()))
+            .with_protocol_versions(provider::versions(min))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Servers { pool: None, named: false }))
+            .with_no_client_auth();
+        Ok(Self { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
+    }
+}
+
 /// The configurations of one generation.
 #[derive(Debug)]
 pub(crate) struct Dials {
@@ -124,7 +141,7 @@ fn config(parts: &Parts<'_>, pool: &Pool, by_name: bool) -> Result<ClientConfig,
         .with_protocol_versions(provider::versions(parts.min))
         .map_err(|error| Fault::Provider(in_words(&error)))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Servers { pool: pool.clone(), named: by_name }));
+        .with_custom_certificate_verifier(Arc::new(Servers { pool: Some(pool.clone()), named: by_name }));
     let mut config = match parts.certificate {
         Some(certificate) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone()))),
         None => builder.with_no_client_auth(),

@@ -62,8 +62,9 @@ pub struct Policy {
     pub verify_outgoing: bool,
     /// `verify_server_hostname`: the certificate of a dialled server must have the name of a server.
     pub verify_server_hostname: bool,
-    /// `use_auto_cert`: uses the automatic certificate if no other is given. Applies to `tls.grpc` only; `tls.internal_rpc`
-    /// always does so.
+    /// `use_auto_cert`: the gRPC port presents the automatic certificate if no other is given; the server port always does so. In
+    /// `internal_rpc` it marks a client agent whose certificate the servers issue: dials present the automatic certificate, and
+    /// `verify_incoming` needs no `cert_file`.
     pub use_auto_cert: bool,
 }
 

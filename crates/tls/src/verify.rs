@@ -23,7 +23,8 @@ pub(crate) struct Clients(pub(crate) Pool);
 /// Requires a server certificate signed by a CA of the pool.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    pub(crate) pool: Pool,
+    /// `None`: every certificate is accepted; see [`Dial::unverified`](crate::Dial::unverified).
+    pub(crate) pool: Option<Pool>,
     /// True if the certificate must have the dialled name. Without `verify_server_hostname`, Consul checks the chain only.
     pub(crate) named: bool,
 }
@@ -81,7 +82,9 @@ impl ServerCertVerifier for Servers {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.pool.verify(leaf, intermediates, Usage::Server, now)?;
+        if let Some(pool) = &self.pool {
+            pool.verify(leaf, intermediates, Usage::Server, now)?;
+        }
         if self.named {
             has_name(leaf, name)?;
         }
