@@ -1,8 +1,8 @@
 //! Envoy extensions: their names, version constraints and arguments. Source of rules and texts: `agent/envoyextensions`.
-mod callouts; // ext-authz and otel-access-logging
+pub mod callouts; // ext-authz and otel-access-logging
 mod envoy_fields; // fields of Envoy's resources
-mod property_override; // patches of Envoy's resources
-mod wasm; // WebAssembly plugins
+pub mod property_override; // patches of Envoy's resources
+pub mod wasm; // WebAssembly plugins
 
 use std::sync::LazyLock;
 
@@ -26,6 +26,40 @@ static CONSTRAINT: LazyLock<Option<Regex>> = LazyLock::new(|| {
         .ok()
 });
 
+/// The arguments of a built-in extension.
+pub enum Arguments {
+    /// `builtin/aws/lambda`.
+    Lambda(Lambda),
+    /// `builtin/ext-authz`.
+    Authorization(Box<callouts::Authorization>),
+    /// `builtin/lua`.
+    Lua(Lua),
+    /// `builtin/otel-access-logging`.
+    AccessLogging(Box<callouts::AccessLogging>),
+    /// `builtin/property-override`.
+    Overrides(property_override::Overrides),
+    /// `builtin/wasm`.
+    Wasm(Box<wasm::Wasm>),
+}
+
+/// Checks an extension's name and arguments, and decodes the arguments.
+///
+/// # Errors
+/// The fault for which a config entry with this extension is rejected.
+pub fn arguments(extension: &EnvoyExtension) -> Result<Arguments, WireText> {
+    let arguments = &loose::map_of(&extension.arguments);
+    check_arguments(&extension.name, arguments)?;
+    Ok(match extension.name.as_bytes() {
+        b"builtin/aws/lambda" => Arguments::Lambda(loose::decode(arguments, Mode::Strict)?),
+        b"builtin/ext-authz" => Arguments::Authorization(Box::new(loose::decode(arguments, Mode::Strict)?)),
+        b"builtin/lua" => Arguments::Lua(loose::decode(arguments, Mode::Strict)?),
+        b"builtin/otel-access-logging" => Arguments::AccessLogging(Box::new(loose::decode(arguments, Mode::Strict)?)),
+        b"builtin/property-override" => Arguments::Overrides(loose::decode(arguments, Mode::Blocks)?),
+        b"builtin/wasm" => Arguments::Wasm(Box::new(loose::decode(arguments, Mode::Strict)?)),
+        _ => return Err(unknown(&extension.name)),
+    })
+}
+
 /// Lists the first fault of each extension.
 pub(crate) fn faults(extensions: &List<EnvoyExtension>) -> Faults {
     let mut faults = Faults::default();
@@ -40,16 +74,23 @@ fn check(extension: &EnvoyExtension) -> Verdict {
     require!(!name.is_empty(), ": Name is required");
     constraints(&extension.envoy_version).within(".EnvoyVersion: ")?;
     constraints(&extension.consul_version).within(".ConsulVersion: ")?;
-    let verdict = match name.as_bytes() {
+    check_arguments(name, arguments).within(format_args!("[{name}]: "))
+}
+
+fn check_arguments(name: &GoStr, arguments: &Value) -> Verdict {
+    match name.as_bytes() {
         b"builtin/aws/lambda" => lambda(arguments),
         b"builtin/ext-authz" => callouts::authorization(arguments),
         b"builtin/lua" => lua(arguments),
         b"builtin/otel-access-logging" => callouts::access_logging(arguments),
         b"builtin/property-override" => property_override::check(arguments),
         b"builtin/wasm" => wasm::check(arguments),
-        _ => Err(refusal!("name {} is not a built-in extension", quoted(name))),
-    };
-    verdict.within(format_args!("[{name}]: "))
+        _ => Err(unknown(name)),
+    }
+}
+
+fn unknown(name: &GoStr) -> WireText {
+    refusal!("name {} is not a built-in extension", quoted(name))
 }
 
 fn constraints(list: &GoStr) -> Verdict {
@@ -64,11 +105,11 @@ fn constraints(list: &GoStr) -> Verdict {
 }
 
 #[derive(Default, Wire)]
-struct Lambda {
+pub struct Lambda {
     #[wire("ARN")]
-    arn: GoStr,
-    payload_passthrough: bool,
-    invocation_mode: GoStr,
+    pub arn: GoStr,
+    pub payload_passthrough: bool,
+    pub invocation_mode: GoStr,
 }
 
 fn lambda(arguments: &Value) -> Verdict {
@@ -79,10 +120,10 @@ fn lambda(arguments: &Value) -> Verdict {
 }
 
 #[derive(Default, Wire)]
-struct Lua {
-    proxy_type: GoStr,
-    listener: GoStr,
-    script: GoStr,
+pub struct Lua {
+    pub proxy_type: GoStr,
+    pub listener: GoStr,
+    pub script: GoStr,
 }
 
 fn lua(arguments: &Value) -> Verdict {
@@ -97,19 +138,19 @@ fn lua(arguments: &Value) -> Verdict {
 
 /// Service that an extension calls or applies to.
 #[derive(Default, Wire)]
-struct Service {
-    name: GoStr,
-    namespace: GoStr,
-    partition: GoStr,
+pub struct Service {
+    pub name: GoStr,
+    pub namespace: GoStr,
+    pub partition: GoStr,
 }
 
 /// Place that a proxy sends requests to.
 #[derive(Default, Wire)]
-struct Target {
-    service: Service,
+pub struct Target {
+    pub service: Service,
     #[wire("URI")]
-    uri: GoStr,
-    timeout: GoStr,
+    pub uri: GoStr,
+    pub timeout: GoStr,
 }
 
 fn sidecar_only(proxy_type: &GoStr) -> Verdict {

@@ -1,7 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 pub mod api_gateways; // routes bound to API gateways
-mod extensions; // arguments of Envoy extensions
+#[doc(hidden)]
+pub mod extensions; // arguments of Envoy extensions
 pub mod intentions; // intentions as callers see them, and decisions by them
 pub mod loose; // untyped values into structures
 mod normalize; // stored form of an entry

@@ -174,6 +174,11 @@ metrics! {
         "DNS queries and connections that reached a limit: `waiting`, `recursions` or `connections`";
     DNS_STALE_QUERIES = "dns.stale_queries", Counter, Count, [],
         "DNS lookups that were answered from data more than 5 s old";
+    ENVOY_EXTENSION_EXTEND = "envoy_extension.extend", Histogram, Milliseconds, ["extension", "error"],
+        "time to apply an Envoy extension to the resources of a proxy";
+    ENVOY_EXTENSION_VALIDATE_ARGUMENTS = "envoy_extension.validate_arguments", Histogram, Milliseconds,
+        ["extension", "error"],
+        "time to check and decode the arguments of an Envoy extension";
     FEDERATION_STATE_APPLY = "federation_state.apply", Histogram, Milliseconds, [],
         "duration of `FederationState.Apply` requests";
     GRPC_SERVER_CONNECTION_COUNT = "grpc.server.connection.count", Counter, Count, ["server_type"],

@@ -1,6 +1,6 @@
 //! Extensions that make a proxy call a service: `ext-authz` and `otel-access-logging`.
 //!
-//! The structures have every argument, including the arguments whose type alone is checked.
+//! The structures have every argument. A field is an `Option` where Envoy's configuration tells unset from zero.
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_structs::{GoDuration, List, proxy::Opaque};
 
@@ -19,7 +19,7 @@ pub(super) fn authorization(arguments: &Value) -> Verdict {
         "exactly one of GrpcService or HttpService must be set",
     );
     faults.add(config.http_service.as_ref().map_or_else(|| config.grpc_service.iter().try_for_each(grpc), http));
-    let status = config.status_on_error;
+    let status = config.status_on_error.unwrap_or(0);
     faults.require(
         envoy_has_status(status),
         format_args!(
@@ -60,7 +60,8 @@ fn grpc(service: &GrpcService) -> Verdict {
 }
 
 fn http(service: &HttpService) -> Verdict {
-    let (mut faults, response) = (target("HttpService", service.target.as_ref()), &service.authorization_response);
+    let (mut faults, unset) = (target("HttpService", service.target.as_ref()), ResponseHeaders::default());
+    let response = service.authorization_response.as_ref().unwrap_or(&unset);
     for (field, list) in [
         ("Request.AllowedHeaders", &service.authorization_request.allowed_headers),
         ("Response.AllowedUpstreamHeaders", &response.allowed_upstream_headers),
@@ -113,115 +114,116 @@ fn on_loopback(uri: &GoStr) -> Verdict {
     }
 }
 
-type Matchers = List<Option<Matcher>>;
+pub type Matchers = List<Option<Matcher>>;
 
 #[derive(Default, Wire)]
-struct Authorization {
-    proxy_type: GoStr,
-    listener_type: GoStr,
-    insert_options: InsertOptions,
-    config: AuthorizationConfig,
+pub struct Authorization {
+    pub proxy_type: GoStr,
+    pub listener_type: GoStr,
+    pub insert_options: InsertOptions,
+    pub config: AuthorizationConfig,
 }
 
 #[derive(Default, Wire)]
-struct InsertOptions {
-    location: GoStr,
-    filter_name: GoStr,
+pub struct InsertOptions {
+    pub location: GoStr,
+    pub filter_name: GoStr,
 }
 
 #[derive(Default, Wire)]
-struct AuthorizationConfig {
-    bootstrap_metadata_labels_key: GoStr,
-    clear_route_cache: bool,
-    grpc_service: Option<GrpcService>,
-    http_service: Option<HttpService>,
-    include_peer_certificate: bool,
-    metadata_context_namespaces: List<GoStr>,
-    status_on_error: i64,
-    stat_prefix: GoStr,
-    with_request_body: Buffering,
+pub struct AuthorizationConfig {
+    pub bootstrap_metadata_labels_key: GoStr,
+    pub clear_route_cache: bool,
+    pub grpc_service: Option<GrpcService>,
+    pub http_service: Option<HttpService>,
+    pub include_peer_certificate: bool,
+    pub metadata_context_namespaces: List<GoStr>,
+    pub status_on_error: Option<i64>,
+    pub stat_prefix: GoStr,
+    pub with_request_body: Buffering,
 }
 
 #[derive(Default, Wire)]
-struct Buffering {
-    max_request_bytes: i64,
-    allow_partial_message: bool,
-    pack_as_bytes: bool,
+pub struct Buffering {
+    pub max_request_bytes: Option<i64>,
+    pub allow_partial_message: Option<bool>,
+    pub pack_as_bytes: Option<bool>,
 }
 
 #[derive(Default, Wire)]
-struct GrpcService {
-    target: Option<Target>,
-    authority: GoStr,
-    initial_metadata: List<Header>,
+pub struct GrpcService {
+    pub target: Option<Target>,
+    pub authority: GoStr,
+    pub initial_metadata: List<Header>,
 }
 
 #[derive(Default, Wire)]
-struct HttpService {
-    target: Option<Target>,
-    path_prefix: GoStr,
-    authorization_request: RequestHeaders,
-    authorization_response: ResponseHeaders,
+pub struct HttpService {
+    pub target: Option<Target>,
+    pub path_prefix: GoStr,
+    pub authorization_request: RequestHeaders,
+    pub authorization_response: Option<ResponseHeaders>,
 }
 
 #[derive(Default, Wire)]
-struct RequestHeaders {
-    allowed_headers: Matchers,
-    headers_to_add: List<Header>,
+pub struct RequestHeaders {
+    pub allowed_headers: Matchers,
+    pub headers_to_add: List<Header>,
 }
 
 #[derive(Default, Wire)]
-struct ResponseHeaders {
-    allowed_upstream_headers: Matchers,
-    allowed_upstream_headers_to_append: Matchers,
-    allowed_client_headers: Matchers,
-    allowed_client_headers_on_success: Matchers,
-    dynamic_metadata_from_headers: Matchers,
+pub struct ResponseHeaders {
+    pub allowed_upstream_headers: Matchers,
+    pub allowed_upstream_headers_to_append: Matchers,
+    pub allowed_client_headers: Matchers,
+    pub allowed_client_headers_on_success: Matchers,
+    pub dynamic_metadata_from_headers: Matchers,
 }
 
 #[derive(Default, Wire)]
-struct Header {
-    key: GoStr,
-    value: GoStr,
+pub struct Header {
+    pub key: GoStr,
+    pub value: GoStr,
 }
 
 #[derive(Default, Wire)]
-struct Matcher {
-    contains: GoStr,
-    exact: GoStr,
-    ignore_case: bool,
-    prefix: GoStr,
-    safe_regex: GoStr,
-    suffix: GoStr,
+pub struct Matcher {
+    pub contains: GoStr,
+    pub exact: GoStr,
+    pub ignore_case: bool,
+    pub prefix: GoStr,
+    pub safe_regex: GoStr,
+    pub suffix: GoStr,
 }
 
 #[derive(Default, Wire)]
-struct AccessLogging {
-    proxy_type: GoStr,
-    listener_type: GoStr,
-    config: LoggingConfig,
+pub struct AccessLogging {
+    pub proxy_type: GoStr,
+    pub listener_type: GoStr,
+    pub config: LoggingConfig,
 }
 
 #[derive(Default, Wire)]
-struct LoggingConfig {
-    log_name: GoStr,
-    grpc_service: Option<GrpcService>,
-    buffer_flush_interval: GoDuration,
-    buffer_size_bytes: u32,
-    filter_state_objects_to_log: List<GoStr>,
-    retry_policy: Retries,
-    attributes: Opaque,
-    resource_attributes: Opaque,
+pub struct LoggingConfig {
+    pub log_name: GoStr,
+    pub grpc_service: Option<GrpcService>,
+    pub buffer_flush_interval: Option<GoDuration>,
+    pub buffer_size_bytes: u32,
+    pub filter_state_objects_to_log: List<GoStr>,
+    pub retry_policy: Option<Retries>,
+    pub body: Value,
+    pub attributes: Opaque,
+    pub resource_attributes: Opaque,
 }
 
 #[derive(Default, Wire)]
-struct Retries {
-    retry_back_off: BackOff,
-    num_retries: u32,
+pub struct Retries {
+    pub retry_back_off: Option<BackOff>,
+    pub num_retries: u32,
 }
 
 #[derive(Default, Wire)]
-struct BackOff {
-    base_interval: GoDuration,
-    max_interval: GoDuration,
+pub struct BackOff {
+    pub base_interval: Option<GoDuration>,
+    pub max_interval: Option<GoDuration>,
 }

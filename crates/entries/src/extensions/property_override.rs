@@ -155,23 +155,23 @@ fn fits(field: &Field, value: &Value) -> Verdict {
 }
 
 #[derive(Default, Wire)]
-struct Overrides {
-    patches: List<Patch>,
-    debug: bool,
-    proxy_type: GoStr,
+pub struct Overrides {
+    pub patches: List<Patch>,
+    pub debug: bool,
+    pub proxy_type: GoStr,
 }
 
 #[derive(Default, Wire)]
-struct Patch {
-    resource_filter: Filter,
-    op: GoStr,
-    path: GoStr,
-    value: Value,
+pub struct Patch {
+    pub resource_filter: Filter,
+    pub op: GoStr,
+    pub path: GoStr,
+    pub value: Value,
 }
 
 #[derive(Default, Wire)]
-struct Filter {
-    resource_type: GoStr,
-    traffic_direction: GoStr,
-    services: List<Service>,
+pub struct Filter {
+    pub resource_type: GoStr,
+    pub traffic_direction: GoStr,
+    pub services: List<Service>,
 }

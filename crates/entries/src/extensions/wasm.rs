@@ -1,4 +1,4 @@
-//! The extension `wasm`. The structures have every argument, including the arguments whose type alone is checked.
+//! The extension `wasm`. The structures have every argument.
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_structs::{List, Map, proxy::Opaque};
 
@@ -62,72 +62,72 @@ fn back_off(BackOff { base_interval, max_interval }: &BackOff, faults: &mut Faul
 }
 
 #[derive(Default, Wire)]
-struct Wasm {
-    protocol: GoStr,
-    proxy_type: GoStr,
-    listener_type: GoStr,
-    plugin_config: Plugin,
+pub struct Wasm {
+    pub protocol: GoStr,
+    pub proxy_type: GoStr,
+    pub listener_type: GoStr,
+    pub plugin_config: Plugin,
 }
 
 #[derive(Default, Wire)]
-struct Plugin {
-    name: GoStr,
+pub struct Plugin {
+    pub name: GoStr,
     #[wire("RootID")]
-    root_id: GoStr,
-    vm_config: Machine,
-    configuration: GoStr,
-    capability_restriction_configuration: Capabilities,
+    pub root_id: GoStr,
+    pub vm_config: Machine,
+    pub configuration: GoStr,
+    pub capability_restriction_configuration: Capabilities,
 }
 
 #[derive(Default, Wire)]
-struct Capabilities {
-    allowed_capabilities: Opaque,
+pub struct Capabilities {
+    pub allowed_capabilities: Opaque,
 }
 
 #[derive(Default, Wire)]
-struct Machine {
+pub struct Machine {
     #[wire("VmID")]
-    vm_id: GoStr,
-    runtime: GoStr,
-    code: Code,
-    configuration: GoStr,
-    environment_variables: Environment,
+    pub vm_id: GoStr,
+    pub runtime: GoStr,
+    pub code: Code,
+    pub configuration: GoStr,
+    pub environment_variables: Environment,
 }
 
 #[derive(Default, Wire)]
-struct Environment {
-    host_env_keys: List<GoStr>,
-    key_values: Map<GoStr>,
+pub struct Environment {
+    pub host_env_keys: List<GoStr>,
+    pub key_values: Map<GoStr>,
 }
 
 #[derive(Default, Wire)]
-struct Code {
-    local: Local,
-    remote: Remote,
+pub struct Code {
+    pub local: Local,
+    pub remote: Remote,
 }
 
 #[derive(Default, Wire)]
-struct Local {
-    filename: GoStr,
+pub struct Local {
+    pub filename: GoStr,
 }
 
 #[derive(Default, Wire)]
-struct Remote {
+pub struct Remote {
     #[wire("HttpURI")]
-    http_uri: Target,
+    pub http_uri: Target,
     #[wire("SHA256")]
-    sha256: GoStr,
-    retry_policy: Retries,
+    pub sha256: GoStr,
+    pub retry_policy: Retries,
 }
 
 #[derive(Default, Wire)]
-struct Retries {
-    retry_back_off: BackOff,
-    num_retries: i64,
+pub struct Retries {
+    pub retry_back_off: BackOff,
+    pub num_retries: i64,
 }
 
 #[derive(Default, Wire)]
-struct BackOff {
-    base_interval: GoStr,
-    max_interval: GoStr,
+pub struct BackOff {
+    pub base_interval: GoStr,
+    pub max_interval: GoStr,
 }

@@ -1,34 +1,6 @@
 //! Access loggers of Envoy's admin listener, as JSON of Envoy's configuration. Source: `agent/xds/accesslogs`.
-use proconsul_structs::proxy::{AccessLogsConfig, LogSink};
+use proconsul_structs::proxy::{ACCESS_LOG_FIELDS, AccessLogsConfig, LogSink};
 use serde_json::{Map, Value, json};
-
-/// Default fields of a log line: names and Envoy's command operators.
-const FIELDS: [(&str, &str); 24] = [
-    ("start_time", "%START_TIME%"),
-    ("route_name", "%ROUTE_NAME%"),
-    ("method", "%REQ(:METHOD)%"),
-    ("path", "%REQ(X-ENVOY-ORIGINAL-PATH?:PATH)%"),
-    ("protocol", "%PROTOCOL%"),
-    ("response_code", "%RESPONSE_CODE%"),
-    ("response_flags", "%RESPONSE_FLAGS%"),
-    ("response_code_details", "%RESPONSE_CODE_DETAILS%"),
-    ("connection_termination_details", "%CONNECTION_TERMINATION_DETAILS%"),
-    ("bytes_received", "%BYTES_RECEIVED%"),
-    ("bytes_sent", "%BYTES_SENT%"),
-    ("duration", "%DURATION%"),
-    ("upstream_service_time", "%RESP(X-ENVOY-UPSTREAM-SERVICE-TIME)%"),
-    ("x_forwarded_for", "%REQ(X-FORWARDED-FOR)%"),
-    ("user_agent", "%REQ(USER-AGENT)%"),
-    ("request_id", "%REQ(X-REQUEST-ID)%"),
-    ("authority", "%REQ(:AUTHORITY)%"),
-    ("upstream_host", "%UPSTREAM_HOST%"),
-    ("upstream_cluster", "%UPSTREAM_CLUSTER%"),
-    ("upstream_local_address", "%UPSTREAM_LOCAL_ADDRESS%"),
-    ("downstream_local_address", "%DOWNSTREAM_LOCAL_ADDRESS%"),
-    ("downstream_remote_address", "%DOWNSTREAM_REMOTE_ADDRESS%"),
-    ("requested_server_name", "%REQUESTED_SERVER_NAME%"),
-    ("upstream_transport_failure_reason", "%UPSTREAM_TRANSPORT_FAILURE_REASON%"),
-];
 
 const TYPES: &str = "type.googleapis.com/envoy.extensions.access_loggers";
 
@@ -71,7 +43,8 @@ fn format(logs: &AccessLogsConfig) -> Option<Value> {
         let end = if text.ends_with('\n') { "" } else { "\n" };
         return Some(json!({"textFormatSource": {"inlineString": format!("{text}{end}")}}));
     }
-    let fields: Map<String, Value> = FIELDS.iter().map(|(name, command)| ((*name).into(), json!(command))).collect();
+    let fields: Map<String, Value> =
+        ACCESS_LOG_FIELDS.iter().map(|(name, command)| ((*name).into(), json!(command))).collect();
     Some(json!({ "jsonFormat": fields }))
 }
 
