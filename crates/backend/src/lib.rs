@@ -1,4 +1,5 @@
 #![doc = include_str!("../README.md")]
+mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
 mod shared; // a backend as a trait object
 mod watch; // repeats a blocking query
@@ -8,6 +9,7 @@ use std::{
     time::Instant,
 };
 
+pub use cache_status::{CacheReport, CacheStatus};
 pub use kind::ErrorKind;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proconsul_structs::Method;
 use proconsul_types::MethodRow;
 
-use crate::{Backend, CallError, Callable, Origin};
+use crate::{Backend, CacheReport, CallError, Callable, Origin};
 
 /// Reply of an [`EncodedBackend`], in msgpack.
 pub type EncodedReply<'a> = Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send + 'a>>;
@@ -22,6 +22,8 @@ pub struct EncodedCall {
     pub origin: Origin,
     /// The request in msgpack. It contains the token.
     pub body: Bytes,
+    /// Slot for the cache status, if the caller wants to know it. The wishes for the cache are in the request's query options.
+    pub cache_report: Option<CacheReport>,
 }
 
 impl EncodedCall {
@@ -36,7 +38,7 @@ impl EncodedCall {
 
     /// Wraps a request of the method `M` that is encoded already.
     pub fn from_bytes<M: Method>(origin: Origin, body: Bytes) -> Self {
-        Self { method: M::ROW, method_index: M::INDEX, origin, body }
+        Self { method: M::ROW, method_index: M::INDEX, origin, body, cache_report: None }
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Directory {
     own_name: Arc<str>,
     order: Order,
     has_breaker: bool,
+    /// Reads go to the first server of the list too.
+    is_sticky: bool,
     random: Rng,
     /// Lists of each datacenter, in the order in which its areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
@@ -68,6 +70,7 @@ impl Directory {
             own_name: own_name.into(),
             order,
             has_breaker: order == Order::Balanced,
+            is_sticky: false,
             random: Rng::with_seed(seed),
             // The node's own datacenter is known before its first server.
             datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan)])]),
@@ -83,6 +86,13 @@ impl Directory {
     #[must_use]
     pub fn without_breaker(self) -> Self {
         Self { has_breaker: false, ..self }
+    }
+
+    /// Sends every call to the first server of the list that works, whatever the [`Order`]. A client agent then needs one connection,
+    /// and its successive stale reads see one server's state.
+    #[must_use]
+    pub fn sticky(self) -> Self {
+        Self { is_sticky: true, ..self }
     }
 
     /// Adds a server, or replaces the one of its name. Returns why it is not called, if so.
@@ -129,6 +139,7 @@ impl Directory {
         avoid: &[ServerId],
         now: Instant,
     ) -> Result<Pick, NoRoute> {
+        let any_server = any_server && !self.is_sticky;
         let wanted = Wanted { order: self.order, has_breaker: self.has_breaker, any_server, avoid, now };
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         let (fitness, list) = best_list(lists, wanted).ok_or(NoRoute::NoServer)?;

@@ -41,7 +41,9 @@ pub use pool::{
 };
 pub use proconsul_gossip::consul::{BuildVersion, ServerMeta};
 #[cfg(feature = "tokio")]
-pub use router::{CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, RouteError, Router, RouterOptions};
+pub use router::{
+    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Persistence, RouteError, Router, RouterOptions,
+};
 pub use server_list::ServerId;
 #[cfg(feature = "tokio")]
 pub use transport::{DIAL_TIMEOUT, Dialler, Io, Transport};

@@ -19,7 +19,7 @@ use self::{errand::OpenRoute, metrics::Metrics};
 pub use self::{
     errand::{Destination, Outgoing},
     metrics::LABELLED_SERVERS_MAX,
-    options::{CALL_BACKOFF, HOLD, RouterOptions},
+    options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions},
     route_error::RouteError,
 };
 use crate::{Area, Connect, DatacenterMap, Directory, Misfit, Opened, Pool, ServerView};
@@ -56,7 +56,20 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or the last attempt failed.
     pub async fn call(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        self.0.make(to, &call).await
+        self.0.make(to, &call, Persistence::Hold).await
+    }
+
+    /// As [`call`](Self::call), for a caller that has something better to do than to wait for a server.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_with(
+        &self,
+        to: Destination<'_>,
+        call: Outgoing<'_>,
+        persistence: Persistence,
+    ) -> Result<Bytes, RouteError> {
+        self.0.make(to, &call, persistence).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
@@ -64,7 +77,7 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or none can be connected to.
     pub async fn open(&self, to: Destination<'_>, route: Route) -> Result<Opened, RouteError> {
-        self.0.make(to, &OpenRoute(route)).await
+        self.0.make(to, &OpenRoute(route), Persistence::Hold).await
     }
 
     /// Rebalances, pings servers that are left out, and closes idle sessions until dropped.

@@ -19,6 +19,7 @@ mod outcome; // the end of a call, for layers in front of a handler
 mod rejected; // refusals by a layer in front of a handler
 mod secret; // texts that must never be printed
 mod stop; // the urgency of a request to end a connection
+mod token_bucket; // the limiter of `limits.rpc_rate`
 mod uuid; // the text form of a UUID
 mod wire_text; // the table of error texts that are protocol
 
@@ -32,6 +33,8 @@ pub use outcome::Outcome;
 pub use rejected::Rejected;
 pub use secret::Secret;
 pub use stop::Stop;
+#[doc(hidden)]
+pub use token_bucket::TokenBucket;
 #[doc(hidden)]
 pub use uuid::is_uuid;
 pub use wire_text::{GoQuoted, GoQuotedChar, Phrase, WIRE_TEXTS, WireText};

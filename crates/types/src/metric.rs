@@ -148,6 +148,24 @@ metrics! {
         "voters that can fail without loss of quorum";
     AUTOPILOT_HEALTHY = "autopilot.healthy", Gauge, Count, [],
         "1 while every server is healthy, else 0";
+    CACHE_BYPASS = "cache.bypass", Counter, Count, [],
+        "cached reads that went to a server because every entry of a client agent's cache was in use";
+    CACHE_ENTRIES_COUNT = "cache.entries_count", Gauge, Count, [],
+        "entries in a client agent's cache";
+    CACHE_EVICT_EXPIRED = "cache.evict_expired", Counter, Count, [],
+        "cache entries that were removed because nobody read them";
+    CACHE_EVICT_FULL = "cache.evict_full", Counter, Count, [],
+        "cache entries that were removed to make room";
+    CACHE_FETCH_ERROR = "cache.fetch_error", Counter, Count, ["fatal"],
+        "failed attempts to fill or refresh a cache entry; `fatal` is `true` if the entry was removed";
+    CACHE_FETCH_SUCCESS = "cache.fetch_success", Counter, Count, ["result_not_modified"],
+        "replies that filled or refreshed a cache entry";
+    CACHE_HIT = "cache.hit", Counter, Count, [],
+        "reads that a client agent served from its cache at once";
+    CACHE_MISS = "cache.miss", Counter, Count, [],
+        "cached reads that waited for a server or for a change";
+    CACHE_STALE = "cache.stale", Counter, Count, [],
+        "reads that got the last known reply because no server responded";
     CATALOG_CONNECT_QUERY = "catalog.connect.query", Counter, Count, [],
         "`Catalog.ServiceNodes` requests for mesh-capable instances, excluding rejected requests";
     CATALOG_DEREGISTER = "catalog.deregister", Histogram, Milliseconds, [],
@@ -160,6 +178,10 @@ metrics! {
         "calls that the HTTP API and the agent made";
     CLIENT_RPC_EXCEEDED = "client.rpc.exceeded", Counter, Count, [],
         "calls of the HTTP API and the agent that a rate limit rejected";
+    CLIENT_RPC_FAILED = "client.rpc.failed", Counter, Count, [],
+        "calls of a client agent that ended with an error";
+    CLIENT_RPC_SHARED = "client.rpc.shared", Counter, Count, [],
+        "blocking queries that joined an identical query of the same client agent";
     CONFIG_ENTRY_APPLY = "config_entry.apply", Histogram, Milliseconds, [],
         "duration of `ConfigEntry.Apply` requests";
     CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],

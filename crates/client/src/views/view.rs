@@ -1,7 +1,7 @@
 //! A view: state that follows a subscription, and its readers.
 use std::{fmt, hash::Hash, sync::Arc, time::Duration};
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use proconsul_bexpr::FilterError;
 use proconsul_proto::pbsubscribe::SubscribeRequest;
@@ -136,6 +136,24 @@ impl<T: Topic> View<T> {
     /// See [`newer_than`](Self::newer_than).
     pub async fn other_than(&self, last: u64) -> Result<Reading<Output<T>>, ViewError> {
         self.wait_for(|index| index != last).await
+    }
+
+    /// Follows every state of the view, including a new snapshot that has the index of the previous state, as after a change of the
+    /// token's permissions. States that follow each other faster than they are read are skipped. Errors are as for
+    /// [`newer_than`](Self::newer_than), and the stream never ends.
+    pub fn states(&self) -> BoxStream<'static, Result<Reading<Output<T>>, ViewError>> {
+        let mut told = self.shared.told.subscribe();
+        told.mark_changed();
+        let states = futures_util::stream::unfold((self.clone(), told), |(view, mut told)| async move {
+            loop {
+                told.changed().await.ok()?;
+                let failure = told.borrow_and_update().clone();
+                if let Some(state) = failure.map(Err).or_else(|| view.now().map(Ok)) {
+                    return Some((state, (view, told)));
+                }
+            }
+        });
+        states.boxed()
     }
 
     async fn wait_for(&self, fits: impl Fn(u64) -> bool) -> Result<Reading<Output<T>>, ViewError> {

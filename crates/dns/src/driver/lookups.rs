@@ -149,8 +149,17 @@ impl<'a, B: Backend> Lookups<'a, B> {
     }
 
     fn options(&self) -> QueryOptions {
-        let allow_stale = self.configured.listener.staleness_max().is_some();
-        QueryOptions { token: self.client.token.clone(), allow_stale, ..QueryOptions::default() }
+        let listener = &self.configured.listener;
+        let allow_stale = listener.staleness_max().is_some();
+        // Only a client agent's cache reads `use_cache`, `max_age` and `stale_if_error`.
+        QueryOptions {
+            token: self.client.token.clone(),
+            allow_stale,
+            use_cache: listener.use_cache,
+            max_age: listener.cache_max_age.into(),
+            stale_if_error: if allow_stale { listener.max_stale } else { Duration::ZERO }.into(),
+            ..QueryOptions::default()
+        }
     }
 
     fn service_request(&self) -> ServiceSpecificRequest {

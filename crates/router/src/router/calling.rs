@@ -7,7 +7,7 @@ use std::{
 use tokio::time::sleep;
 
 use super::{
-    Inner, RouteError,
+    Inner, Persistence, RouteError,
     attempts::{Attempts, Next, Rules, outcome_of},
     errand::{Destination, Errand, Plan},
     now,
@@ -16,7 +16,12 @@ use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick};
 
 impl Inner {
     /// Makes a call or a connection, with as many attempts as it may have.
-    pub(super) async fn make<E: Errand>(&self, to: Destination<'_>, errand: &E) -> Result<E::Output, RouteError> {
+    pub(super) async fn make<E: Errand>(
+        &self,
+        to: Destination<'_>,
+        errand: &E,
+        persistence: Persistence,
+    ) -> Result<E::Output, RouteError> {
         let (plan, began) = (errand.plan(), now());
         let (mut attempts, mut made) = (Attempts::new(began), 0);
         loop {
@@ -29,9 +34,9 @@ impl Inner {
             };
             attempts.tried.push(id);
             let pause = match self.next(to, &mut attempts, &cause, plan.rules(&self.options)) {
-                Next::AskAnother => Duration::ZERO,
-                Next::TryLater(pause) => pause,
-                Next::GiveUp => return Err(RouteError::Call { server, attempts: made, cause }),
+                Next::AskAnother if persistence != Persistence::Once => Duration::ZERO,
+                Next::TryLater(pause) if persistence == Persistence::Hold => pause,
+                _ => return Err(RouteError::Call { server, attempts: made, cause }),
             };
             if plan.time_left(began, now()).is_some_and(|left| left <= pause) {
                 return Err(RouteError::Call { server, attempts: made, cause });

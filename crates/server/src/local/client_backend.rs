@@ -19,7 +19,7 @@ use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_layers::{RequestLimits, RpcType, Stack, stack};
 use proconsul_services::ServerBackend;
 use proconsul_structs::METHODS;
-use proconsul_types::{Call, CallInfo, Outcome, Rejected, WireText, metric};
+use proconsul_types::{Call, CallInfo, Outcome, Rejected, TokenBucket, WireText, metric};
 use tower_service::Service;
 
 /// Backend of the agent and the HTTP API. Clones share their limits.
@@ -124,42 +124,5 @@ impl<'a> Service<LazyCall<'a>> for Run {
 
     fn call(&mut self, call: LazyCall<'a>) -> Self::Future {
         call.reply.map(|outcome| outcome.map(Replied).map_err(Refused))
-    }
-}
-
-/// Limiter as Go's `x/time/rate` has it: `rate` tokens a second, of which at most `burst` are saved up.
-struct TokenBucket {
-    rate: f64,
-    burst: f64,
-    tokens: f64,
-    filled: Instant,
-}
-
-impl TokenBucket {
-    fn full(rate: f64, burst: u32, now: Instant) -> Self {
-        Self { rate, burst: burst.into(), tokens: burst.into(), filled: now }
-    }
-
-    fn take(&mut self, now: Instant) -> bool {
-        let earned = now.saturating_duration_since(self.filled).as_secs_f64() * self.rate;
-        (self.tokens, self.filled) = ((self.tokens + earned).min(self.burst), self.filled.max(now));
-        let has_token = self.tokens >= 1.0;
-        self.tokens -= f64::from(u8::from(has_token));
-        has_token
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn a_bucket_allows_its_burst_and_then_its_rate() {
-        let start = Instant::now();
-        let mut bucket = TokenBucket::full(2.0, 3, start);
-        let mut allowed = |ms| (0..10).filter(|_| bucket.take(start + Duration::from_millis(ms))).count();
-        assert_eq!([0, 250, 500, 1500, 60_000].map(&mut allowed), [3, 0, 1, 2, 3]);
     }
 }

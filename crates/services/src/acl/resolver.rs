@@ -1,6 +1,7 @@
 //! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
 mod asking; // tokens that this server lacks
 mod cache; // answers of the primary datacenter
+mod client_agent; // the resolver of a client agent
 mod compiled; // compiled policies, shared between tokens
 mod dry_run; // reports of what a default of `deny` would refuse
 mod kept; // permissions by token
@@ -40,6 +41,7 @@ use tokio::sync::OnceCell;
 
 use self::{
     cache::{Cache, Fetched, PrimaryLookup},
+    client_agent::ClientAgent,
     compiled::Compiler,
     kept::{Kept, KeptRights, is_past},
     links::LinkCache,
@@ -61,8 +63,7 @@ pub struct Resolver {
     settings: AclSettings,
     tokens: ArcSwap<AclTokens>,
     store: Arc<Store>,
-    leadership: Arc<dyn Leadership>,
-    calls: OwnCalls,
+    process: Process,
     node: GoStr,
     datacenter: GoStr,
     primary: GoStr,
@@ -84,6 +85,14 @@ pub struct Resolver {
     resolving: Histogram,
     hits: Counter,
     misses: Counter,
+}
+
+/// Kind of process that a resolver belongs to.
+enum Process {
+    /// A server, which asks its leader or the primary datacenter for the tokens that it lacks.
+    Server { leadership: Arc<dyn Leadership>, calls: OwnCalls },
+    /// A client agent. Its store is empty, and the servers of its own datacenter take the place of the primary datacenter.
+    Client(ClientAgent),
 }
 
 /// Moment of a call at which its token is resolved.
@@ -129,17 +138,36 @@ enum Holder {
 
 impl Resolver {
     pub(crate) fn new(context: &Context, settings: &AclSettings, primary: GoStr, calls: OwnCalls) -> Arc<Self> {
+        let process = Process::Server { leadership: Arc::clone(&context.leadership), calls };
         let resolver = Arc::new(Self {
-            settings: settings.clone(),
-            tokens: ArcSwap::from_pointee(settings.tokens.clone()),
-            store: Arc::clone(&context.store),
-            leadership: Arc::clone(&context.leadership),
-            calls,
-            node: context.node.clone(),
-            datacenter: context.datacenter.clone(),
             has_tokens: primary == context.datacenter || settings.enable_token_replication,
             primary,
             wait_max: 2 * context.lot.times().max,
+            ..Self::without_tokens(settings, process, &context.store, &context.node, &context.datacenter)
+        });
+        if settings.enabled {
+            context.store.follow(&resolver);
+        }
+        resolver
+    }
+
+    fn without_tokens(
+        settings: &AclSettings,
+        process: Process,
+        store: &Arc<Store>,
+        node: &GoStr,
+        datacenter: &GoStr,
+    ) -> Self {
+        Self {
+            settings: settings.clone(),
+            tokens: ArcSwap::from_pointee(settings.tokens.clone()),
+            store: Arc::clone(store),
+            process,
+            node: node.clone(),
+            datacenter: datacenter.clone(),
+            has_tokens: false,
+            primary: datacenter.clone(),
+            wait_max: client_agent::RENEWED_FOR,
             default: match (settings.dry_run, settings.default_allow) {
                 (true, _) => Fallback::DryRun(Arc::default()),
                 (false, true) => Fallback::Allow,
@@ -156,11 +184,7 @@ impl Resolver {
             resolving: metrics::histogram!(metric::ACL_RESOLVE_TOKEN.name),
             hits: metrics::counter!(metric::ACL_TOKEN_CACHE_HIT.name),
             misses: metrics::counter!(metric::ACL_TOKEN_CACHE_MISS.name),
-        });
-        if settings.enabled {
-            context.store.follow(&resolver);
         }
-        resolver
     }
 
     /// Current `acl.tokens`.
@@ -221,7 +245,15 @@ impl Resolver {
     }
 
     fn is_primary(&self) -> bool {
-        self.primary == self.datacenter
+        self.primary == self.datacenter && !self.is_client()
+    }
+
+    fn is_client(&self) -> bool {
+        matches!(self.process, Process::Client(_))
+    }
+
+    fn leads(&self) -> bool {
+        matches!(&self.process, Process::Server { leadership, .. } if leadership.leads())
     }
 
     /// Resolves a token in the current store, and keeps its permissions.
@@ -244,6 +276,9 @@ impl Resolver {
         moment: Moment,
     ) -> Result<(Rights, Holder), Unresolved> {
         let rights = |accessor, rules, fallback| Rights::new(Arc::new(TokenRights { accessor, rules, fallback }));
+        if matches!(&self.process, Process::Client(client) if client.servers_have_no_acls()) {
+            return Ok((rights(None, Arc::default(), Fallback::Manage), Holder::Unknown));
+        }
         if matches!(secret.0, b"allow" | b"deny" | b"manage") {
             return Err(Fault::answer("Cannot resolve root ACL").into());
         }
@@ -288,7 +323,7 @@ impl Resolver {
         if let Some(token) = self.stored(secret, at) {
             return self.stored_holder(token, at, watches, moment);
         }
-        let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leadership.leads());
+        let may_ask = secret.0.len() <= ASKED_BYTES_MAX && !(self.is_primary() && self.leads());
         match (self.cached(secret, moment), moment) {
             (Some(PrimaryLookup::Token(fetched)), _) => Ok(Holder::Cached(self.gather(&fetched, at, watches)?)),
             (Some(PrimaryLookup::Down), _) => Ok(Holder::Unknown),

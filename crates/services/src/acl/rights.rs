@@ -323,7 +323,8 @@ impl Rights {
     }
 
     /// See [`Authorizer::version`].
-    pub(crate) fn version(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn version(&self) -> Option<u64> {
         self.0
             .as_ref()
             .filter(|authorizer| !authorizer.allows_all())

@@ -4,6 +4,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_backend::Callable;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Record, Tables, WatchSet};
@@ -23,7 +24,7 @@ use tokio::{
 };
 
 use super::{
-    Resolver,
+    Process, Resolver,
     cache::{Fetched, PrimaryLookup},
     secrets::SecretRef,
 };
@@ -79,7 +80,7 @@ impl Resolver {
     }
 
     async fn ask_for_token(&self, secret: SecretRef<'_>) -> Result<(), Failure> {
-        if self.has_tokens && !self.leadership.leads() {
+        if self.has_tokens && !self.leads() {
             match self.read(secret, &self.datacenter).await {
                 Ok(token) => return self.catch_up(token.raft_index.create_index).await,
                 Err(fault) if !says(&fault, &WireText::ACL_NOT_FOUND) => return Err(fault.into()),
@@ -105,13 +106,24 @@ impl Resolver {
                     self.cache.remove(secret);
                     return Err(fault);
                 }
-                Err(fault) => self.while_down(secret, &fault),
+                Err(fault) => match self.while_down(secret, &fault) {
+                    // A caller can exhaust a client agent's limiter, and must not get the down policy that way.
+                    PrimaryLookup::Down if says(&fault, &WireText::RPC_RATE_EXCEEDED) => return Err(fault),
+                    told => told,
+                },
             };
             let ttl = self.ttl(&told);
             self.cache_changed.fetch_or(self.cache.put(secret, told, ttl), Relaxed);
             Ok(())
         };
         flight.get_or_init(ask).await.clone()
+    }
+
+    async fn send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Fault> {
+        match &self.process {
+            Process::Server { calls, .. } => calls.send::<M>(request).await,
+            Process::Client(client) => client.send::<M>(request).await,
+        }
     }
 
     fn has_replicated_tokens(&self) -> bool {
@@ -123,7 +135,9 @@ impl Resolver {
             return PrimaryLookup::Missing;
         }
         if !self.warned.swap(true, Relaxed) {
-            tracing::warn!(%fault, "the primary datacenter resolves no token: acl.down_policy decides");
+            let source =
+                if self.is_client() { "no server resolves tokens" } else { "the primary datacenter resolves no token" };
+            tracing::warn!(%fault, "{source}: acl.down_policy decides");
         }
         let extends = matches!(self.settings.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
         self.cache
@@ -147,7 +161,7 @@ impl Resolver {
     /// Fetches a token, and those of its roles and policies that the store lacks: one that replication has yet to bring may deny.
     async fn fetch_whole(&self, secret: SecretRef<'_>) -> Result<Fetched, Fault> {
         let token = self.read(secret, &self.primary).await?;
-        if token.local {
+        if token.local && !self.is_client() {
             // Consul leaves such a token to the down policy too.
             return Err(Fault::answer(format!(
                 "This is a local token in datacenter {}",
@@ -167,13 +181,13 @@ impl Resolver {
             let request = AclRoleBatchGetRequest { role_ids: Some(role_ids), datacenter, query_options };
             fetched
                 .roles
-                .extend(self.calls.send::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
+                .extend(self.send::<RoleResolve>(&request).await?.roles.into_iter().flatten().map(|role| role.0));
         }
         let policy_ids = missing_policies(&at, &fetched.token, &fetched.roles);
         fetched.roles.retain(|role| find::<AclRole>(&at, &role.id).is_none());
         if !policy_ids.is_empty() {
             let request = AclPolicyBatchGetRequest { policy_ids: Some(policy_ids), datacenter, query_options };
-            let answer = self.calls.send::<PolicyResolve>(&request).await?;
+            let answer = self.send::<PolicyResolve>(&request).await?;
             fetched.policies.extend(answer.policies.into_iter().flatten().map(|policy| policy.0));
         }
         if self.has_tokens {
@@ -184,7 +198,7 @@ impl Resolver {
 
     /// Reads a token: from the leader of this datacenter, or from any server of another.
     async fn read(&self, secret: SecretRef<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
-        let (token, allow_stale) = (Token::new(secret.0), *datacenter != self.datacenter);
+        let (token, allow_stale) = (Token::new(secret.0), *datacenter != self.datacenter || self.is_client());
         let request = AclTokenGetRequest {
             token_id: token.clone(),
             token_id_type: AclTokenIdType::Secret,
@@ -192,10 +206,12 @@ impl Resolver {
             datacenter: datacenter.clone(),
             query_options: QueryOptions { token, allow_stale, ..QueryOptions::default() },
         };
-        let answer = self.calls.send::<TokenRead>(&request).await?;
+        let answer = self.send::<TokenRead>(&request).await?;
         // A leader without a replication token forwards the call, and the index is then another datacenter's.
         let is_from_there = answer.source_datacenter == *datacenter;
-        Ok(answer.token.filter(|_| is_from_there).ok_or(WireText::ACL_NOT_FOUND)?.0)
+        // A client agent needs no index. It takes a global token from wherever its servers got it.
+        let counts = |is_local: bool| is_from_there || self.is_client() && !is_local;
+        Ok(answer.token.filter(|token| counts(token.0.local)).ok_or(WireText::ACL_NOT_FOUND)?.0)
     }
 
     async fn catch_up(&self, index: u64) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
 use super::{Resolver, secrets::SecretRef, token_rights::Fallback};
-use crate::Context;
+use crate::{Context, acl::DownPolicy};
 
 /// Time between two looks for cached tokens that are due.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,11 +30,7 @@ impl Resolver {
     async fn renew_needed(&self, context: &Context) {
         while !self.is_primary() {
             sleep(RENEW_INTERVAL).await;
-            let renewals = stream::iter(self.cache.due()).for_each_concurrent(RENEWALS_MAX, |secret| async move {
-                // The token's next call gets the error.
-                let _refused = self.renew(SecretRef(&secret.0)).await;
-            });
-            renewals.await;
+            self.renew_due().await;
             let has_changed = self.cache_changed.swap(false, Relaxed);
             if has_changed {
                 context.lot.evaluate_all();
@@ -43,6 +39,29 @@ impl Resolver {
                 context.feed.review(self);
             }
         }
+    }
+
+    /// As [`run`](Self::run), for the resolver [of a client agent](Self::of_client).
+    #[doc(hidden)]
+    pub async fn run_on_client(&self) {
+        let renew = async {
+            // Under the other policies, the call that finds a token outdated renews it.
+            while self.settings.down_policy == DownPolicy::AsyncCache {
+                sleep(RENEW_INTERVAL).await;
+                self.renew_due().await;
+            }
+        };
+        if self.settings.enabled {
+            tokio::join!(renew, self.sweep());
+        }
+    }
+
+    async fn renew_due(&self) {
+        let renewals = stream::iter(self.cache.due()).for_each_concurrent(RENEWALS_MAX, |secret| async move {
+            // The token's next call gets the error.
+            let _refused = self.renew(SecretRef(&secret.0)).await;
+        });
+        renewals.await;
     }
 
     async fn sweep(&self) {
