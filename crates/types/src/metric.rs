@@ -451,6 +451,22 @@ metrics! {
         "duration of `Txn.Read` requests";
     VERSION = "version", Gauge, Count, ["version", "pre_release"],
         "always 1; the labels have the version of Consul that the server reports";
+    XDS_SERVER_IDEAL_STREAMS_MAX = "xds.server.idealStreamsMax", Gauge, Count, [],
+        "xDS streams of catalog proxies that this server accepts; 0: no limit";
+    XDS_SERVER_NACK = "xds.server.nack", Counter, Count, ["type"],
+        "xDS responses that a proxy rejected, by resource type";
+    XDS_SERVER_RESPONSE = "xds.server.response", Counter, Count, ["type"],
+        "xDS responses sent, by resource type";
+    XDS_SERVER_STREAM_DRAINED = "xds.server.streamDrained", Counter, Count, [],
+        "xDS streams closed to spread the proxies over the servers";
+    XDS_SERVER_STREAM_REFUSED = "xds.server.streamRefused", Counter, Count, [],
+        "xDS streams rejected because this server was at its limit";
+    XDS_SERVER_STREAM_START = "xds.server.streamStart", Histogram, Milliseconds, [],
+        "time from the start of an xDS stream until its first configuration is ready";
+    XDS_SERVER_STREAMS = "xds.server.streams", Gauge, Count, ["version"],
+        "open xDS streams";
+    XDS_SERVER_STREAMS_UNAUTHENTICATED = "xds.server.streamsUnauthenticated", Gauge, Count, [],
+        "open xDS streams without an ACL token";
 }
 
 /// The row of the metric called `name`.
