@@ -323,6 +323,12 @@ metrics! {
         "duration of `PreparedQuery.ExecuteRemote` requests";
     PREPARED_QUERY_EXPLAIN = "prepared-query.explain", Histogram, Milliseconds, [],
         "duration of `PreparedQuery.Explain` requests";
+    PROXYCFG_TRANSLATE = "proxycfg.translate", Histogram, Milliseconds, [],
+        "time to make Envoy's resources for the proxies that share a configuration";
+    PROXYCFG_TRANSLATE_FAILED = "proxycfg.translate_failed", Counter, Count, [],
+        "translations that failed, after which the proxies keep their last configuration";
+    PROXYCFG_WATCHES = "proxycfg.watches", Gauge, Count, [],
+        "distinct queries that are watched for connected proxies";
     RAFT_APPLIED_INDEX = "raft.applied_index", Gauge, Count, [],
         "index of the last entry that was applied to the state store";
     RAFT_APPLY = "raft.apply", Counter, Count, [],
