@@ -55,7 +55,7 @@ impl Dial {
     /// The provider of cryptography lacks the protocol versions.
     #[doc(hidden)]
     pub fn unverified(min: MinVersion, server: std::net::IpAddr) -> Result<Self, rustls::Error> {
-        let config = ClientConfig::builder_with_provider(Arc::clone(provider::provider()))
+        let config = ClientConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(provider::versions(min))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Servers { pool: None, named: false }))

@@ -46,7 +46,10 @@ impl Resolver {
     pub async fn run_on_client(&self) {
         let renew = async {
             // Under the other policies, the call that finds a token outdated renews it.
-            while self.settings.down_policy == DownPolicy::AsyncCache {
+            if self.settings.down_policy != DownPolicy::AsyncCache {
+                return;
+            }
+            loop {
                 sleep(RENEW_INTERVAL).await;
                 self.renew_due().await;
             }
