@@ -1,6 +1,7 @@
 //! `hashicorp.consul.dns.DNSService`: DNS for clients that reach a server by gRPC only, as data planes do.
 use std::sync::Arc;
 
+use proconsul_backend::Backend;
 use proconsul_dns::{
     Settings, Transport,
     driver::{Answerer, Client},
@@ -8,16 +9,16 @@ use proconsul_dns::{
 use proconsul_grpc_server::Peer;
 use proconsul_proto_public::pbdns::{Protocol, QueryRequest, QueryResponse, dns_service_server::DnsService};
 use proconsul_services::{Context, ServerBackend, Services};
-use proconsul_structs::query::QuerySource;
+use proconsul_structs::{Token, query::QuerySource};
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::options;
 
 /// Decodes DNS queries and encodes their responses. Lookups use the caller's token, or else `acl.tokens.dns`.
-#[derive(Clone)]
-pub(crate) struct Dns {
-    services: Arc<Services>,
-    pub(crate) answerer: Arc<Answerer<ServerBackend>>,
+pub(crate) struct Dns<B = ServerBackend> {
+    /// Returns the current value of `acl.tokens.dns`, or else of the default token.
+    pub(crate) own_token: Arc<dyn Fn() -> Token + Send + Sync>,
+    pub(crate) answerer: Arc<Answerer<B>>,
 }
 
 impl Dns {
@@ -25,15 +26,16 @@ impl Dns {
         let Context { datacenter, node, .. } = &*services.context;
         let agent = QuerySource { datacenter: datacenter.clone(), node: node.clone(), ..QuerySource::default() };
         let answerer = Answerer::new(ServerBackend::of(services), agent, Settings::clone(settings));
-        Self { services: Arc::clone(services), answerer: Arc::new(answerer) }
+        let acl = Arc::clone(&services.acl);
+        Self { own_token: Arc::new(move || acl.tokens().for_dns().clone()), answerer: Arc::new(answerer) }
     }
 }
 
 #[async_trait]
-impl DnsService for Dns {
+impl<B: Backend + 'static> DnsService for Dns<B> {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         let sent = options::token(request.metadata()).filter(|token| !token.is_anonymous());
-        let token = sent.unwrap_or_else(|| self.services.acl.tokens().for_dns().clone());
+        let token = sent.unwrap_or_else(|| (self.own_token)());
         let address = request.extensions().get::<Peer>().map(|peer| peer.address);
         let QueryRequest { msg, protocol } = request.into_inner();
         let client = Client::new(token, address, transport(protocol)?);

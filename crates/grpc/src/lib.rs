@@ -2,6 +2,7 @@
 mod acl; // login and logout
 mod append; // writes to the log
 mod blocking; // blocking queries
+mod client_surface; // the services of a client agent
 mod cluster; // the other servers of this datacenter
 mod config_entry; // exported services
 mod connect_ca; // roots and certificates of the mesh's authority
@@ -27,6 +28,7 @@ mod subscribe; // subscriptions to events
 mod test_server; // server for tests
 mod xds; // the place of Envoy's configuration service
 
+pub use client_surface::client_surface;
 pub use cluster::{Cluster, LeaderChannel};
 pub use health::{Health, LEADER, READY};
 pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};

@@ -1,4 +1,4 @@
-//! Admin listeners of a server, and the data source behind them.
+//! Admin listeners of a server or a client agent, and the data source behind them.
 mod acl; // ACL tokens on the TCP listener
 mod raft; // admin view of the server's place in its cluster
 mod views; // admin views of connections, streams, calls and routes
@@ -30,8 +30,7 @@ use proconsul_raft::{
     Raft,
     storage::{FileSystem, write_durably},
 };
-use proconsul_router::Router;
-use proconsul_services::Services;
+use proconsul_router::{Router, SessionView};
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -39,7 +38,8 @@ use tokio::{
 };
 
 use crate::{
-    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, rpc_port::RpcPort, supervisor::Supervisor,
+    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, grpc_routes::GrpcRoutes, rpc_port::RpcPort,
+    supervisor::Supervisor,
 };
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
@@ -63,7 +63,9 @@ pub(crate) struct Facts {
     pub(crate) datacenter: String,
     pub(crate) rpc_address: String,
     pub(crate) since: Instant,
-    pub(crate) port: Arc<RpcPort>,
+    /// The server port; `None`: the node is a client agent.
+    pub(crate) port: Option<Arc<RpcPort>>,
+    pub(crate) grpc: Arc<GrpcRoutes>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) slow: Arc<SlowCalls>,
     /// Gossip pools; `None`: the server has none.
@@ -72,7 +74,6 @@ pub(crate) struct Facts {
     pub(crate) router: Option<Router>,
     /// Consensus; `None`: the server replicates nothing.
     pub(crate) raft: Option<Raft>,
-    pub(crate) services: Arc<Services>,
     pub(crate) agent_tokens: Arc<AgentTokens>,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
@@ -100,13 +101,23 @@ impl AdminSource {
         entries.drain(..entries.len().saturating_sub(at_most));
         let deadline = Deadline::now() + DESCRIBE_TIME_MAX;
         let activities = entries.into_iter().map(|entry| async move {
-            let activity = match self.0.port.connection(entry.id()) {
-                None => self.0.port.grpc().describe(entry.id()).map_or(Activity::NoCalls, Activity::Described),
+            let activity = match self.0.port.as_ref().and_then(|port| port.connection(entry.id())) {
+                None => self.0.grpc.describe(entry.id()).map_or(Activity::NoCalls, Activity::Described),
                 Some(connection) => describe(&connection, deadline).await,
             };
             (entry, activity)
         });
         stream::iter(activities).buffered(DESCRIBED_AT_ONCE).collect().await
+    }
+
+    /// The router of a client agent; `None`: the node is a server.
+    fn client_router(&self) -> Option<&Router> {
+        self.0.router.as_ref().filter(|_| self.0.port.is_none())
+    }
+
+    /// The sessions of a client agent with its servers. A server lists only the connections that it has accepted.
+    fn sessions(&self) -> Vec<SessionView> {
+        self.client_router().map(|router| router.pool().sessions()).unwrap_or_default()
     }
 }
 
@@ -122,11 +133,12 @@ impl Source for AdminSource {
     async fn conns(&self, at_most: usize) -> Vec<ConnView> {
         let now = Instant::now();
         let activities = self.activities(at_most).await;
-        activities.iter().map(|(entry, activity)| views::conn(entry, activity, now)).collect()
+        let accepted = activities.iter().map(|(entry, activity)| views::conn(entry, activity, now));
+        self.sessions().iter().map(views::session).chain(accepted).take(at_most).collect()
     }
 
     fn conns_total(&self) -> u64 {
-        self.0.registry.len() as u64
+        (self.0.registry.len() + self.sessions().len()) as u64
     }
 
     async fn streams(&self, at_most: usize) -> Vec<StreamView> {
@@ -140,7 +152,7 @@ impl Source for AdminSource {
     }
 
     async fn resets(&self) -> Vec<ResetView> {
-        self.0.port.resets().list(Instant::now())
+        self.0.port.as_ref().map(|port| port.resets().list(Instant::now())).unwrap_or_default()
     }
 
     async fn slow(&self) -> Vec<SlowView> {
@@ -190,11 +202,11 @@ impl Source for AdminSource {
     }
 
     fn proxies(&self) -> Option<Arc<dyn proconsul_admin::Proxies>> {
-        self.0.port.grpc().proxies()
+        self.0.grpc.proxies()
     }
 
     async fn authorizer(&self, token: &str) -> Result<Option<Arc<dyn Authorizer>>, String> {
-        acl::authorizer(&self.0.services, token).await
+        acl::authorizer(&self.0.agent_tokens, &self.0.node, token).await
     }
 
     fn metrics_text(&self) -> String {
@@ -202,7 +214,11 @@ impl Source for AdminSource {
     }
 
     fn healthy(&self) -> Health {
-        let stops = self.0.port.is_stopping().then_some("the server stops");
+        if let Some(router) = self.client_router() {
+            let ok = router.view().iter().any(|server| !server.is_left_out);
+            return Health { ok, detail: if ok { "a server is known" } else { "no server is reachable" }.into() };
+        }
+        let stops = self.0.port.as_ref().is_some_and(|port| port.is_stopping()).then_some("the server stops");
         let trouble = stops.or_else(|| raft::trouble(self.0.raft.as_ref()?));
         Health { ok: trouble.is_none(), detail: trouble.unwrap_or("the server port is served").into() }
     }

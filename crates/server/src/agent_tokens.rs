@@ -1,4 +1,4 @@
-//! A server's own ACL tokens: set while it runs, and persisted in Consul's file `acl-tokens.json`.
+//! A node's own ACL tokens: set while it runs, and persisted in Consul's file `acl-tokens.json`.
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
@@ -6,11 +6,13 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_admin::view::{AgentTokenRequest, AgentTokenSet};
+use proconsul_backend::CallError;
 use proconsul_raft::storage::{FileSystem, read_file, write_durably};
 use proconsul_services::{
-    Services,
+    Rights, Services,
     acl::{AclSettings, AclTokens},
 };
 use proconsul_structs::Token;
@@ -20,12 +22,40 @@ use tokio::sync::watch;
 /// Secrets by their keys in `acl.tokens`: the content of the file.
 type Persisted = BTreeMap<String, String>;
 
-/// Token for services in an agent's configuration files. The server keeps it for its agent.
+/// Token for services in an agent's configuration files. The node keeps it for its agent.
 const REGISTRATION: &str = "config_file_service_registration";
 
-/// Setter of a server's tokens. Its methods block on the disk.
+/// The ACLs of a node: a server's resolver, or a client agent's.
+#[doc(hidden)]
+pub trait NodeAcls: Send + Sync + 'static {
+    /// Returns the node's own tokens.
+    fn tokens(&self) -> Arc<AclTokens>;
+
+    /// Replaces the node's own tokens.
+    fn set_tokens(&self, tokens: AclTokens);
+
+    /// Resolves a token to its permissions.
+    fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>>;
+}
+
+impl NodeAcls for Services {
+    fn tokens(&self) -> Arc<AclTokens> {
+        self.acl.tokens()
+    }
+
+    fn set_tokens(&self, tokens: AclTokens) {
+        self.acl.set_tokens(tokens);
+    }
+
+    fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
+        Box::pin(async move { self.context.rights(Some(token)).await.map_err(|fault| CallError::Failed(fault.text)) })
+    }
+}
+
+/// Setter of a node's tokens. Its methods block on the disk.
 pub(crate) struct AgentTokens {
-    services: Arc<Services>,
+    pub(crate) acls: Arc<dyn NodeAcls>,
+    pub(crate) settings: AclSettings,
     /// Orders changes, so that the file and the tokens in use agree.
     changing: Mutex<()>,
     /// The token [`REGISTRATION`], if it was set at run time or is persisted.
@@ -34,12 +64,13 @@ pub(crate) struct AgentTokens {
 }
 
 impl AgentTokens {
-    pub(crate) fn new(services: &Arc<Services>) -> Arc<Self> {
+    pub(crate) fn new(acls: Arc<dyn NodeAcls>, settings: &AclSettings) -> Arc<Self> {
         Arc::new(Self {
-            services: Arc::clone(services),
+            acls,
+            settings: settings.clone(),
             changing: Mutex::new(()),
             // An unreadable file has failed the start already.
-            registration: Mutex::new(persisted_registration(&services.features.acl).unwrap_or_default()),
+            registration: Mutex::new(persisted_registration(settings).unwrap_or_default()),
             changes: watch::Sender::new(()),
         })
     }
@@ -56,12 +87,12 @@ impl AgentTokens {
 
     /// Sets one token, after it is on disk if tokens are persisted.
     pub(crate) fn set(&self, AgentTokenRequest { kind, secret }: AgentTokenRequest) -> Result<AgentTokenSet, String> {
-        let settings = &self.services.features.acl;
+        let settings = &self.settings;
         if !settings.enabled {
             return Err(WireText::ACL_DISABLED.to_string());
         }
         let _changing = self.changing.lock();
-        let mut tokens = AclTokens::clone(&self.services.acl.tokens());
+        let mut tokens = AclTokens::clone(&self.acls.tokens());
         match field(&mut tokens, &kind) {
             Some(token) => *token = Token::new(secret.as_str()),
             None if kind == REGISTRATION => {}
@@ -71,21 +102,21 @@ impl AgentTokens {
         if let Some(path) = &file {
             persist(path, &kind, secret.clone()).map_err(|error| format!("the token is not set: {error}"))?;
         }
-        self.services.acl.set_tokens(tokens);
+        self.acls.set_tokens(tokens);
         if kind == REGISTRATION {
             *self.registration.lock() = Some(Token::new(secret));
         }
         self.changes.send_replace(());
-        tracing::info!(kind, persisted = file.is_some(), "an ACL token of this server is set");
+        tracing::info!(kind, persisted = file.is_some(), "an ACL token of this node is set");
         Ok(AgentTokenSet { persisted: file.is_some() })
     }
 
     /// Replaces all tokens by the configured and the persisted ones.
     pub(crate) fn reload(&self, configured: AclTokens) -> io::Result<()> {
         let _changing = self.changing.lock();
-        let settings = &self.services.features.acl;
+        let settings = &self.settings;
         let (tokens, registration) = (with_persisted(settings, configured)?, persisted_registration(settings)?);
-        self.services.acl.set_tokens(tokens);
+        self.acls.set_tokens(tokens);
         *self.registration.lock() = registration;
         self.changes.send_replace(());
         Ok(())

@@ -1,7 +1,7 @@
 //! Gossip of a server: its pools, and what the leader makes of their members.
 mod admin; // requests to the pools through the admin listener
 mod config; // configuration of the pools
-mod discover; // addresses from a command
+pub(crate) mod discover; // addresses from a command
 mod federation; // gossip to other datacenters through mesh gateways
 mod flood; // servers of this datacenter into the pool of all
 pub(crate) mod gateway; // gossip that comes through mesh gateways
@@ -10,7 +10,7 @@ mod keyring_file; // gossip keys on disk
 mod leader; // members as catalog entries
 mod locator; // mesh gateways that lead to other datacenters
 mod metrics; // metrics of the pools
-mod point; // network coordinates, converted
+pub(crate) mod point; // network coordinates, converted
 mod pools; // start of the pools
 mod routing; // members as servers that calls are forwarded to
 mod services; // gossip as methods need it
@@ -24,5 +24,5 @@ pub use federation::{GATEWAY_MEMBERS_MAX, GATEWAY_PACKETS_MAX};
 pub use gateway::{GATEWAY_IDLE_MAX, GATEWAY_PACKET_BYTES_MAX};
 pub(crate) use leader::{COORDINATE_INTERVAL, CatalogOrigin, Leader};
 pub(crate) use point::point;
-pub(crate) use pools::{Own, Pools};
+pub(crate) use pools::{Own, Pools, Profile};
 pub(crate) use services::PoolServices;

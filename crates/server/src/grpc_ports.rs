@@ -13,7 +13,7 @@ use proconsul_tls::Tls;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    Config, ListenAt, PortAt, StartError, grpc_sockets::GrpcSocket, rpc_port::RpcPort, supervisor::Supervisor,
+    Config, ListenAt, PortAt, StartError, grpc_routes::GrpcRoutes, grpc_sockets::GrpcSocket, supervisor::Supervisor,
 };
 
 /// Time that a client of a gRPC port has to finish its TLS handshake: Consul's since 2.0.3.
@@ -58,7 +58,7 @@ impl GrpcPorts {
         self,
         tls: &Tls,
         registry: &Arc<Registry>,
-        port: &Arc<RpcPort>,
+        routes: &Arc<GrpcRoutes>,
         max_conns_per_client: Option<usize>,
         stopping: &watch::Sender<bool>,
         supervisor: &Supervisor,
@@ -76,7 +76,7 @@ impl GrpcPorts {
             let mut stopping = stopping.subscribe();
             serving.spawn(supervisor.guard(
                 "gRPC port",
-                serve(listener, settings, Arc::clone(registry), Arc::clone(port), async move {
+                serve(listener, settings, Arc::clone(registry), Arc::clone(routes), async move {
                     // A sender that is gone is a server that is gone.
                     let _gone = stopping.wait_for(|stopping| *stopping).await;
                 }),
@@ -84,7 +84,7 @@ impl GrpcPorts {
         }
         for socket in self.sockets {
             serving.spawn(
-                supervisor.guard("gRPC socket", socket.serve(tls.clone(), Arc::clone(port), stopping.subscribe())),
+                supervisor.guard("gRPC socket", socket.serve(tls.clone(), Arc::clone(routes), stopping.subscribe())),
             );
         }
         serving

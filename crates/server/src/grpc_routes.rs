@@ -12,23 +12,29 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_admin::Proxies;
-use proconsul_grpc::{Connection, End, Handler, Reach, Surface, Surfaces};
+use proconsul_grpc::{Connection, End, Handler, Reach, Surface, Surfaces, XdsRoute};
 use proconsul_mux::{
     HTTP2_PREFACE, Reason, Route,
-    driver::{Accepted, Entry},
+    driver::{Accepted, Entry, Serve},
 };
 use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
 use proconsul_types::RequestSeq;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tracing::Instrument;
 
 use crate::GRPC_HANDSHAKE_TIMEOUT;
 
 /// Serves gRPC connections and keeps a list of them.
 pub(crate) struct GrpcRoutes {
-    surfaces: Surfaces,
-    /// Datacenter of the server.
+    /// Services of the gRPC ports.
+    external: Arc<Surface>,
+    /// The place of xDS in `external`.
+    xds: XdsRoute,
+    /// All services of a server; `None`: the node is a client agent.
+    surfaces: Option<Surfaces>,
+    /// Datacenter of the node.
     datacenter: Box<str>,
     /// Connections by their id in the port's registry.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
@@ -41,8 +47,16 @@ pub(crate) struct GrpcRoutes {
 
 impl GrpcRoutes {
     pub(crate) fn new(surfaces: Surfaces, datacenter: &str) -> Self {
+        let routes = Self::of_client(Arc::clone(&surfaces.external), surfaces.xds().clone(), datacenter);
+        Self { surfaces: Some(surfaces), ..routes }
+    }
+
+    /// Creates the routes of a client agent, which has the gRPC ports only.
+    pub(crate) fn of_client(external: Arc<Surface>, xds: XdsRoute, datacenter: &str) -> Self {
         Self {
-            surfaces,
+            external,
+            xds,
+            surfaces: None,
             datacenter: datacenter.into(),
             connections: Mutex::default(),
             stopping: AtomicBool::new(false),
@@ -52,9 +66,10 @@ impl GrpcRoutes {
     }
 
     /// Serves xDS with `service` for as long as the service exists.
-    pub(crate) fn serve_xds(&self, service: Weak<dyn Handler>, proxies: Weak<dyn Proxies>) {
-        self.surfaces.xds().serve(service);
-        self.proxies.get_or_init(|| proxies);
+    pub(crate) fn serve_xds<S: Handler + Proxies>(&self, service: &Arc<S>) {
+        let service: Weak<S> = Arc::downgrade(service);
+        self.xds.serve(service.clone());
+        self.proxies.get_or_init(|| service);
     }
 
     /// The xDS streams; `None`: xDS is not served.
@@ -80,7 +95,7 @@ impl GrpcRoutes {
     /// Asks every connection to end, including later ones.
     pub(crate) fn stop(&self, how: Stop) {
         self.stopping.store(true, SeqCst);
-        self.surfaces.end_streams();
+        self.surfaces.iter().for_each(Surfaces::end_streams);
         for connection in self.connections.lock().values() {
             connection.stop(how);
         }
@@ -115,9 +130,9 @@ impl GrpcRoutes {
 
     fn surface(&self, route: Route) -> Option<&Arc<Surface>> {
         match route {
-            Route::InternalGrpc => Some(&self.surfaces.internal),
-            Route::ExternalGrpc => Some(&self.surfaces.external),
-            Route::RaftForwarding => Some(&self.surfaces.raft_forwarding),
+            Route::InternalGrpc => Some(&self.surfaces.as_ref()?.internal),
+            Route::ExternalGrpc => Some(&self.external),
+            Route::RaftForwarding => Some(&self.surfaces.as_ref()?.raft_forwarding),
             _ => None,
         }
     }
@@ -131,7 +146,7 @@ impl GrpcRoutes {
     }
 
     /// Serves a connection until it ends.
-    pub(crate) async fn serve(&self, accepted: Accepted) -> Reason {
+    pub(crate) async fn serve_accepted(&self, accepted: Accepted) -> Reason {
         let Accepted { route, io, peer, entry } = accepted;
         let Some(surface) = self.surface(route) else { return Reason::NotServed };
         let guard = self.register(entry.id(), Connection::new(peer, self.reach(route, &entry)));
@@ -172,15 +187,14 @@ impl GrpcRoutes {
     {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         let connection = Connection::new(unspecified, Reach::of(sni, &self.datacenter));
-        self.serve_unlisted(io, connection, &self.surfaces.external).await;
+        self.serve_unlisted(io, connection, &self.external).await;
     }
 
     /// Serves a connection within the process, on behalf of the client at `peer`, until it ends.
     pub(crate) async fn serve_local(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
-        let (surface, reach) = if is_internal {
-            (&self.surfaces.internal, Reach::All)
-        } else {
-            (&self.surfaces.external, Reach::of(None, &self.datacenter))
+        let (surface, reach) = match self.surface(Route::InternalGrpc).filter(|_| is_internal) {
+            Some(internal) => (internal, Reach::All),
+            None => (&self.external, Reach::of(None, &self.datacenter)),
         };
         self.serve_unlisted(io, Connection::new(peer, reach), surface).await;
     }
@@ -203,6 +217,17 @@ impl GrpcRoutes {
             connection.stop(Stop::Drain);
         }
         ConnectionGuard { routes: self, id, connection }
+    }
+}
+
+impl Serve for GrpcRoutes {
+    fn serves(&self, route: Route) -> bool {
+        self.surface(route).is_some()
+    }
+
+    fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
+        let span = tracing::debug_span!("conn", peer = %accepted.peer, route = accepted.entry.label());
+        Box::pin(self.serve_accepted(accepted)).instrument(span)
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::{
 };
 use tokio_rustls::{LazyConfigAcceptor, rustls::server::Acceptor};
 
-use crate::{GRPC_HANDSHAKE_TIMEOUT, ListenAt, PortAt, StartError, rpc_port::RpcPort};
+use crate::{GRPC_HANDSHAKE_TIMEOUT, ListenAt, PortAt, StartError, grpc_routes::GrpcRoutes};
 
 /// Delay before the next accept after a failed one, for example when the system has no more descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -41,7 +41,7 @@ impl GrpcSocket {
     }
 
     /// Accepts until `stopping` becomes true, and then waits until the connections have ended.
-    pub(crate) async fn serve(self, tls: Tls, port: Arc<RpcPort>, mut stopping: watch::Receiver<bool>) {
+    pub(crate) async fn serve(self, tls: Tls, routes: Arc<GrpcRoutes>, mut stopping: watch::Receiver<bool>) {
         tracing::info!(path = %self.path.display(), tls = self.in_tls, "gRPC over a unix socket");
         let mut connections = JoinSet::new();
         loop {
@@ -54,9 +54,9 @@ impl GrpcSocket {
             };
             match accepted {
                 Ok((io, _)) => {
-                    let (tls, port) = (self.in_tls.then(|| tls.clone()), Arc::clone(&port));
+                    let (tls, routes) = (self.in_tls.then(|| tls.clone()), Arc::clone(&routes));
                     connections.spawn(async move {
-                        if let Err(error) = serve_connection(io, tls, &port).await {
+                        if let Err(error) = serve_connection(io, tls, &routes).await {
                             tracing::debug!(%error, "a connection of a gRPC socket was refused");
                         }
                     });
@@ -71,9 +71,9 @@ impl GrpcSocket {
     }
 }
 
-async fn serve_connection(io: UnixStream, tls: Option<Tls>, port: &RpcPort) -> io::Result<()> {
+async fn serve_connection(io: UnixStream, tls: Option<Tls>, routes: &GrpcRoutes) -> io::Result<()> {
     let Some(tls) = tls else {
-        port.grpc().serve_socket(io, None).await;
+        routes.serve_socket(io, None).await;
         return Ok(());
     };
     let config = tls.incoming(Incoming::Grpc).ok_or_else(|| io::Error::other("there is no certificate"))?;
@@ -86,6 +86,6 @@ async fn serve_connection(io: UnixStream, tls: Option<Tls>, port: &RpcPort) -> i
     let facts = session.get_ref().1;
     proconsul_tls::check_resumed(facts, std::time::SystemTime::now()).map_err(io::Error::other)?;
     let sni = facts.server_name().map(str::to_owned);
-    port.grpc().serve_socket(session, sni.as_deref()).await;
+    routes.serve_socket(session, sni.as_deref()).await;
     Ok(())
 }

@@ -5,6 +5,8 @@ mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
 mod agent_network; // gossip and TLS, as auto-config tells agents of them
 mod agent_tokens; // the server's own ACL tokens, set while it runs
+#[doc(hidden)]
+pub mod client; // gossip, tokens and listeners of a client agent, made of a server's parts
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod forwarding; // forwarding to the leader and to other datacenters
@@ -40,8 +42,6 @@ pub use gossip::{
     RetryJoin, SERF_LAN_PORT_DEFAULT, SERF_WAN_PORT_DEFAULT,
 };
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
-#[doc(hidden)]
-pub use local::LocalServer;
 pub use methods::Handlers;
 pub use proconsul_layers::{LimitMode, RequestRates};
 pub use proconsul_services::{Features, ServerBackend};
@@ -53,6 +53,11 @@ pub use snapshots::{
 };
 pub use start_error::StartError;
 pub use stream_resets::RESETS_KEPT;
+#[doc(hidden)]
+pub use {
+    agent_tokens::NodeAcls,
+    local::{LocalNode, LocalServer},
+};
 
 /// Version of Consul that this server is compatible with and reports as its own. Clients choose their requests by it.
 pub const CONSUL_VERSION: &str = "1.21.4";

@@ -40,7 +40,7 @@ pub(crate) struct RpcPort {
     /// Serves type byte 5.
     snapshots: Snapshots,
     /// Serves type bytes 8 and 9, and the gRPC ports.
-    grpc: GrpcRoutes,
+    grpc: Arc<GrpcRoutes>,
     /// net/rpc connections by their id in the port's registry.
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     /// Gossip pool between datacenters; `None`: the server has none.
@@ -64,7 +64,7 @@ impl RpcPort {
             rpc: rpc.on_stream_reset(move |connection, reset| noted.note(connection, reset)),
             insecure,
             snapshots,
-            grpc,
+            grpc: Arc::new(grpc),
             connections: Mutex::default(),
             wan_pool: None,
             cluster: None,
@@ -126,7 +126,7 @@ impl RpcPort {
     }
 
     /// gRPC connections.
-    pub(crate) fn grpc(&self) -> &GrpcRoutes {
+    pub(crate) fn grpc(&self) -> &Arc<GrpcRoutes> {
         &self.grpc
     }
 
@@ -146,7 +146,7 @@ impl RpcPort {
                 Some(cluster) => cluster.replicated.serve(accepted).await,
                 None => Reason::NotServed,
             },
-            route if GrpcRoutes::carries(route) => self.grpc.serve(accepted).await,
+            route if GrpcRoutes::carries(route) => self.grpc.serve_accepted(accepted).await,
             route if Self::needs_wan_pool(route) => {
                 let (Accepted { io, peer, .. }, Some(pool)) = (accepted, &self.wan_pool) else {
                     return Reason::NotServed;

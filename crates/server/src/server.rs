@@ -35,7 +35,7 @@ use crate::{
     cluster::Cluster,
     forwarding::Forwarder,
     gossip::{GossipConfig, Pools},
-    local::{ClientBackend, LocalServer},
+    local::{ClientBackend, LocalNode, LocalServer},
     methods,
     rpc_port::RpcPort,
     sole_log::SoleLog,
@@ -175,13 +175,15 @@ impl Server {
         LocalServer {
             services: Arc::clone(&self.services),
             backend: self.client_backend.clone(),
-            registration: self.registration.subscribe(),
-            agent_tokens: Arc::clone(&self.agent_tokens),
             port: Arc::clone(&self.port),
-            tls: self.tls.clone(),
-            pools: self.pools.clone(),
-            cluster: self.cluster.clone(),
-            left: Arc::clone(&self.left),
+            node: LocalNode {
+                registration: self.registration.subscribe(),
+                agent_tokens: Arc::clone(&self.agent_tokens),
+                tls: self.tls.clone(),
+                pools: self.pools.clone(),
+                cluster: self.cluster.clone(),
+                left: Arc::clone(&self.left),
+            },
         }
     }
 

@@ -94,10 +94,22 @@ pub enum StartError {
         source: BindError,
     },
     /// The persisted ACL tokens cannot be read.
-    #[error("the server's tokens cannot be loaded (acl.enable_token_persistence)")]
+    #[error("the node's tokens cannot be loaded (acl.enable_token_persistence)")]
     AclTokens {
         /// Cause, with the file.
         source: io::Error,
+    },
+    /// A client agent cannot read or write the file `node-id`.
+    #[error("the node's ID cannot be loaded (data_dir)")]
+    NodeId {
+        /// Cause, with the file.
+        source: io::Error,
+    },
+    /// A client agent was to start on the data directory of a server.
+    #[error("{} is the data directory of a server: add -server, or give the client agent another data_dir", path.display())]
+    ServerDataDir {
+        /// The directory.
+        path: std::path::PathBuf,
     },
     /// Auto-config is enabled, and cannot authorize agents.
     #[error("auto_config.authorization.static is invalid")]

@@ -22,10 +22,10 @@ impl Supervisor {
         Box::pin(async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
                 let cause = format!(
-                    "its task \"{name}\" has panicked: {}. Restart the server, and please report this",
+                    "its task \"{name}\" has panicked: {}. Restart the process, and please report this",
                     message(&*panic)
                 );
-                tracing::error!("the server cannot continue: {cause}");
+                tracing::error!("the node cannot continue: {cause}");
                 supervisor.fail(cause);
             }
         })
@@ -46,7 +46,7 @@ impl Supervisor {
         tokio::spawn(async move {
             task.await;
             supervisor.fail(format!(
-                "its task \"{name}\" has ended. Restart the server, and please report this with its log"
+                "its task \"{name}\" has ended. Restart the process, and please report this with its log"
             ));
         })
     }

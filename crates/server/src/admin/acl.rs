@@ -3,23 +3,29 @@ use std::sync::Arc;
 
 use proconsul_admin::{Authorizer, Permission};
 use proconsul_msgpack::GoStr;
-use proconsul_services::{Access, Rights, Services};
+use proconsul_services::{Access, Rights};
 use proconsul_structs::Token;
 
-/// Permissions of a token on the server `node`.
+use crate::agent_tokens::AgentTokens;
+
+/// Permissions of a token on the node `node`.
 struct TokenAuthorizer {
     rights: Rights,
     node: GoStr,
 }
 
 /// Resolves a token; `None`: ACLs are disabled. A request without a token has `acl.tokens.default`, as on Consul's HTTP API.
-pub(super) async fn authorizer(services: &Services, token: &str) -> Result<Option<Arc<dyn Authorizer>>, String> {
-    if !services.features.acl.enabled {
+pub(super) async fn authorizer(
+    own: &AgentTokens,
+    node: &str,
+    token: &str,
+) -> Result<Option<Arc<dyn Authorizer>>, String> {
+    if !own.settings.enabled {
         return Ok(None);
     }
-    let token = if token.is_empty() { services.acl.tokens().default.clone() } else { Token::new(token) };
-    let rights = services.context.rights(Some(&token)).await.map_err(|fault| fault.to_string())?;
-    Ok(Some(Arc::new(TokenAuthorizer { rights, node: services.context.node.clone() })))
+    let token = if token.is_empty() { own.acls.tokens().default.clone() } else { Token::new(token) };
+    let rights = own.acls.rights(&token).await.map_err(|error| error.to_string())?;
+    Ok(Some(Arc::new(TokenAuthorizer { rights, node: node.into() })))
 }
 
 impl TokenAuthorizer {

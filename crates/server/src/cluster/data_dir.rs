@@ -54,6 +54,11 @@ pub(crate) fn check_rejoin_age(data_dir: &Path, age_max: Duration) -> io::Result
     ))
 }
 
+/// Returns true if a proconsul server has run on the directory.
+pub(crate) fn is_marked(data_dir: &Path) -> bool {
+    data_dir.join(MARKER).exists() || data_dir.join("raft/log").exists()
+}
+
 /// Marks the directory as proconsul's, and records that its server runs now. Call it only once Raft has opened the directory. A failure
 /// is logged: a server with a full disk still starts.
 pub(crate) async fn mark(data_dir: PathBuf) {

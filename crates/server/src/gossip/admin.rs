@@ -49,7 +49,10 @@ impl AskedPools {
         if !wan {
             return Ok(&self.pools.lan);
         }
-        self.pools.wan.as_ref().ok_or_else(|| "this server has no WAN pool (ports.serf_wan)".to_owned())
+        self.pools
+            .wan
+            .as_ref()
+            .ok_or_else(|| "this node has no WAN pool: only a server with ports.serf_wan has one".to_owned())
     }
 
     /// Members of a pool by name.

@@ -20,7 +20,7 @@ const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
 const OUTPUT_BYTES_MAX: u64 = 64 * 1024;
 
 /// Replaces each `exec=` entry by the addresses that its command prints. A command that fails is logged, and contributes none.
-pub(super) async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
+pub async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
     let mut addresses = Vec::new();
     for entry in entries {
         let Some(command) = entry.strip_prefix("exec=") else {

@@ -3,6 +3,6 @@ use proconsul_gossip::Coordinate;
 use proconsul_structs::coordinate::Point;
 
 /// Converts a member's coordinate.
-pub(crate) fn point(of: Coordinate) -> Point {
+pub fn point(of: Coordinate) -> Point {
     Point { vec: Some(of.vec), error: of.error, adjustment: of.adjustment, height: of.height }
 }

@@ -1,12 +1,13 @@
-//! Start of a server's pools.
+//! Start of a server's pools, and of a client agent's pool.
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use proconsul_gossip::{
-    Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Transport,
-    consul::{LanRules, ServerTags, WanRules, wan_name},
+    Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Tags, Transport,
+    consul::{LanRules, RECONNECT_TIMEOUT_TAG, ServerTags, WanRules, wan_name},
 };
 use proconsul_router::{Area, Router};
 use proconsul_state::Store;
+use proconsul_structs::GoDuration;
 use proconsul_tls::Tls;
 use tokio::{
     sync::mpsc::{Receiver, channel},
@@ -44,7 +45,67 @@ pub(crate) struct Own<'s> {
     pub(crate) cluster: Option<&'s ClusterConfig>,
 }
 
-/// Pools that a server is a member of.
+impl Own<'_> {
+    /// Describes the server as a member. `wan_join_port`: its port in the pool between datacenters, for the LAN pool to know.
+    fn profile(&self, config: &GossipConfig, wan_join_port: Option<u16>) -> Profile<'_> {
+        let [grpc_port, grpc_tls_port] = self.grpc_ports;
+        let (bootstrap, bootstrap_expect) = match self.cluster.map(|cluster| cluster.bootstrap) {
+            None => (config.bootstrap_expect == 0, config.bootstrap_expect),
+            Some(Bootstrap::Alone) => (true, 0),
+            Some(Bootstrap::Expect(servers)) => (false, servers),
+            Some(Bootstrap::Join) => (false, 0),
+        };
+        let tags = ServerTags {
+            datacenter: self.datacenter.to_owned(),
+            node_id: self.id.to_owned(),
+            build: CONSUL_VERSION.to_owned(),
+            port: self.server_port,
+            grpc_port,
+            grpc_tls_port,
+            wan_join_port,
+            bootstrap,
+            bootstrap_expect,
+            read_replica: self.cluster.is_some_and(|cluster| cluster.read_replica),
+            use_tls: self.use_tls,
+            acls: self.acls,
+        };
+        let mut tags = tags.tags();
+        if self.cluster.is_some() {
+            tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        }
+        Profile { node: self.node, id: self.id, datacenter: self.datacenter, tags }
+    }
+}
+
+/// A node as the other members of a pool see it.
+pub(crate) struct Profile<'s> {
+    node: &'s str,
+    id: &'s str,
+    datacenter: &'s str,
+    tags: Tags,
+}
+
+impl<'s> Profile<'s> {
+    /// Describes a client agent. `reconnect_timeout`: `advertise_reconnect_timeout`, or zero.
+    pub(crate) fn of_client(node: &'s str, id: &'s str, datacenter: &'s str, reconnect_timeout: Duration) -> Self {
+        let mut tags = Tags::new();
+        let mut set = |name: &str, value: &str| drop(tags.insert(name.to_owned(), value.to_owned()));
+        for (name, value) in
+            [("role", "node"), ("dc", datacenter), ("segment", ""), ("id", id), ("build", CONSUL_VERSION)]
+        {
+            set(name, value);
+        }
+        for (name, version) in [("vsn", "2"), ("vsn_min", "2"), ("vsn_max", "3")] {
+            set(name, version);
+        }
+        if !reconnect_timeout.is_zero() {
+            set(RECONNECT_TIMEOUT_TAG, &GoDuration::from(reconnect_timeout).to_string());
+        }
+        Self { node, id, datacenter, tags }
+    }
+}
+
+/// Pools that a node is a member of.
 pub(crate) struct Pools {
     pub(crate) lan: Pool,
     /// Pool of all datacenters' servers; `None`: it is off, or its port was taken.
@@ -77,26 +138,16 @@ impl Pools {
             Arc::new(GatewayTransport::new(own.datacenter.to_owned(), tls.clone(), Arc::clone(locator))) as _
         });
         let wan = match &config.wan {
-            Some(pool) => start(config, pool, WAN, own, None, gateways).await?,
+            Some(pool) => start(config, pool, WAN, own.profile(config, None), gateways).await?,
             None => None,
         };
         let wan_port = wan.as_ref().map(|(pool, _)| pool.address().port());
-        let Some((lan, events)) = start(config, &config.lan, LAN, own, wan_port, None).await? else { return Ok(None) };
-        let gave_up = Arc::new(tokio::sync::Notify::new());
+        let Some((lan, events)) = start(config, &config.lan, LAN, own.profile(config, wan_port), None).await? else {
+            return Ok(None);
+        };
         let router = routing::router(own, tls, locator.as_ref(), hold);
-        let (next, for_leader) = channel(LEADER_EVENTS_MAX);
-        let user_events = routing::UserEventListener::default();
-        let maintained = router.clone();
-        let mut tasks = vec![
-            supervisor.spawn("router", async move { maintained.run().await }),
-            // A pool closes its events when its own tasks die.
-            supervisor.spawn_endless(
-                "LAN gossip",
-                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next), Arc::clone(&user_events)),
-            ),
-            join::spawn(supervisor, lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
-            supervisor.spawn("LAN metrics", metrics::run(lan.clone(), LAN.label)),
-        ];
+        let (mut pools, for_leader) = Self::around_lan(config, lan, events, router, supervisor);
+        let Self { lan, router, tasks, gave_up, .. } = &mut pools;
         let wan = wan.map(|(pool, events)| {
             tasks.push(supervisor.spawn_endless(
                 "WAN gossip",
@@ -107,11 +158,46 @@ impl Pools {
                 supervisor
                     .spawn("WAN joins of servers", flood::run(lan.clone(), pool.clone(), own.datacenter.to_owned())),
             );
-            tasks.push(join::spawn(supervisor, pool.clone(), WAN.label, wan_join(config, own.datacenter), &gave_up));
+            tasks.push(join::spawn(supervisor, pool.clone(), WAN.label, wan_join(config, own.datacenter), gave_up));
             pool
         });
-        let through_gateways = locator.is_some();
-        Ok(Some((Self { lan, wan, router, through_gateways, user_events, tasks, gave_up }, for_leader)))
+        Ok(Some((Self { wan, through_gateways: locator.is_some(), ..pools }, for_leader)))
+    }
+
+    /// Starts the only pool of a client agent, which tells `router` of the servers. The receiver has the pool's events.
+    pub(crate) async fn of_client(
+        config: &GossipConfig,
+        own: Profile<'_>,
+        router: Router,
+        supervisor: &Supervisor,
+    ) -> Result<(Self, Receiver<Event>), StartError> {
+        let (lan, events) = start(config, &config.lan, LAN, own, None).await?.ok_or(StartError::NoGossip)?;
+        Ok(Self::around_lan(config, lan, events, router, supervisor))
+    }
+
+    /// Starts the tasks that follow the datacenter's pool, and that join it. The receiver has the pool's events.
+    fn around_lan(
+        config: &GossipConfig,
+        lan: Pool,
+        events: Receiver<Event>,
+        router: Router,
+        supervisor: &Supervisor,
+    ) -> (Self, Receiver<Event>) {
+        let gave_up = Arc::new(tokio::sync::Notify::new());
+        let (next, passed_on) = channel(LEADER_EVENTS_MAX);
+        let user_events = routing::UserEventListener::default();
+        let maintained = router.clone();
+        let tasks = vec![
+            supervisor.spawn("router", async move { maintained.run().await }),
+            // A pool closes its events when its own tasks die.
+            supervisor.spawn_endless(
+                "LAN gossip",
+                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next), Arc::clone(&user_events)),
+            ),
+            join::spawn(supervisor, lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
+            supervisor.spawn("LAN metrics", metrics::run(lan.clone(), LAN.label)),
+        ];
+        (Self { lan, wan: None, router, through_gateways: false, user_events, tasks, gave_up }, passed_on)
     }
 
     /// Leaves both pools, and waits until others know it.
@@ -174,8 +260,7 @@ async fn start(
     config: &GossipConfig,
     pool: &PoolConfig,
     kind: Kind,
-    own: &Own<'_>,
-    wan_join_port: Option<u16>,
+    own: Profile<'_>,
     transport: Option<Arc<dyn Transport>>,
 ) -> Result<Option<(Pool, Receiver<Event>)>, StartError> {
     let (port, required) = match pool.port {
@@ -183,7 +268,7 @@ async fn start(
         PortAt::At(port) => (port, true),
         PortAt::IfFree(port) => (port, false),
     };
-    let serf = serf_config(config, pool, &kind, own, wan_join_port)?;
+    let serf = serf_config(config, pool, &kind, own)?;
     let options = PoolOptions {
         bind: SocketAddr::new(pool.bind, port),
         advertise: pool.advertise,
@@ -205,35 +290,9 @@ fn serf_config(
     config: &GossipConfig,
     pool: &PoolConfig,
     kind: &Kind,
-    own: &Own<'_>,
-    wan_join_port: Option<u16>,
+    own: Profile<'_>,
 ) -> Result<SerfConfig, StartError> {
     let is_lan = kind.label == LAN.label;
-    let [grpc_port, grpc_tls_port] = own.grpc_ports;
-    let (bootstrap, bootstrap_expect) = match own.cluster.map(|cluster| cluster.bootstrap) {
-        None => (config.bootstrap_expect == 0, config.bootstrap_expect),
-        Some(Bootstrap::Alone) => (true, 0),
-        Some(Bootstrap::Expect(servers)) => (false, servers),
-        Some(Bootstrap::Join) => (false, 0),
-    };
-    let tags = ServerTags {
-        datacenter: own.datacenter.to_owned(),
-        node_id: own.id.to_owned(),
-        build: CONSUL_VERSION.to_owned(),
-        port: own.server_port,
-        grpc_port,
-        grpc_tls_port,
-        wan_join_port,
-        bootstrap,
-        bootstrap_expect,
-        read_replica: own.cluster.is_some_and(|cluster| cluster.read_replica),
-        use_tls: own.use_tls,
-        acls: own.acls,
-    };
-    let mut tags = tags.tags();
-    if own.cluster.is_some() {
-        tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
-    }
     let (name, defaults) = if is_lan {
         (own.node.to_owned(), Memberlist::lan())
     } else {
@@ -276,7 +335,7 @@ fn serf_config(
         rules,
         key_store: file.map(|file| Arc::new(file) as _),
         reconnect_timeout: pool.reconnect_timeout,
-        ..SerfConfig::new(name, tags, memberlist)
+        ..SerfConfig::new(name, own.tags, memberlist)
     })
 }
 

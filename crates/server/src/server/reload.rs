@@ -79,8 +79,7 @@ impl Server {
     /// # Errors
     /// The persisted tokens cannot be read. Nothing changes then.
     pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
-        let tokens = Arc::clone(&self.agent_tokens);
-        blocking(move || tokens.reload(configured)).await
+        self.local().node().reload_tokens(configured).await
     }
 
     /// Reads the certificate files again, as on SIGHUP. New handshakes use them.

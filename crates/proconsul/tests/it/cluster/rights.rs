@@ -103,7 +103,7 @@ fn a_token_that_is_set_while_the_server_runs_holds_until_sighup() {
         said.starts_with("ACL token \"recovery\" set successfully\n") && said.contains("until a restart"),
         "{said}"
     );
-    assert!(is_known() && !server.logged("token of this server is set").contains("s3cret"));
+    assert!(is_known() && !server.logged("token of this node is set").contains("s3cret"));
     server.signal("HUP");
     server.logged("SIGHUP");
     assert!(!is_known());

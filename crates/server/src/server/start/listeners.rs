@@ -71,8 +71,14 @@ impl Listeners {
             only: None,
         };
         let stop_accepting = watch::Sender::new(false);
-        let grpc_accepting =
-            sockets.grpc.serve(tls, &registry, &port, setup.grpc_max_conns_per_client, &stop_accepting, supervisor);
+        let grpc_accepting = sockets.grpc.serve(
+            tls,
+            &registry,
+            port.grpc(),
+            setup.grpc_max_conns_per_client,
+            &stop_accepting,
+            supervisor,
+        );
         let mut stopped = stop_accepting.subscribe();
         let accepting = accepts.spawn(supervisor.guard(
             "server port",
@@ -82,7 +88,7 @@ impl Listeners {
             }),
         ));
         let left = Arc::new(Notify::new());
-        let agent_tokens = AgentTokens::new(&backend.services);
+        let agent_tokens = AgentTokens::new(Arc::clone(&backend.services) as _, &backend.services.features.acl);
         let admins = sockets.admin.serve(
             cluster.as_deref().map(Cluster::data_dir),
             supervisor,
@@ -91,7 +97,8 @@ impl Listeners {
                 datacenter: config.datacenter.clone(),
                 rpc_address: basis.rpc_address.to_string(),
                 since: basis.since,
-                port: Arc::clone(&port),
+                port: Some(Arc::clone(&port)),
+                grpc: Arc::clone(port.grpc()),
                 registry: Arc::clone(&registry),
                 slow: Arc::clone(&backend.slow),
                 gossip: pools.as_ref().map(|pools| AskedPools {
@@ -103,7 +110,6 @@ impl Listeners {
                 }),
                 router: membership.router(),
                 raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
-                services: Arc::clone(&backend.services),
                 agent_tokens: Arc::clone(&agent_tokens),
                 recorded: setup.recorded.clone(),
             }),
