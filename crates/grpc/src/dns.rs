@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status, async_trait};
 use crate::options;
 
 /// Decodes DNS queries and encodes their responses. Lookups use the caller's token, or else `acl.tokens.dns`.
-pub(crate) struct Dns<B = ServerBackend> {
-    /// Returns the current value of `acl.tokens.dns`, or else of the default token.
-    pub(crate) own_token: Arc<dyn Fn() -> Token + Send + Sync>,
-    pub(crate) answerer: Arc<Answerer<B>>,
+#[derive(Clone)]
+pub(crate) struct Dns {
+    services: Arc<Services>,
+    pub(crate) answerer: Arc<Answerer<ServerBackend>>,
 }
 
 impl Dns {
@@ -26,23 +26,31 @@ impl Dns {
         let Context { datacenter, node, .. } = &*services.context;
         let agent = QuerySource { datacenter: datacenter.clone(), node: node.clone(), ..QuerySource::default() };
         let answerer = Answerer::new(ServerBackend::of(services), agent, Settings::clone(settings));
-        let acl = Arc::clone(&services.acl);
-        Self { own_token: Arc::new(move || acl.tokens().for_dns().clone()), answerer: Arc::new(answerer) }
+        Self { services: Arc::clone(services), answerer: Arc::new(answerer) }
     }
 }
 
 #[async_trait]
-impl<B: Backend + 'static> DnsService for Dns<B> {
+impl DnsService for Dns {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
-        let sent = options::token(request.metadata()).filter(|token| !token.is_anonymous());
-        let token = sent.unwrap_or_else(|| (self.own_token)());
-        let address = request.extensions().get::<Peer>().map(|peer| peer.address);
-        let QueryRequest { msg, protocol } = request.into_inner();
-        let client = Client::new(token, address, transport(protocol)?);
-        let query = proconsul_dns::Request::read(&msg)
-            .map_err(|error| Status::internal(format!("failure decoding dns request: {error}")))?;
-        Ok(Response::new(QueryResponse { msg: self.answerer.answer(&client, &msg, &query).await.into() }))
+        answer(&self.answerer, self.services.acl.tokens().for_dns().clone(), request).await
     }
+}
+
+/// Answers a query with the caller's token, or else with `own_token`.
+pub(crate) async fn answer<B: Backend>(
+    answerer: &Answerer<B>,
+    own_token: Token,
+    request: Request<QueryRequest>,
+) -> Result<Response<QueryResponse>, Status> {
+    let sent = options::token(request.metadata()).filter(|token| !token.is_anonymous());
+    let token = sent.unwrap_or(own_token);
+    let address = request.extensions().get::<Peer>().map(|peer| peer.address);
+    let QueryRequest { msg, protocol } = request.into_inner();
+    let client = Client::new(token, address, transport(protocol)?);
+    let query = proconsul_dns::Request::read(&msg)
+        .map_err(|error| Status::internal(format!("failure decoding dns request: {error}")))?;
+    Ok(Response::new(QueryResponse { msg: answerer.answer(&client, &msg, &query).await.into() }))
 }
 
 /// Returns the transport of the original query, by which the caller sends the response.

@@ -12,15 +12,18 @@ use std::{
 use proconsul_config::Loaded;
 use proconsul_dns::RecursorStrategy;
 use proconsul_http::{Address, Endpoint};
-use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, PoolConfig, Server};
+use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, LocalNode, PoolConfig};
 use proconsul_services::acl::DownPolicy;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Policy;
 use serde_json::{Map, Value, json};
 
+use crate::{Addresses, host::primary_datacenter};
+
 /// The listeners that are open.
 pub(crate) struct Listening<'a> {
-    pub(crate) server: &'a Server,
+    pub(crate) local: &'a LocalNode,
+    pub(crate) addresses: &'a Addresses,
     pub(crate) http: &'a [Endpoint],
     pub(crate) dns: &'a [SocketAddr],
 }
@@ -28,7 +31,7 @@ pub(crate) struct Listening<'a> {
 /// Describes a configuration, with its fields in alphabetical order.
 pub(crate) fn describe(config: &Loaded, listening: &Listening<'_>) -> Value {
     let mut fields = Fields(serde_json::from_str(include_str!("debug_config.json")).unwrap_or_default());
-    fields.node(config, listening.server);
+    fields.node(config, listening.local);
     fields.listeners(config, listening);
     fields.acl(config);
     fields.cluster(config);
@@ -76,17 +79,17 @@ impl Fields {
         self.set(path, address.map_or(-1, |address| i32::from(address.port())));
     }
 
-    fn node(&mut self, config: &Loaded, running: &Server) {
-        let (server, features) = (&config.server, &config.features);
+    fn node(&mut self, config: &Loaded, local: &LocalNode) {
+        let (server, features, own) = (&config.server, &config.features, local.registration().borrow().clone());
         for path in ["NodeName", "ACLResolverSettings.NodeName", "Cloud.NodeName", "TLS.NodeName"] {
-            self.set(path, running.node_name());
+            self.set(path, own.node.to_string());
         }
         for path in ["Datacenter", "ACLResolverSettings.Datacenter"] {
-            self.set(path, running.datacenter());
+            self.set(path, own.datacenter.to_string());
         }
-        self.set("NodeID", running.local().registration().borrow().id.to_string());
+        self.set("NodeID", own.id.to_string());
         self.set("NodeMeta", json!(server.node_meta));
-        self.set("PrimaryDatacenter", running.services().primary.to_string());
+        self.set("PrimaryDatacenter", primary_datacenter(config));
         self.set("Version", CONSUL_VERSION);
         self.set("DevMode", config.cluster.is_none());
         for path in ["DataDir", "ACLTokens.DataDir"] {
@@ -112,13 +115,13 @@ impl Fields {
         self.set("ConfigEntryBootstrap", entries.collect::<Value>());
     }
 
-    fn listeners(&mut self, config: &Loaded, Listening { server, http, dns }: &Listening<'_>) {
-        let (bound, advertised) = (server.rpc_address(), server.advertised_address());
+    fn listeners(&mut self, config: &Loaded, Listening { local, addresses, http, dns }: &Listening<'_>) {
+        let (bound, advertised) = (addresses.rpc, addresses.advertised);
         let (lan, wan) = (advertised.ip(), config.server.advertise.wan.unwrap_or(advertised.ip()));
         self.set("BindAddr", bound.ip().to_string());
         self.set("AdvertiseAddrLAN", lan.to_string());
         self.set("AdvertiseAddrWAN", wan.to_string());
-        let tagged = server.local().registration().borrow().tagged_addresses.clone().unwrap_or_default();
+        let tagged = local.registration().borrow().tagged_addresses.clone().unwrap_or_default();
         self.set(
             "TaggedAddresses",
             tagged.iter().map(|(tag, at)| (tag.to_string(), at.to_string())).collect::<Value>(),
@@ -127,24 +130,24 @@ impl Fields {
         self.set("RPCAdvertiseAddr", tcp(advertised));
         self.set("ServerPort", bound.port());
         for (pool, address, bind, advertise) in [
-            ("LAN", server.serf_lan_address(), config.gossip.lan.bind, lan),
-            ("WAN", server.serf_wan_address(), config.gossip.wan.as_ref().map_or(bound.ip(), |pool| pool.bind), wan),
+            ("LAN", addresses.serf_lan, config.gossip.lan.bind, lan),
+            ("WAN", addresses.serf_wan, config.gossip.wan.as_ref().map_or(bound.ip(), |pool| pool.bind), wan),
         ] {
             let at = |ip: IpAddr| address.map(|address| tcp(SocketAddr::new(ip, address.port()))).unwrap_or_default();
             self.set(&format!("SerfBindAddr{pool}"), at(bind));
             self.set(&format!("SerfAdvertiseAddr{pool}"), at(advertise));
             self.port(&format!("SerfPort{pool}"), address);
         }
-        for (name, address) in [("GRPC", server.grpc_address()), ("GRPCTLS", server.grpc_tls_address())] {
+        for (name, address) in [("GRPC", addresses.grpc), ("GRPCTLS", addresses.grpc_tls)] {
             self.set(&format!("{name}Addrs"), address.into_iter().map(tcp).collect::<Value>());
             self.port(&format!("{name}Port"), address);
         }
         for (name, is_tls) in [("HTTP", false), ("HTTPS", true)] {
-            let addresses = || http.iter().filter(move |at| at.is_tls == is_tls).map(|at| &at.address);
+            let places = || http.iter().filter(move |at| at.is_tls == is_tls).map(|at| &at.address);
             let on_tcp = |address: &Address| if let Address::Tcp(address) = address { Some(*address) } else { None };
-            let urls = addresses().map(|address| on_tcp(address).map_or_else(|| address.to_string(), tcp));
+            let urls = places().map(|address| on_tcp(address).map_or_else(|| address.to_string(), tcp));
             self.set(&format!("{name}Addrs"), urls.collect::<Value>());
-            self.port(&format!("{name}Port"), addresses().find_map(on_tcp));
+            self.port(&format!("{name}Port"), places().find_map(on_tcp));
         }
         let urls = ["tcp", "udp"].into_iter().flat_map(|scheme| dns.iter().map(move |at| format!("{scheme}://{at}")));
         self.set("DNSAddrs", urls.collect::<Value>());

@@ -1,27 +1,29 @@
-//! The DNS ports, in front of the answerer that the server's gRPC DNS service uses.
+//! The DNS ports, in front of the answerer that the node's gRPC DNS service uses.
 use std::{io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
+use proconsul_backend::Backend;
+use proconsul_config::Loaded;
 use proconsul_dns::{
-    ListenerSettings, Request, Settings, Transport,
+    Domains, ListenerSettings, Request, Settings, Transport,
     driver::{Answerer, Client, Ports, Respond, Serving},
 };
-use proconsul_server::Server;
-use proconsul_services::{ServerBackend, Services};
+use proconsul_server::NodeAcls;
 
 /// Ports that are bound and not served yet.
 pub(crate) struct DnsPorts(Ports);
 
 /// Ports that are served.
 pub(crate) struct Dns {
-    answerer: Arc<Answerer<ServerBackend>>,
+    /// Configures the answerer, whose type depends on the node's role.
+    configure: Box<dyn Fn(Settings, ListenerSettings) + Send + Sync>,
     serving: Option<Serving>,
 }
 
 /// Answers with the permissions of `acl.tokens.dns`, or else of the default token: a DNS query carries no token.
-struct Responder {
-    answerer: Arc<Answerer<ServerBackend>>,
-    services: Arc<Services>,
+struct Responder<B> {
+    answerer: Arc<Answerer<B>>,
+    acls: Arc<dyn NodeAcls>,
 }
 
 impl DnsPorts {
@@ -33,19 +35,26 @@ impl DnsPorts {
         self.0.addresses()
     }
 
-    pub(crate) fn serve(self, server: &Server, settings: ListenerSettings) -> Dns {
-        let answerer = Arc::clone(server.dns());
+    pub(crate) fn serve<B: Backend + 'static>(
+        self,
+        answerer: Arc<Answerer<B>>,
+        acls: Arc<dyn NodeAcls>,
+        settings: ListenerSettings,
+    ) -> Dns {
         answerer.configure(answerer.settings(), settings);
-        let responder = Responder { answerer: Arc::clone(&answerer), services: Arc::clone(server.services()) };
+        let responder = Responder { answerer: Arc::clone(&answerer), acls };
         let serving = self.0.serve(&(Arc::new(responder) as Arc<dyn Respond>));
-        Dns { answerer, serving: serving.inspect_err(|error| tracing::error!(%error, "DNS is not served")).ok() }
+        Dns {
+            configure: Box::new(move |responses, listener| answerer.configure(responses, listener)),
+            serving: serving.inspect_err(|error| tracing::error!(%error, "DNS is not served")).ok(),
+        }
     }
 }
 
 impl Dns {
     /// Applies `dns_config` and `recursors`, from the next query on.
     pub(crate) fn reload(&self, responses: Settings, listener: ListenerSettings) {
-        self.answerer.configure(responses, listener);
+        (self.configure)(responses, listener);
     }
 
     pub(crate) fn stop(self) {
@@ -53,7 +62,7 @@ impl Dns {
     }
 }
 
-impl Respond for Responder {
+impl<B: Backend + 'static> Respond for Responder<B> {
     fn respond(
         self: Arc<Self>,
         client: SocketAddr,
@@ -61,7 +70,16 @@ impl Respond for Responder {
         query: Vec<u8>,
         request: Request,
     ) -> BoxFuture<'static, Vec<u8>> {
-        let client = Client::new(self.services.acl.tokens().for_dns().clone(), Some(client), transport);
+        let client = Client::new(self.acls.tokens().for_dns().clone(), Some(client), transport);
         Box::pin(async move { self.answerer.answer(&client, &query, &request).await })
+    }
+}
+
+/// Settings of DNS responses. The domains and the datacenter keep their values from the start.
+pub(crate) fn responses(started: &Loaded, current: &Loaded) -> Settings {
+    Settings {
+        domains: Domains::new(&started.server.domain, &started.server.alt_domain),
+        datacenter: started.server.datacenter.clone(),
+        ..current.server.dns.clone()
     }
 }

@@ -1,24 +1,23 @@
-//! A server as the [`Host`] of its agent and its HTTP API.
-mod grpc; // unary gRPC calls over an in-memory connection
+//! A server or a client agent as the [`Host`] of its agent and its HTTP API.
+mod grpc; // unary gRPC calls to the servers
 mod members; // gossip pools
 mod settings; // settings of the host
-mod snapshot; // snapshots over an in-memory connection
+mod snapshot; // saves and restores of snapshots
 mod stats; // statistics and usage metrics
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use proconsul_agent::host::{
     AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
     HostError, LogLevel, Member, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
 };
-use proconsul_backend::{CallError, SharedBackend};
-use proconsul_server::{CONSUL_VERSION, LocalServer, Server};
+use proconsul_backend::CallError;
+use proconsul_config::Loaded;
+use proconsul_msgpack::GoStr;
+use proconsul_router::Router;
+use proconsul_server::{CONSUL_VERSION, LocalNode, LocalServer};
 use proconsul_structs::{
     Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,
 };
@@ -30,7 +29,8 @@ use tokio::{
     task::spawn_blocking,
 };
 
-pub use self::settings::HostSettings;
+pub(crate) use self::settings::HostSettings;
+use crate::{Addresses, Observability};
 
 /// User events that a subscriber may lag behind. An agent remembers as many.
 const USER_EVENTS_MAX: usize = 256;
@@ -52,46 +52,58 @@ impl ReloadRequest {
     }
 }
 
-/// The [`Host`] of an agent that runs in a server. After [`Host::leave`], [`Server::must_stop`] returns.
-pub struct ServerHost {
-    server: LocalServer,
-    rpc_address: SocketAddr,
-    grpc_ports: [Option<u16>; 2],
+/// The way in which a node reaches the state of its cluster.
+pub(crate) enum Servers {
+    /// The node is a server.
+    Own(LocalServer),
+    /// The node is a client agent, and calls the servers that gossip has found.
+    Remote(Router),
+}
+
+/// The [`Host`] of an agent. After [`Host::leave`], the node reports [`Event::Left`](crate::Event::Left).
+pub(crate) struct NodeHost {
+    local: LocalNode,
+    servers: Servers,
+    addresses: Addresses,
+    acl: AclFacts,
+    primary_datacenter: GoStr,
     settings: RwLock<Arc<HostSettings>>,
-    /// The server's registration, and the identity that was last derived from it.
-    identity: Mutex<(watch::Receiver<RegisterRequest>, Arc<NodeIdentity>)>,
+    /// The node's registration, and the identity that was last derived from it.
+    identity: Mutex<(watch::Receiver<RegisterRequest>, Option<Arc<NodeIdentity>>)>,
     telemetry: Option<Telemetry>,
     log: Option<Log>,
     user_events: broadcast::Sender<GossipEvent>,
     reloads: mpsc::Sender<ReloadRequest>,
 }
 
-impl ServerHost {
-    /// Creates the host of a running server, within its runtime. `telemetry` and `log` are `None` in a program that has its own.
+impl NodeHost {
+    /// Creates the host of a running node, within its runtime.
     ///
     /// The owner serves the returned requests for a reload. If it drops the receiver, they fail.
-    pub fn new(
-        server: &Server,
+    pub(crate) fn new(
+        local: LocalNode,
+        servers: Servers,
+        addresses: Addresses,
+        config: &Loaded,
         settings: HostSettings,
-        telemetry: Option<Telemetry>,
-        log: Option<Log>,
+        Observability { log, telemetry }: Observability,
     ) -> (Arc<Self>, mpsc::Receiver<ReloadRequest>) {
-        let (local, rpc_address) = (server.local(), server.advertised_address());
-        local.set_client_rate(settings.rpc_rate, settings.rpc_max_burst);
         let user_events = broadcast::Sender::new(USER_EVENTS_MAX);
         let events = user_events.clone();
         local.on_user_event(move |time, name, payload| {
             let _nobody_listens = events.send(GossipEvent::new(time, name.to_owned(), payload.clone()));
         });
-        let mut registration = local.registration();
-        let identity = identity(&local, &registration.borrow_and_update(), rpc_address.ip());
+        let mut acl = AclFacts::new(config.features.acl.enabled, config.features.acl.default_allow);
+        acl.default_intention_allow = config.features.default_intention_allow;
         let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
         let host = Arc::new(Self {
-            server: local,
-            rpc_address,
-            grpc_ports: [server.grpc_address(), server.grpc_tls_address()].map(|address| Some(address?.port())),
+            identity: Mutex::new((local.registration(), None)),
+            local,
+            servers,
+            addresses,
+            acl,
+            primary_datacenter: primary_datacenter(config).into(),
             settings: RwLock::new(Arc::new(settings)),
-            identity: Mutex::new((registration, identity)),
             telemetry,
             log,
             user_events,
@@ -104,47 +116,60 @@ impl ServerHost {
         (host, requests)
     }
 
-    /// Returns the backend for the HTTP API and the agent. As in Consul, its calls count against `limits.rpc_rate` and
-    /// `limits.request_limits`, and in the metrics `client.rpc` and `rpc.server.call`.
-    pub fn backend(&self) -> SharedBackend {
-        self.server.backend()
+    /// Gossip, the node's own tokens and its certificates.
+    pub(crate) fn local(&self) -> &LocalNode {
+        &self.local
     }
 
-    /// Applies reloaded settings. Call it before [`Server::reload_tokens`], which announces the change of tokens. The node's metadata
-    /// follows [`Server::reconfigure`].
-    pub fn reconfigure(&self, settings: HostSettings) {
-        self.server.set_client_rate(settings.rpc_rate, settings.rpc_max_burst);
+    /// Applies reloaded settings. Call it before [`LocalNode::reload_tokens`], which announces the change of tokens.
+    pub(crate) fn reconfigure(&self, settings: HostSettings) {
         *self.settings.write() = Arc::new(settings);
     }
 
     fn settings(&self) -> Arc<HostSettings> {
         Arc::clone(&self.settings.read())
     }
+
+    /// The server of this process; `None`: the node is a client agent.
+    fn server(&self) -> Option<&LocalServer> {
+        match &self.servers {
+            Servers::Own(server) => Some(server),
+            Servers::Remote(_) => None,
+        }
+    }
+
+    fn identity(&self, own: &RegisterRequest) -> NodeIdentity {
+        let address = self.addresses.advertised.ip();
+        let mut identity = NodeIdentity::new(own.node.clone(), own.id.clone(), own.datacenter.clone(), address);
+        identity.is_server = self.server().is_some();
+        identity.primary_datacenter = self.primary_datacenter.clone();
+        identity.tagged_addresses = own.tagged_addresses.clone().unwrap_or_default();
+        identity.meta = own.node_meta.clone().unwrap_or_default();
+        let wan = identity.tagged_addresses.get(&GoStr::from("wan"));
+        identity.wan_address = wan.and_then(|wan| wan.to_str_lossy().parse().ok()).unwrap_or(address);
+        identity
+    }
 }
 
-impl Host for ServerHost {
+impl Host for NodeHost {
     fn node(&self) -> Arc<NodeIdentity> {
         let (registration, known) = &mut *self.identity.lock();
         if registration.has_changed().unwrap_or(false) {
-            *known = identity(&self.server, &registration.borrow_and_update(), self.rpc_address.ip());
+            *known = None;
         }
-        Arc::clone(known)
+        Arc::clone(known.get_or_insert_with(|| Arc::new(self.identity(&registration.borrow_and_update()))))
     }
 
     fn acl(&self) -> AclFacts {
-        let features = &self.server.services().features;
-        let mut facts = AclFacts::new(features.acl.enabled, features.acl.default_allow);
-        facts.default_intention_allow = features.default_intention_allow;
-        facts
+        self.acl
     }
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
-        let resolved = self.server.services().context.rights(Some(token));
-        resolved.map(|rights| rights.map_err(|fault| CallError::Failed(fault.text))).boxed()
+        self.local.acls().rights(token)
     }
 
     fn token(&self, kind: TokenKind) -> Token {
-        let tokens = self.server.services().acl.tokens();
+        let tokens = self.local.acls().tokens();
         match kind {
             TokenKind::Default => tokens.default.clone(),
             TokenKind::Agent => tokens.for_agent().clone(),
@@ -152,18 +177,18 @@ impl Host for ServerHost {
             TokenKind::Replication => tokens.replication.clone(),
             TokenKind::Dns => tokens.for_dns().clone(),
             TokenKind::ConfigFileServiceRegistration => {
-                self.server.registration_token().unwrap_or_else(|| self.settings().registration_token.clone())
+                self.local.registration_token().unwrap_or_else(|| self.settings().registration_token.clone())
             }
             _ => Token::default(),
         }
     }
 
     fn set_token(&self, kind: TokenKind, token: Token) -> BoxFuture<'_, Result<(), HostError>> {
-        Box::pin(async move { self.server.set_token(kind.as_str(), &token).await.map_err(HostError::new) })
+        Box::pin(async move { self.local.set_token(kind.as_str(), &token).await.map_err(HostError::new) })
     }
 
     fn token_changes(&self) -> watch::Receiver<()> {
-        self.server.token_changes()
+        self.local.token_changes()
     }
 
     fn members(&self, pool: GossipPool) -> Vec<Member> {
@@ -179,7 +204,7 @@ impl Host for ServerHost {
     }
 
     fn cluster_size(&self) -> usize {
-        self.server.lan().map_or(1, |pool| pool.member_count().max(1))
+        self.local.lan().map_or(1, |pool| pool.member_count().max(1))
     }
 
     fn join(&self, pool: GossipPool, addresses: Vec<String>) -> BoxFuture<'_, Result<usize, HostError>> {
@@ -192,7 +217,7 @@ impl Host for ServerHost {
 
     fn leave(&self) -> BoxFuture<'_, ()> {
         tracing::info!("leaving the cluster at a client's request");
-        Box::pin(self.server.leave_and_stop())
+        Box::pin(self.local.leave_and_stop())
     }
 
     fn user_events(&self) -> broadcast::Receiver<GossipEvent> {
@@ -208,15 +233,17 @@ impl Host for ServerHost {
         request: SnapshotRequest,
         input: Option<SnapshotStream>,
     ) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>> {
-        Box::pin(snapshot::exchange(self.server.clone(), request, input))
+        Box::pin(async {
+            snapshot::exchange(&self.servers, &self.node().datacenter.to_str_lossy(), request, input).await
+        })
     }
 
     fn grpc(&self, peer: SocketAddr, request: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
-        Box::pin(grpc::call(&self.server, peer, request))
+        Box::pin(async move { grpc::call(&self.servers, &self.node().datacenter.to_str_lossy(), peer, request).await })
     }
 
     fn check_tls(&self) -> Option<AgentTls> {
-        let (settings, tls, node) = (self.settings(), self.server.tls(), self.node());
+        let (settings, tls, node) = (self.settings(), self.local.tls(), self.node());
         if !settings.enable_agent_tls_for_checks {
             return None;
         }
@@ -237,7 +264,7 @@ impl Host for ServerHost {
         description.revision = revision();
         description.build_date = BUILD_DATE;
         description.debug_config = self.settings().debug_config.clone();
-        [description.grpc_port, description.grpc_tls_port] = self.grpc_ports;
+        [description.grpc_port, description.grpc_tls_port] = self.addresses.grpc_ports();
         description
     }
 
@@ -283,23 +310,13 @@ impl Host for ServerHost {
     }
 }
 
-impl std::fmt::Debug for ServerHost {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ServerHost").field("rpc_address", &self.rpc_address).finish_non_exhaustive()
-    }
-}
-
 /// Consul reports a commit here. This text tells an operator which program answers.
 fn revision() -> String {
     format!("proconsul-{}", env!("CARGO_PKG_VERSION"))
 }
 
-fn identity(server: &LocalServer, own: &RegisterRequest, address: IpAddr) -> Arc<NodeIdentity> {
-    let mut identity = NodeIdentity::new(own.node.clone(), own.id.clone(), own.datacenter.clone(), address);
-    identity.primary_datacenter = server.services().primary.clone();
-    identity.tagged_addresses = own.tagged_addresses.clone().unwrap_or_default();
-    identity.meta = own.node_meta.clone().unwrap_or_default();
-    let wan = identity.tagged_addresses.get(&proconsul_msgpack::GoStr::from("wan"));
-    identity.wan_address = wan.and_then(|wan| wan.to_str_lossy().parse().ok()).unwrap_or(address);
-    Arc::new(identity)
+/// `primary_datacenter`, or else the node's own datacenter.
+pub(crate) fn primary_datacenter(config: &Loaded) -> &str {
+    let named = &config.features.primary_datacenter;
+    if named.is_empty() { &config.server.datacenter } else { named }
 }

@@ -1,14 +1,16 @@
 #![doc = include_str!("../README.md")]
 
+mod addresses; // the addresses of a node's ports
 mod debug_config; // the configuration as `/v1/agent/self` shows it
 mod dns; // the DNS ports
 mod error; // errors of a start and of a reload
-mod host; // a server as the host of its agent
+mod host; // a node as the host of its agent
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node
 
+pub use addresses::Addresses;
 pub use error::{ReloadError, StartError};
-pub use host::{HostSettings, ReloadRequest, ServerHost};
+pub use host::ReloadRequest;
 pub use node::{Event, Node, Observability};
 #[doc(hidden)]
 pub use node_id::settle_node_id;

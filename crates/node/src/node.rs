@@ -2,25 +2,27 @@
 mod anti_entropy_since; // keeps the records of a version without an agent
 mod listeners; // opens the listeners of HTTP and DNS
 mod reload; // changes of the configuration at run time
+mod role; // the part that differs between a server and a client agent
 mod start; // assembly of a node
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use proconsul_agent::{Agent, watches::Watches};
 use proconsul_config::Loaded;
 use proconsul_http::{Endpoint, Http};
-use proconsul_server::{Server, StopReason};
+use proconsul_server::Server;
 use proconsul_telemetry::{Log, Telemetry};
 use tokio::sync::mpsc;
 
-use crate::{ReloadRequest, ServerHost, dns::Dns};
+use self::role::Role;
+use crate::{Addresses, ReloadRequest, dns::Dns, host::NodeHost};
 
-/// A server with its own services and checks, its watches, the HTTP API and the DNS ports.
+/// A server or a client agent, with its own services and checks, its watches, the HTTP API and the DNS ports.
 ///
 /// Its owner calls [`next_event`](Self::next_event) in a loop, and [`stop`](Self::stop) at the end.
 pub struct Node {
-    server: Server,
-    host: Arc<ServerHost>,
+    role: Role,
+    host: Arc<NodeHost>,
     agent: Agent,
     http: Arc<Http>,
     dns: Dns,
@@ -58,9 +60,24 @@ pub enum Event {
 }
 
 impl Node {
-    /// The server.
-    pub fn server(&self) -> &Server {
-        &self.server
+    /// The server; `None`: the node is a client agent.
+    pub fn server(&self) -> Option<&Server> {
+        self.role.server()
+    }
+
+    /// Addresses of the server port, of gossip and of gRPC.
+    pub fn addresses(&self) -> Addresses {
+        self.role.addresses()
+    }
+
+    /// Addresses of the admin listeners. A default port that was taken is left out.
+    pub fn admin_addresses(&self) -> &[proconsul_admin::Address] {
+        self.role.admin().0
+    }
+
+    /// File with the token of the TCP admin listener; `None`: the node has no data directory, or no such listener.
+    pub fn admin_token_file(&self) -> Option<&Path> {
+        self.role.admin().1
     }
 
     /// The node's own services and checks.
@@ -87,38 +104,32 @@ impl Node {
     pub async fn next_event(&mut self) -> Event {
         tokio::select! {
             biased;
-            cause = self.server.failed() => Event::Failed(format!("the server cannot continue: {cause}")),
-            reason = self.server.must_stop() => match reason {
-                StopReason::Left => Event::Left,
-                StopReason::JoinedNobody => {
-                    Event::Failed("no member of retry_join was reached in retry_max attempts".to_owned())
-                }
-            },
+            event = self.role.ended() => event,
             Some(request) = self.reload_requests.recv() => Event::ReloadRequested(request),
         }
     }
 
     /// Leaves the cluster, so that the other members do not take the stop for a failure. Call it before [`stop`](Self::stop).
     pub async fn leave(&self) {
-        self.server.leave().await;
+        self.role.leave().await;
     }
 
-    /// Stops the node. Calls on the server's ports that are in flight have `grace` to finish.
+    /// Stops the node. Calls on the server port and the gRPC ports that are in flight have `grace` to finish.
     pub async fn stop(self, grace: Duration) {
-        let Self { server, agent, http, dns, watches, reload_requests, .. } = self;
+        let Self { role, agent, http, dns, watches, reload_requests, .. } = self;
         drop(reload_requests);
         watches.stop().await;
         agent.stop().await;
         dns.stop();
-        // Requests in flight need the server.
+        // Requests in flight need the servers.
         http.stop().await;
-        Box::pin(server.stop(grace)).await;
+        role.stop(grace).await;
     }
 }
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node").field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("Node").field("addresses", &self.addresses()).finish_non_exhaustive()
     }
 }
 

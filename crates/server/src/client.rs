@@ -189,7 +189,8 @@ impl Client {
         let (slow, xds, acls) = (Arc::<SlowCalls>::default(), XdsRoute::default(), Arc::clone(local.acls()));
         let dns_token = Arc::new(move || acls.tokens().for_dns().clone());
         let surface = client_surface(dns, dns_token, xds.clone(), Arc::clone(&slow));
-        let (routes, registry) = (Arc::new(GrpcRoutes::of_client(Arc::new(surface), xds, &datacenter)), Registry::new());
+        let (routes, registry) =
+            (Arc::new(GrpcRoutes::of_client(Arc::new(surface), xds, &datacenter)), Registry::new());
         let stop_accepting = watch::Sender::new(false);
         let grpc_accepting =
             grpc.serve(&local.tls, &registry, &routes, grpc_max_conns_per_client, &stop_accepting, supervisor);

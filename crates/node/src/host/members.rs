@@ -3,28 +3,28 @@ use std::sync::Arc;
 
 use proconsul_agent::host::{GossipPool, Host, HostError, Member, MemberStatus};
 use proconsul_gossip::{JoinError, Pool, Status};
-use proconsul_server::CONSUL_VERSION;
+use proconsul_server::{CONSUL_VERSION, client::point};
 use proconsul_structs::coordinate::Point;
 
-use super::ServerHost;
+use super::NodeHost;
 
-impl ServerHost {
+impl NodeHost {
     pub(super) fn pool(&self, pool: GossipPool) -> Option<&Pool> {
-        if pool == GossipPool::Wan { self.server.wan() } else { self.server.lan() }
+        if pool == GossipPool::Wan { self.local.wan() } else { self.local.lan() }
     }
 
-    /// Returns this server as a member. A server without gossip describes itself by the tags that clients read.
+    /// Returns this node as a member. A server without gossip describes itself by the tags that clients read.
     pub(super) fn own_member(&self) -> Member {
         let node = self.node();
         let name = node.name.to_str_lossy();
-        if let Some(member) = self.server.lan().and_then(|pool| pool.member(&name)) {
+        if let Some(member) = self.local.lan().and_then(|pool| pool.member(&name)) {
             return convert(&member);
         }
         let tags = [
             ("build", CONSUL_VERSION.to_owned()),
             ("dc", node.datacenter.to_string()),
             ("id", node.id.to_string()),
-            ("port", self.rpc_address.port().to_string()),
+            ("port", self.addresses.advertised.port().to_string()),
             ("role", "consul".to_owned()),
         ];
         let mut member = Member::new(name.as_ref().into(), (node.address, 0).into());
@@ -33,18 +33,16 @@ impl ServerHost {
     }
 
     pub(super) fn own_coordinate(&self) -> Point {
-        let known = self.server.lan().and_then(|pool| pool.coordinate(&self.node().name.to_str_lossy()));
-        known.map_or_else(Point::origin, |it| Point {
-            vec: Some(it.vec),
-            error: it.error,
-            adjustment: it.adjustment,
-            height: it.height,
-        })
+        let known = self.local.lan().and_then(|pool| pool.coordinate(&self.node().name.to_str_lossy()));
+        known.map_or_else(Point::origin, point)
     }
 
     pub(super) async fn join_pool(&self, kind: GossipPool, addresses: &[String]) -> Result<usize, HostError> {
         let is_wan = kind == GossipPool::Wan;
-        if is_wan && self.server.federates_through_gateways() {
+        if is_wan && self.server().is_none() {
+            return Err(HostError::new("Must be a server to join WAN cluster"));
+        }
+        if is_wan && self.local.federates_through_gateways() {
             return Err(HostError::new("WAN join is disabled when wan federation via mesh gateways is enabled"));
         }
         let missing = if is_wan { "WAN Federation is disabled" } else { "this server has no gossip (ports.serf_lan)" };
@@ -63,11 +61,14 @@ impl ServerHost {
 
     /// Marks a member as departed in each pool that has it. In the WAN pool, a node of this datacenter is `NODE.DATACENTER`.
     pub(super) fn remove_member(&self, node: &str, prune: bool, wan_only: bool) -> Result<(), HostError> {
+        if wan_only && self.server().is_none() {
+            return Err(HostError::new("Must be a server to force-leave a node from the WAN cluster"));
+        }
         let suffix = format!(".{}", self.node().datacenter);
         let wan_name = if wan_only || node.ends_with(&suffix) { node.to_owned() } else { format!("{node}{suffix}") };
         let lan_name = if wan_only { "" } else { node };
         let mut is_known = false;
-        for (pool, name) in [(self.server.lan(), lan_name), (self.server.wan(), &wan_name)] {
+        for (pool, name) in [(self.local.lan(), lan_name), (self.local.wan(), &wan_name)] {
             if let Some(pool) = pool.filter(|pool| pool.member(name).is_some()) {
                 tracing::info!(node = name, prune, "forcing a member to leave");
                 pool.force_leave(name, prune);

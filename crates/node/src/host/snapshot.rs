@@ -1,5 +1,5 @@
-//! Snapshots over an in-memory connection that speaks the protocol of type byte 5, so that the server checks and forwards the request
-//! as any other.
+//! Snapshots over a connection that speaks the protocol of type byte 5. On a server the connection is in memory, so that the server
+//! checks and forwards the request as any other.
 use std::{
     io,
     pin::Pin,
@@ -10,15 +10,18 @@ use futures_util::FutureExt;
 use proconsul_agent::host::SnapshotStream;
 use proconsul_backend::CallError;
 use proconsul_msgpack::{Scan, Scanner, from_slice, to_vec};
-use proconsul_server::LocalServer;
+use proconsul_mux::Route;
+use proconsul_router::{Destination, Io};
 use proconsul_structs::{
     query::QueryMeta,
     snapshot::{SnapshotRequest, SnapshotResponse},
 };
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, duplex, split},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, duplex, split},
     task::JoinHandle,
 };
+
+use super::Servers;
 
 /// Bytes that the connection buffers in each direction.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -28,17 +31,26 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Sends the request and `input`, and returns the response with the bytes that follow it.
 pub(super) async fn exchange(
-    server: LocalServer,
+    servers: &Servers,
+    own_datacenter: &str,
     request: SnapshotRequest,
     input: Option<SnapshotStream>,
 ) -> Result<(QueryMeta, SnapshotStream), CallError> {
-    let (near, mut far) = duplex(BUFFER_BYTES);
-    let (from_server, to_server) = split(near);
     let request = to_vec(&request).map_err(failed)?;
-    // The task ends when this side of the connection is dropped. It is not aborted, so that a restore that has reached the log ends
-    // as it does for a client on the port.
-    let served = tokio::spawn(async move { server.serve_snapshot(&mut far).await });
-    let mut download = Download { from_server, served: Some(served) };
+    let (connection, served): (Box<dyn Io>, _) = match servers {
+        Servers::Own(server) => {
+            let ((near, mut far), server) = (duplex(BUFFER_BYTES), server.clone());
+            // The task ends when this side of the connection is dropped. It is not aborted, so that a restore that has reached the log
+            // ends as it does for a client on the port.
+            (Box::new(near), Some(tokio::spawn(async move { server.serve_snapshot(&mut far).await })))
+        }
+        Servers::Remote(router) => {
+            let opened = Box::pin(router.open(Destination::Datacenter(own_datacenter), Route::Snapshot)).await;
+            (Box::new(opened.map_err(|error| failed(error.wire_text()))?), None)
+        }
+    };
+    let (from_server, to_server) = split(connection);
+    let mut download = Download { from_server, served };
     let response = tokio::select! {
         biased;
         response = read_response(&mut download) => response.map_err(failed)?,
@@ -84,8 +96,8 @@ fn failed(error: impl std::fmt::Display) -> CallError {
 
 /// Bytes from the server. Their end is an error if the server did not finish the exchange.
 struct Download {
-    from_server: ReadHalf<DuplexStream>,
-    /// `None`: its outcome has been reported.
+    from_server: ReadHalf<Box<dyn Io>>,
+    /// `None`: its outcome has been reported, or the server is another process.
     served: Option<JoinHandle<Result<(), String>>>,
 }
 

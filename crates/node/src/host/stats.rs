@@ -3,54 +3,58 @@ use std::collections::BTreeMap;
 
 use proconsul_agent::host::{Host, Stats};
 use proconsul_gossip::{Pool, Status};
-use proconsul_server::CONSUL_VERSION;
+use proconsul_server::{CONSUL_VERSION, LocalServer};
 use proconsul_state::WatchSet;
 use proconsul_structs::GoDuration;
 use proconsul_types::metric::{self, Metric};
 use tokio::runtime::Handle;
 
-use super::ServerHost;
+use super::{NodeHost, Servers};
 
 type Section = BTreeMap<&'static str, String>;
 
-impl ServerHost {
+impl NodeHost {
     pub(super) fn collect_stats(&self) -> Stats {
-        let leadership = &self.server.services().context.leadership;
-        let consul = [
-            ("acl", if self.acl().enabled { "enabled" } else { "disabled" }.to_owned()),
-            ("bootstrap", self.local_member().tags.contains_key("bootstrap").to_string()),
-            ("known_datacenters", self.server.datacenter_count().to_string()),
-            ("leader", leadership.leads().to_string()),
-            ("leader_addr", leadership.facts().leader.to_string()),
-            ("server", true.to_string()),
-        ];
         let build = [
             ("prerelease", String::new()),
             ("revision", super::revision()),
             ("version", CONSUL_VERSION.to_owned()),
             ("version_metadata", String::new()),
         ];
-        let mut stats = Stats::from([
-            ("build", build.into()),
-            ("consul", consul.into()),
-            ("raft", self.raft_stats()),
-            ("runtime", runtime_stats()),
+        let mut stats = Stats::from([("build", build.into()), ("runtime", runtime_stats())]);
+        let mut consul = Section::from([
+            ("acl", if self.acl().enabled { "enabled" } else { "disabled" }.to_owned()),
+            ("server", self.server().is_some().to_string()),
         ]);
-        for (name, pool) in [("serf_lan", self.server.lan()), ("serf_wan", self.server.wan())] {
+        match &self.servers {
+            Servers::Own(server) => {
+                let leadership = &server.services().context.leadership;
+                consul.extend([
+                    ("bootstrap", self.local_member().tags.contains_key("bootstrap").to_string()),
+                    ("known_datacenters", self.local.datacenter_count().to_string()),
+                    ("leader", leadership.leads().to_string()),
+                    ("leader_addr", leadership.facts().leader.to_string()),
+                ]);
+                stats.insert("raft", self.raft_stats(server));
+            }
+            Servers::Remote(_) => drop(consul.insert("known_servers", self.alive_members("consul").to_string())),
+        }
+        stats.insert("consul", consul);
+        for (name, pool) in [("serf_lan", self.local.lan()), ("serf_wan", self.local.wan())] {
             stats.extend(pool.map(|pool| (name, serf_stats(pool))));
         }
         stats
     }
 
     /// A server in memory reports itself as the leader of a cluster of one.
-    fn raft_stats(&self) -> Section {
-        let leadership = &self.server.services().context.leadership;
+    fn raft_stats(&self, server: &LocalServer) -> Section {
+        let leadership = &server.services().context.leadership;
         let (facts, own_id) = (leadership.facts(), self.node().id.to_string());
-        let (view, progress) = self.server.raft().map(|raft| (raft.view(), raft.progress())).unzip();
+        let (view, progress) = server.raft().map(|raft| (raft.view(), raft.progress())).unzip();
         let (view, progress) = (view.as_ref(), progress.as_ref());
         let servers = match view {
             Some(view) => view.configuration.servers.iter().map(|it| (it.voter, &*it.id, it.address.clone())).collect(),
-            None => vec![(true, own_id.as_str(), self.rpc_address.to_string())],
+            None => vec![(true, own_id.as_str(), self.addresses.advertised.to_string())],
         };
         let is_own = |id: &str| id.eq_ignore_ascii_case(&own_id);
         let has_vote = servers.iter().any(|(voter, id, _)| *voter && is_own(id));
@@ -91,11 +95,12 @@ impl ServerHost {
         stats
     }
 
-    /// Sets the gauges of the version, of the runtime's tasks, of the catalog's size and of the members.
+    /// Sets the gauges of the version and of the runtime's tasks; on a server also of the catalog's size and of the members.
     pub(super) fn record_usage(&self, runtime: &Handle) {
         metrics::gauge!(metric::RUNTIME_NUM_GOROUTINES.name).set(runtime.metrics().num_alive_tasks() as f64);
         metrics::gauge!(metric::VERSION.name, "version" => CONSUL_VERSION, "pre_release" => "").set(1);
-        let context = &self.server.services().context;
+        let Some(server) = self.server() else { return };
+        let context = &server.services().context;
         let datacenter = context.datacenter.to_string();
         let set = |row: &Metric, value: f64| metrics::gauge!(row.name, "datacenter" => datacenter.clone()).set(value);
         let state = context.store.snapshot();
@@ -104,18 +109,23 @@ impl ServerHost {
         set(&metric::STATE_NODES, usage.nodes as f64);
         set(&metric::STATE_SERVICES, usage.services as f64);
         set(&metric::STATE_SERVICE_INSTANCES, usage.service_instances as f64);
-        if self.server.raft().is_none() {
+        if server.raft().is_none() {
             // A server in memory has neither elections nor autopilot. It is the healthy leader of a cluster of one.
             metrics::gauge!(metric::SERVER_IS_LEADER.name).set(1);
             metrics::gauge!(metric::AUTOPILOT_HEALTHY.name).set(1);
             metrics::gauge!(metric::AUTOPILOT_FAILURE_TOLERANCE.name).set(0);
         }
-        if let Some(pool) = self.server.lan() {
+        if self.local.lan().is_some() {
             for (row, role) in [(&metric::MEMBERS_CLIENTS, "node"), (&metric::MEMBERS_SERVERS, "consul")] {
-                let members = pool.members_with_tag("role", role);
-                set(row, members.iter().filter(|member| member.status == Status::Alive).count() as f64);
+                set(row, self.alive_members(role) as f64);
             }
         }
+    }
+
+    /// Counts the members of the LAN pool that are alive and have this role.
+    fn alive_members(&self, role: &str) -> usize {
+        let members = self.local.lan().map(|pool| pool.members_with_tag("role", role)).unwrap_or_default();
+        members.iter().filter(|member| member.status == Status::Alive).count()
     }
 }
 

@@ -5,8 +5,8 @@ use proconsul_config::Loaded;
 use proconsul_tls::Policy;
 use tokio::task::spawn_blocking;
 
-use super::{Node, start::host_settings};
-use crate::{HostSettings, ReloadError, debug_config::Listening};
+use super::Node;
+use crate::{ReloadError, debug_config::Listening, dns, host::HostSettings};
 
 impl Node {
     /// Applies the keys of `config` that may change at run time. Returns the changed keys that need a restart, and logs them.
@@ -30,15 +30,15 @@ impl Node {
         }
         // Tokens come before the services and checks, which are registered with them.
         self.host.reconfigure(self.reloaded_host_settings(&config));
-        record("ACL tokens", self.server.reload_tokens(config.features.acl.tokens.clone()).await.map_err(text));
-        record("tls configuration", Box::pin(self.reload_server(&config)).await);
+        record("ACL tokens", self.host.local().reload_tokens(config.features.acl.tokens.clone()).await.map_err(text));
+        record("tls configuration", Box::pin(self.role.reload(&self.started, &config)).await);
         record("the HTTP API", self.reload_http(&config).await);
         self.watches.reload(&config.watches);
-        self.dns.reload(dns_responses(&self.started, &config), config.dns.clone());
-        record(
-            "config entries",
-            Box::pin(self.server.create_config_entries(config.features.bootstrap_entries.clone())).await,
-        );
+        self.dns.reload(dns::responses(&self.started, &config), config.dns.clone());
+        if let Some(server) = self.role.server() {
+            let entries = config.features.bootstrap_entries.clone();
+            record("config entries", Box::pin(server.create_config_entries(entries)).await);
+        }
         failures.extend(self.agent.reload(config.agent.clone()).await.err().map(text));
 
         let need_restart = self.started.keys_needing_restart(&config);
@@ -69,25 +69,9 @@ impl Node {
     }
 
     fn reloaded_host_settings(&self, config: &Loaded) -> HostSettings {
-        let listening = Listening { server: &self.server, http: self.http.endpoints(), dns: &self.dns_addresses };
-        HostSettings {
-            enable_agent_tls_for_checks: self.started.node.enable_agent_tls_for_checks,
-            disable_coordinates: self.started.agent.disable_coordinates,
-            ..host_settings(config, &listening)
-        }
-    }
-
-    async fn reload_server(&self, config: &Loaded) -> Result<(), String> {
-        self.server.registry().set_server_port_limit(config.server.rpc_max_conns_per_client);
-        if let Some((raft, cluster)) = self.server.raft().zip(config.cluster.as_ref()) {
-            raft.set_snapshot_policy(cluster.config.snapshot_threshold, cluster.config.snapshot_interval);
-        }
-        // The names in certificates follow from these keys, which need a restart.
-        let started = &self.started.server;
-        let (node_name, datacenter, domain) =
-            (started.node_name.clone(), started.datacenter.clone(), started.domain.clone());
-        let server = proconsul_server::Config { node_name, datacenter, domain, ..config.server.clone() };
-        self.server.reconfigure(server).await.map_err(text)
+        let (local, addresses) = (self.host.local(), &self.role.addresses());
+        let listening = Listening { local, addresses, http: self.http.endpoints(), dns: &self.dns_addresses };
+        HostSettings::new(&self.started, config, &listening)
     }
 
     async fn reload_http(&self, config: &Loaded) -> Result<(), String> {
@@ -96,17 +80,8 @@ impl Node {
     }
 }
 
-/// Settings of DNS responses. The domains and the datacenter keep their values from the start.
-fn dns_responses(started: &Loaded, current: &Loaded) -> proconsul_dns::Settings {
-    proconsul_dns::Settings {
-        domains: proconsul_dns::Domains::new(&started.server.domain, &started.server.alt_domain),
-        datacenter: started.server.datacenter.clone(),
-        ..current.server.dns.clone()
-    }
-}
-
 /// Formats an error with its causes.
-fn text(error: impl Error) -> String {
+pub(super) fn text(error: impl Error) -> String {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

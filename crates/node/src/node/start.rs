@@ -7,16 +7,17 @@ use proconsul_http::Address;
 use proconsul_server::Server;
 
 use super::{
-    Node, Observability, anti_entropy_since,
+    Node, Observability, Role, anti_entropy_since,
     listeners::{bind_dns, bind_http, restrict_grpc_sockets},
 };
 use crate::{
-    HostSettings, ServerHost, StartError,
-    debug_config::{self, Listening},
+    StartError,
+    debug_config::Listening,
+    host::{HostSettings, NodeHost},
     settle_node_id,
 };
 
-/// Time that the server has to stop if a later step of the start fails.
+/// Time that the node has to stop if a later step of the start fails.
 const ABORT_GRACE: Duration = Duration::from_secs(1);
 
 impl Node {
@@ -42,42 +43,42 @@ impl Node {
             None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),
         };
 
-        let mut setup = config.setup();
-        setup.recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
-        let server = Server::start_with_setup(config.server_config(), setup).await?;
-        config.server.restore = None;
+        let role = Role::start(&mut config, &observability).await?;
 
         let rest = async {
             restrict_grpc_sockets(&config)?;
             let http_ports = http_ports.map_or_else(|| bind_http(&config), Ok)?;
             let dns_ports = dns_ports.map_or_else(|| bind_dns(&config), Ok)?;
             let dns_addresses = dns_ports.addresses().to_vec();
-            let listening = Listening { server: &server, http: http_ports.endpoints(), dns: &dns_addresses };
-            let Observability { log, telemetry } = observability.clone();
-            let (host, reload_requests) = ServerHost::new(&server, host_settings(&config, &listening), telemetry, log);
+            let (local, addresses) = (role.local(), role.addresses());
+            let listening =
+                Listening { local: &local, addresses: &addresses, http: http_ports.endpoints(), dns: &dns_addresses };
+            let host_settings = HostSettings::new(&config, &config, &listening);
+            let (host, reload_requests) =
+                NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone());
             let mut settings = config.agent.clone();
-            settings.anti_entropy_since = match (since, &data_dir, server.raft()) {
+            settings.anti_entropy_since = match (since, &data_dir, role.server().and_then(Server::raft)) {
                 (None, Some(directory), Some(raft)) => {
                     anti_entropy_since::write(directory, raft.progress().last.index).map_err(StartError::DataDir)?
                 }
                 _ => since.unwrap_or(0),
             };
-            let agent = Agent::start(settings, host.backend(), Arc::clone(&host) as _).await?;
+            let agent = Agent::start(settings, role.backend(), Arc::clone(&host) as _).await?;
             Ok::<_, StartError>((http_ports, dns_ports, dns_addresses, host, reload_requests, agent))
         };
         let (http_ports, dns_ports, dns_addresses, host, reload_requests, agent) = match rest.await {
             Ok(parts) => parts,
             Err(error) => {
-                server.stop(ABORT_GRACE).await;
+                role.stop(ABORT_GRACE).await;
                 return Err(error);
             }
         };
         let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
-        let dns = dns_ports.serve(&server, config.dns.clone());
+        let dns = role.serve_dns(dns_ports, &config);
         let watches = Watches::start(http.watch_api(), &config.watches);
         let (started, reloaded) = (Box::new(config), None);
         Ok(Self {
-            server,
+            role,
             host,
             agent,
             http,
@@ -89,16 +90,5 @@ impl Node {
             started,
             reloaded,
         })
-    }
-}
-
-pub(super) fn host_settings(config: &Loaded, listening: &Listening<'_>) -> HostSettings {
-    HostSettings {
-        registration_token: config.node.registration_token.clone(),
-        rpc_rate: config.node.rpc_rate.unwrap_or(-1.0),
-        rpc_max_burst: config.node.rpc_max_burst,
-        enable_agent_tls_for_checks: config.node.enable_agent_tls_for_checks,
-        disable_coordinates: config.agent.disable_coordinates,
-        debug_config: debug_config::describe(config, listening),
     }
 }

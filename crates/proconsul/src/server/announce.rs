@@ -1,10 +1,10 @@
-//! Output of a server that has started: its addresses, and commands to try.
+//! Output of a node that has started: its addresses, and commands to try.
 use std::{io::Write, net::SocketAddr};
 
 use anyhow::Result;
 use proconsul_admin::Address;
 use proconsul_http::Address as HttpAddress;
-use proconsul_node::Node;
+use proconsul_node::{Addresses, Node};
 use proconsul_server::{Bootstrap, Server};
 use serde_json::json;
 
@@ -33,10 +33,14 @@ pub(super) fn announce(node: &Node, json: bool) -> Result<()> {
 
 /// Describes the node in one line, for `systemctl status`.
 pub(super) fn summary(node: &Node) -> String {
-    let server = node.server();
+    let (own, advertised) = (node.agent().host().node(), node.addresses().advertised);
+    let (name, datacenter) = (own.name.to_str_lossy(), &own.datacenter);
     // A line end in the name would begin another assignment of the notification.
-    let name = server.node_name().escape_debug();
-    format!("Server {name} of datacenter {} at {}", server.datacenter(), server.advertised_address())
+    let name = name.escape_debug();
+    match node.server() {
+        Some(_) => format!("Server {name} of datacenter {datacenter} at {advertised}"),
+        None => format!("Client agent {name} of datacenter {datacenter} at {}", advertised.ip()),
+    }
 }
 
 /// Addresses of the HTTP API, with TLS or without.
@@ -51,9 +55,9 @@ struct AdminAddresses {
 }
 
 impl AdminAddresses {
-    fn of(server: &Server) -> Self {
+    fn of(node: &Node) -> Self {
         let mut admin = Self { port: None, socket: None };
-        for address in server.admin_addresses() {
+        for address in node.admin_addresses() {
             match address {
                 Address::Tcp(address) => admin.port = Some(*address),
                 Address::Unix(path) => admin.socket = Some(path.display().to_string()),
@@ -65,27 +69,28 @@ impl AdminAddresses {
 
 fn line(node: &Node, out: &mut impl Write) -> Result<()> {
     let (server, cluster) = (node.server(), node.config().cluster.as_ref());
-    let AdminAddresses { port, socket } = AdminAddresses::of(server);
+    let AdminAddresses { port, socket } = AdminAddresses::of(node);
+    let (own, addresses) = (node.agent().host().node(), node.addresses());
     let line = json!({
         "listening": {
-            "rpc": server.rpc_address().to_string(),
+            "rpc": server.map(|_| addresses.rpc.to_string()),
             "http": http_addresses(node, false).next().map(ToString::to_string),
             "https": http_addresses(node, true).next().map(ToString::to_string),
             "dns": node.dns_addresses().first().map(ToString::to_string),
-            "grpc": server.grpc_address().map(|address| address.to_string()),
-            "grpc_tls": server.grpc_tls_address().map(|address| address.to_string()),
-            "serf_lan": server.serf_lan_address().map(|address| address.to_string()),
-            "serf_wan": server.serf_wan_address().map(|address| address.to_string()),
+            "grpc": addresses.grpc.map(|address| address.to_string()),
+            "grpc_tls": addresses.grpc_tls.map(|address| address.to_string()),
+            "serf_lan": addresses.serf_lan.map(|address| address.to_string()),
+            "serf_wan": addresses.serf_wan.map(|address| address.to_string()),
             "admin": port.map(|port| port.to_string()),
             "admin_socket": socket,
         },
-        "advertised": server.advertised_address().to_string(),
+        "advertised": server.map_or_else(|| addresses.advertised.ip().to_string(), |_| addresses.advertised.to_string()),
         // Only the TCP port requires the token.
-        "admin_token": port.filter(|_| cluster.is_none()).map(|_| server.admin_token().reveal()),
-        "admin_token_file": server.admin_token_file().map(|path| path.display().to_string()),
-        "node": server.node_name(),
-        "datacenter": server.datacenter(),
-        "cluster": cluster.map(|cluster| json!({
+        "admin_token": server.filter(|_| port.is_some() && cluster.is_none()).map(|server| server.admin_token().reveal()),
+        "admin_token_file": node.admin_token_file().map(|path| path.display().to_string()),
+        "node": own.name.to_string(),
+        "datacenter": own.datacenter.to_string(),
+        "cluster": server.zip(cluster).map(|(server, cluster)| json!({
             "id": server.raft().map(|raft| raft.id()),
             "data_dir": cluster.config.data_dir.display().to_string(),
             "status": status(server, cluster),
@@ -96,10 +101,15 @@ fn line(node: &Node, out: &mut impl Write) -> Result<()> {
 
 fn text(node: &Node, out: &mut impl Write) -> Result<()> {
     let (server, cluster) = (node.server(), node.config().cluster.as_ref());
-    let address = server.rpc_address();
-    let AdminAddresses { port, socket } = AdminAddresses::of(server);
-    let mode = if cluster.is_some() { "" } else { " (dev)" };
-    writeln!(out, "proconsul server{mode}: node {}, datacenter {}", server.node_name(), server.datacenter())?;
+    let (own, Addresses { rpc: address, advertised, serf_lan, grpc, grpc_tls, .. }) =
+        (node.agent().host().node(), node.addresses());
+    let AdminAddresses { port, socket } = AdminAddresses::of(node);
+    let role = match (server, cluster) {
+        (None, _) => "client agent",
+        (Some(_), None) => "server (dev)",
+        (Some(_), Some(_)) => "server",
+    };
+    writeln!(out, "proconsul {role}: node {}, datacenter {}", own.name, own.datacenter)?;
     for address in http_addresses(node, false) {
         writeln!(out, "  HTTP API      {address}")?;
     }
@@ -109,17 +119,19 @@ fn text(node: &Node, out: &mut impl Write) -> Result<()> {
     for address in node.dns_addresses() {
         writeln!(out, "  DNS           {address}")?;
     }
-    writeln!(out, "  server RPC    {address}")?;
-    if server.advertised_address() != address {
-        writeln!(out, "  for others    {}", server.advertised_address())?;
+    if server.is_some() {
+        writeln!(out, "  server RPC    {address}")?;
+        if advertised != address {
+            writeln!(out, "  for others    {advertised}")?;
+        }
     }
-    if let Some(address) = server.grpc_address() {
+    if let Some(address) = grpc {
         writeln!(out, "  gRPC          {address}")?;
     }
-    if let Some(address) = server.grpc_tls_address() {
+    if let Some(address) = grpc_tls {
         writeln!(out, "  gRPC in TLS   {address}")?;
     }
-    if let Some(address) = server.serf_lan_address() {
+    if let Some(address) = serf_lan {
         writeln!(out, "  agents join   {address}")?;
     }
     if let Some(socket) = socket {
@@ -127,12 +139,19 @@ fn text(node: &Node, out: &mut impl Write) -> Result<()> {
     }
     if let Some(port) = port {
         writeln!(out, "  admin page    http://{port}/")?;
-        match server.admin_token_file() {
-            Some(path) => writeln!(out, "  admin token   in {}", path.display())?,
-            None => writeln!(out, "  admin token   {}  (permits everything there)", server.admin_token().reveal())?,
+        if let Some(path) = node.admin_token_file() {
+            writeln!(out, "  admin token   in {}", path.display())?;
+        } else if let Some(server) = server {
+            writeln!(out, "  admin token   {}  (permits everything there)", server.admin_token().reveal())?;
         }
     }
-    let at = at(if address.ip().is_unspecified() { server.advertised_address() } else { address });
+    let Some(server) = server else {
+        return Ok(writeln!(
+            out,
+            "\nIt finds its servers by gossip. Try:\n  proconsul servers\n  proconsul doctor agent\n"
+        )?);
+    };
+    let at = at(if address.ip().is_unspecified() { advertised } else { address });
     if let Some(cluster) = cluster {
         writeln!(out, "  data          {}", cluster.config.data_dir.display())?;
         writeln!(out, "\n{} Try:\n  proconsul operator raft list-peers{at}", status(server, cluster))?;

@@ -1,0 +1,126 @@
+//! The part of a node that differs between a server and a client agent.
+use std::{path::Path, sync::Arc, time::Duration};
+
+use proconsul_admin::Address;
+use proconsul_backend::SharedBackend;
+use proconsul_config::Loaded;
+use proconsul_server::{LocalNode, Server, StopReason};
+
+use super::{Event, Observability, reload::text};
+use crate::{
+    Addresses, StartError,
+    dns::{Dns, DnsPorts},
+    host::Servers,
+};
+
+/// A running server or client agent, without the node's own services, HTTP and DNS.
+pub(super) enum Role {
+    Server(Box<Server>),
+}
+
+impl Role {
+    /// Starts the role that the configuration asks for.
+    pub(super) async fn start(config: &mut Loaded, observability: &Observability) -> Result<Self, StartError> {
+        let mut setup = config.setup();
+        setup.recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
+        let server = Server::start_with_setup(config.server_config(), setup).await?;
+        config.server.restore = None;
+        server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
+        Ok(Self::Server(Box::new(server)))
+    }
+
+    pub(super) fn server(&self) -> Option<&Server> {
+        match self {
+            Self::Server(server) => Some(server),
+        }
+    }
+
+    pub(super) fn local(&self) -> LocalNode {
+        match self {
+            Self::Server(server) => server.local().node().clone(),
+        }
+    }
+
+    pub(super) fn servers(&self) -> Servers {
+        match self {
+            Self::Server(server) => Servers::Own(server.local()),
+        }
+    }
+
+    /// Returns the backend for the HTTP API and the agent. As in Consul, its calls count against `limits.rpc_rate`, and in the metric
+    /// `client.rpc`.
+    pub(super) fn backend(&self) -> SharedBackend {
+        match self {
+            Self::Server(server) => server.local().backend(),
+        }
+    }
+
+    pub(super) fn addresses(&self) -> Addresses {
+        match self {
+            Self::Server(server) => Addresses::of_server(server),
+        }
+    }
+
+    /// Addresses of the admin listeners, and the file with the admin token.
+    pub(super) fn admin(&self) -> (&[Address], Option<&Path>) {
+        match self {
+            Self::Server(server) => (server.admin_addresses(), server.admin_token_file()),
+        }
+    }
+
+    pub(super) fn serve_dns(&self, ports: DnsPorts, config: &Loaded) -> Dns {
+        let (acls, settings) = (Arc::clone(self.local().acls()), config.dns.clone());
+        match self {
+            Self::Server(server) => ports.serve(Arc::clone(server.dns()), acls, settings),
+        }
+    }
+
+    /// Applies certificates, limits and `node_meta`. `started` has the keys that need a restart.
+    pub(super) async fn reload(&self, started: &Loaded, config: &Loaded) -> Result<(), String> {
+        // The names in certificates follow from these keys, which need a restart.
+        let started = &started.server;
+        let (node_name, datacenter, domain) =
+            (started.node_name.clone(), started.datacenter.clone(), started.domain.clone());
+        let settings = proconsul_server::Config { node_name, datacenter, domain, ..config.server.clone() };
+        match self {
+            Self::Server(server) => {
+                server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
+                server.registry().set_server_port_limit(config.server.rpc_max_conns_per_client);
+                if let Some((raft, cluster)) = server.raft().zip(config.cluster.as_ref()) {
+                    raft.set_snapshot_policy(cluster.config.snapshot_threshold, cluster.config.snapshot_interval);
+                }
+                server.reconfigure(settings).await.map_err(text)
+            }
+        }
+    }
+
+    /// Waits until the node has left, or cannot continue.
+    pub(super) async fn ended(&self) -> Event {
+        let stopped = match self {
+            Self::Server(server) => tokio::select! {
+                biased;
+                cause = server.failed() => Err(format!("the server cannot continue: {cause}")),
+                reason = server.must_stop() => Ok(reason),
+            },
+        };
+        match stopped {
+            Ok(StopReason::Left) => Event::Left,
+            Ok(StopReason::JoinedNobody) => {
+                Event::Failed("no member of retry_join was reached in retry_max attempts".to_owned())
+            }
+            Err(cause) => Event::Failed(cause),
+        }
+    }
+
+    pub(super) async fn leave(&self) {
+        match self {
+            Self::Server(server) => server.leave().await,
+        }
+    }
+
+    pub(super) async fn stop(self, grace: Duration) {
+        match self {
+            Self::Server(server) => Box::pin(server.stop(grace)).await,
+        }
+    }
+}
