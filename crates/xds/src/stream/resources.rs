@@ -246,7 +246,7 @@ impl Resources {
     }
 
     /// Declares that a proxy is told if there is no resource of this type, so that it finishes its initialization without waiting.
-    /// Otherwise the first response of a type waits for the first resource.
+    /// Otherwise nothing of the type is sent while it has no resource, not even removals.
     ///
     /// Consul allows no clusters for all gateways, and no listeners or routes for ingress and API gateways.
     #[must_use]

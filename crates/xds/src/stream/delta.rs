@@ -1,0 +1,175 @@
+//! The server's side of one delta ADS stream, without sockets or clocks.
+use super::{
+    DeltaRequest, DeltaResponse, ResourceType,
+    ResourceType::{Cluster, Endpoints, Listener, Route, Secret},
+    Resources,
+    subscription::{Changes, SUBSCRIBED_BYTES_MAX, Subscription},
+};
+
+/// The order of responses. A resource arrives before the resources that use it, and is removed after them.
+const STEPS: [(ResourceType, Changes); 8] = [
+    (Secret, Changes::Additions),
+    (Cluster, Changes::Additions),
+    (Endpoints, Changes::Additions),
+    (Listener, Changes::All),
+    (Route, Changes::All),
+    (Cluster, Changes::Removals),
+    (Endpoints, Changes::Removals),
+    (Secret, Changes::Removals),
+];
+
+/// Effect of a request on the response that it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Received {
+    /// The proxy has accepted the unanswered response of this type.
+    Ack(ResourceType),
+    /// The proxy has rejected the unanswered response of this type. [`DeltaRequest::error`] has its reason.
+    Nack(ResourceType),
+    /// The request answers no response: it only changes subscriptions, its nonce is stale, or its type is unknown.
+    Other,
+}
+
+/// A request after which the stream must be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProtocolError {
+    /// The request has no `type_url`. The text is Consul's.
+    #[error("type URL is required for ADS")]
+    NoType,
+    /// The names of this type exceed [`SUBSCRIBED_BYTES_MAX`].
+    #[error("the proxy subscribes to more than {SUBSCRIBED_BYTES_MAX} bytes of names of {} that do not exist", .0.as_str())]
+    TooManyNames(ResourceType),
+}
+
+/// State machine of one stream: it knows what the proxy has, and decides what to send next.
+///
+/// After each call of [`set_resources`](Self::set_resources) or [`receive`](Self::receive), send what
+/// [`poll_response`](Self::poll_response) returns until it returns `None`. Nothing is queued: a proxy that answers late skips the
+/// versions in between, and a proxy that never answers costs one response of each type.
+///
+/// - Each type has at most one unanswered response.
+/// - Listeners and routes wait until clusters and endpoints are accepted. Removals of clusters and secrets wait until listeners and
+///   routes are answered.
+/// - A cluster's endpoints and a listener's routes are sent again after their parent, because Envoy does not finish warming the
+///   parent without them.
+/// - A rejected response is sent again after the next change of the resources or of the subscriptions, and not before.
+///
+/// ```
+/// use proconsul_envoy::{cluster::Cluster, discovery::DeltaDiscoveryRequest};
+/// use proconsul_xds::stream::{DeltaRequest, DeltaStream, Received, Resource, ResourceType, Resources};
+/// use prost::Message;
+///
+/// let mut stream = DeltaStream::default();
+/// let cluster = Cluster { name: "db".into(), ..Default::default() };
+/// stream.set_resources(Resources::new([Resource::new(ResourceType::Cluster, &cluster)]));
+///
+/// let mut request = DeltaDiscoveryRequest { type_url: ResourceType::Cluster.url().into(), ..Default::default() };
+/// stream.receive(DeltaRequest::parse(&request.encode_to_vec())?)?;
+/// let response = stream.poll_response().expect("the proxy lacks the cluster");
+/// assert_eq!(response.resources[0].name(), "db");
+///
+/// request.response_nonce = response.nonce;
+/// assert_eq!(stream.receive(DeltaRequest::parse(&request.encode_to_vec())?)?, Received::Ack(ResourceType::Cluster));
+/// assert!(stream.poll_response().is_none());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Default)]
+pub struct DeltaStream {
+    /// `None` before the first configuration, when nothing is sent.
+    resources: Option<Resources>,
+    /// By [`ResourceType`]; `None` until the proxy has requested the type.
+    subscriptions: [Option<Subscription>; 5],
+    last_nonce: u64,
+}
+
+impl DeltaStream {
+    /// Replaces the configuration that the proxy should have.
+    pub fn set_resources(&mut self, resources: Resources) {
+        for (kind, subscription) in ResourceType::ALL.into_iter().zip(&mut self.subscriptions) {
+            let is_same = |old: &Resources| std::ptr::eq(old.of(kind), resources.of(kind));
+            if let Some(subscription) = subscription.as_mut().filter(|_| !self.resources.as_ref().is_some_and(is_same))
+            {
+                subscription.compare_again();
+            }
+        }
+        self.resources = Some(resources);
+        self.retry_rejected();
+    }
+
+    /// The configuration that the proxy should have; `None` before the first.
+    pub fn resources(&self) -> Option<&Resources> {
+        self.resources.as_ref()
+    }
+
+    /// Processes a request. A request of an unknown type is ignored.
+    ///
+    /// # Errors
+    /// See [`ProtocolError`].
+    pub fn receive(&mut self, request: DeltaRequest<'_>) -> Result<Received, ProtocolError> {
+        let kind = match request.type_url() {
+            "" => return Err(ProtocolError::NoType),
+            url => ResourceType::from_url(url),
+        };
+        let Some(kind) = kind else { return Ok(Received::Other) };
+        let slot = &mut self.subscriptions[kind as usize];
+        let is_first = slot.is_none();
+        let subscription = slot.get_or_insert_with(|| Subscription::new(kind, request));
+        let is_nack = request.error().is_some();
+        let received = match subscription.answer(request.nonce(), is_nack) {
+            true if is_nack => Received::Nack(kind),
+            true => Received::Ack(kind),
+            false => Received::Other,
+        };
+        subscription.change(request, is_first, self.resources.as_ref())?;
+        // A retry after an ACK would never end: the endpoints of a rejected cluster are sent with it, and accepted.
+        if !is_nack && (is_first || request.subscribe().next().is_some()) {
+            self.retry_rejected();
+        }
+        Ok(received)
+    }
+
+    /// Returns the next response to send; `None`: the proxy is up to date, or has to answer first.
+    pub fn poll_response(&mut self) -> Option<DeltaResponse> {
+        for (kind, changes) in STEPS {
+            let must_wait = match changes {
+                Changes::Additions => false,
+                Changes::All => self.any_of([Cluster, Endpoints], |it| it.is_unanswered() || it.is_rejected()),
+                Changes::Removals => self.any_of([Listener, Route], Subscription::is_unanswered),
+            };
+            if must_wait {
+                return None;
+            }
+            let resources = self.resources.as_ref()?;
+            let Some(subscription) = &mut self.subscriptions[kind as usize] else { continue };
+            let Some(response) = subscription.respond(resources, changes, self.last_nonce + 1) else { continue };
+            self.last_nonce += 1;
+            if let Some(children) = kind.child().and_then(|child| self.subscriptions[child as usize].as_mut()) {
+                children.send_again(response.resources.iter().flat_map(|parent| parent.children()));
+            }
+            return Some(response);
+        }
+        None
+    }
+
+    /// Returns whether the proxy has not yet answered a response.
+    pub fn has_unanswered(&self) -> bool {
+        self.subscriptions.iter().flatten().any(Subscription::is_unanswered)
+    }
+
+    /// Returns whether the proxy has rejected a response that is not yet being sent again.
+    pub fn has_rejected(&self) -> bool {
+        self.subscriptions.iter().flatten().any(Subscription::is_rejected)
+    }
+
+    fn any_of(&self, kinds: [ResourceType; 2], test: fn(&Subscription) -> bool) -> bool {
+        kinds.into_iter().filter_map(|kind| self.subscriptions[kind as usize].as_ref()).any(test)
+    }
+
+    fn retry_rejected(&mut self) {
+        self.subscriptions.iter_mut().flatten().for_each(Subscription::retry);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,208 @@
+//! What a proxy wants, has and was last sent of one resource type.
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{DeltaRequest, DeltaResponse, ProtocolError, Resource, ResourceType, Resources, Version};
+
+/// Memory for the names of one type, above which a name that is not in the configuration closes the stream. About 25,000 names fit.
+pub const SUBSCRIBED_BYTES_MAX: usize = 4 << 20;
+
+/// Memory that an entry takes besides its name.
+const ENTRY_BYTES: usize = 64;
+
+/// The changes that one response may carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Changes {
+    /// New and changed resources.
+    Additions,
+    Removals,
+    All,
+}
+
+/// State of one resource type on one stream.
+#[derive(Debug)]
+pub(super) struct Subscription {
+    kind: ResourceType,
+    /// The proxy wants every resource of the type. Only then is it told of removals.
+    is_wildcard: bool,
+    /// The version that the proxy has accepted, by name; `None`: the resource must be sent whatever its version. The keys are the
+    /// subscribed names or, with a wildcard, the names of the resources that the proxy may have.
+    held: BTreeMap<Arc<str>, Option<Version>>,
+    held_bytes: usize,
+    unanswered: Option<Unanswered>,
+    is_rejected: bool,
+    /// Envoy's initialization waits for a first response, so one is sent even if it is empty.
+    has_accepted: bool,
+    /// Nothing that could cause an addition has happened since the last comparison. It saves a pass over the resources for each ACK.
+    additions_are_sent: bool,
+    removals_are_sent: bool,
+}
+
+#[derive(Debug)]
+struct Unanswered {
+    nonce: u64,
+    /// Sorted by name. A version is erased if the resource must be sent again after this response.
+    added: Vec<(Arc<str>, Option<Version>)>,
+    removed: Vec<Arc<str>>,
+}
+
+fn nonce_text(nonce: u64) -> String {
+    format!("{nonce:08x}")
+}
+
+impl Subscription {
+    /// Begins a subscription with the first request of its type, which decides on the wildcard for the rest of the stream.
+    pub(super) fn new(kind: ResourceType, first: DeltaRequest<'_>) -> Self {
+        Self {
+            kind,
+            is_wildcard: first.subscribe().next().is_none() || first.subscribe().any(|name| name == "*"),
+            held: BTreeMap::new(),
+            held_bytes: 0,
+            unanswered: None,
+            is_rejected: false,
+            has_accepted: false,
+            additions_are_sent: false,
+            removals_are_sent: false,
+        }
+    }
+
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.unanswered.is_some()
+    }
+
+    pub(super) fn is_rejected(&self) -> bool {
+        self.is_rejected
+    }
+
+    /// Allows a rejected response to be sent again.
+    pub(super) fn retry(&mut self) {
+        self.is_rejected = false;
+    }
+
+    /// Notes that the resources may differ from what the proxy has.
+    pub(super) fn compare_again(&mut self) {
+        (self.additions_are_sent, self.removals_are_sent) = (false, false);
+    }
+
+    /// Applies an ACK or a NACK. Returns false if `nonce` does not belong to the unanswered response.
+    pub(super) fn answer(&mut self, nonce: &str, is_nack: bool) -> bool {
+        let Some(Unanswered { added, removed, .. }) = self.unanswered.take_if(|sent| nonce_text(sent.nonce) == nonce)
+        else {
+            return false;
+        };
+        if is_nack {
+            self.is_rejected = true;
+            self.compare_again();
+            // Envoy applies the valid resources of a response that it rejects. So it is unknown which versions it has, and they
+            // must be sent even if the configuration returns to the accepted one.
+            if added.len() + removed.len() > 1 {
+                for name in added.into_iter().map(|(name, _)| name).chain(removed) {
+                    self.record(name, None);
+                }
+            }
+        } else {
+            self.has_accepted = true;
+            removed.iter().for_each(|name| self.remove(name));
+            added.into_iter().for_each(|(name, version)| self.record(name, version));
+        }
+        true
+    }
+
+    /// Applies the subscriptions of a request and, if it is the first of its type, the versions that the proxy has already.
+    pub(super) fn change(
+        &mut self,
+        request: DeltaRequest<'_>,
+        is_first: bool,
+        resources: Option<&Resources>,
+    ) -> Result<(), ProtocolError> {
+        if is_first {
+            for (name, version) in request.initial_versions() {
+                self.insert_requested(name, Version::parse(version), resources)?;
+            }
+        }
+        if !self.is_wildcard {
+            for name in request.subscribe() {
+                self.insert_requested(name, None, resources)?;
+                self.send_again([name]);
+            }
+            request.unsubscribe().for_each(|name| self.remove(name));
+        }
+        Ok(())
+    }
+
+    /// Forgets the versions of these resources, also in the unanswered response: its ACK must not count as the delivery.
+    pub(super) fn send_again<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        for name in names {
+            if let Some(version) = self.held.get_mut(name) {
+                *version = None;
+            }
+            if let Some(Unanswered { added, .. }) = &mut self.unanswered
+                && let Ok(at) = added.binary_search_by(|(sent, _)| (**sent).cmp(name))
+            {
+                added[at].1 = None;
+            }
+            self.additions_are_sent = false;
+        }
+    }
+
+    /// Builds the next response and records it as unanswered; `None`: there is nothing to send now.
+    pub(super) fn respond(&mut self, resources: &Resources, changes: Changes, nonce: u64) -> Option<DeltaResponse> {
+        let (kind, current) = (self.kind, resources.of(self.kind));
+        if self.is_unanswered() || self.is_rejected || (current.is_empty() && !resources.may_be_empty(kind)) {
+            return None;
+        }
+        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        if changes != Changes::Removals && !std::mem::replace(&mut self.additions_are_sent, true) {
+            let is_due = |resource: &&Resource| match self.held.get(resource.name()) {
+                Some(version) => *version != Some(resource.version()),
+                None => self.is_wildcard,
+            };
+            added.extend(current.iter().filter(is_due).cloned());
+        }
+        if changes != Changes::Additions && self.is_wildcard && !std::mem::replace(&mut self.removals_are_sent, true) {
+            removed.extend(self.held.keys().filter(|name| resources.get(kind, name).is_none()).cloned());
+        }
+        if added.is_empty() && removed.is_empty() && self.has_accepted {
+            return None;
+        }
+        let versions = added.iter().map(|resource| (Arc::clone(resource.shared_name()), Some(resource.version())));
+        self.unanswered = Some(Unanswered { nonce, added: versions.collect(), removed: removed.clone() });
+        Some(DeltaResponse { kind, nonce: nonce_text(nonce), resources: added, removed })
+    }
+
+    /// Records the version of a resource that was sent, unless the proxy has unsubscribed from it since.
+    fn record(&mut self, name: Arc<str>, version: Option<Version>) {
+        if self.is_wildcard || self.held.contains_key(&name) {
+            self.insert(name, version);
+        }
+    }
+
+    fn insert_requested(
+        &mut self,
+        name: &str,
+        version: Option<Version>,
+        resources: Option<&Resources>,
+    ) -> Result<(), ProtocolError> {
+        let name = match resources.and_then(|resources| resources.get(self.kind, name)) {
+            Some(resource) => Arc::clone(resource.shared_name()),
+            None if self.held_bytes + name.len() > SUBSCRIBED_BYTES_MAX => {
+                return Err(ProtocolError::TooManyNames(self.kind));
+            }
+            None => name.into(),
+        };
+        self.insert(name, version);
+        Ok(())
+    }
+
+    fn insert(&mut self, name: Arc<str>, version: Option<Version>) {
+        let bytes = ENTRY_BYTES + name.len();
+        if self.held.insert(name, version).is_none() {
+            self.held_bytes += bytes;
+        }
+    }
+
+    fn remove(&mut self, name: &str) {
+        if self.held.remove(name).is_some() {
+            self.held_bytes -= ENTRY_BYTES + name.len();
+        }
+    }
+}
