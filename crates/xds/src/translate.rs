@@ -1,0 +1,123 @@
+//! Translation of a [`Snapshot`] into Envoy's resources. It is pure: equal snapshots give equal bytes, on every server.
+//!
+//! [`translate`] runs once for all proxies that share a snapshot. [`Translation::for_instance`] then fills in the one thing in which
+//! the sidecars of a service differ: the address of their inbound listeners.
+//!
+//! `sidecar` and `gateways` decide which resources a kind of proxy gets. The other modules build the parts that they have in common,
+//! as methods of [`Context`] wherever a setting of the whole proxy applies.
+mod access_logs; // access loggers
+mod chains; // clusters, endpoints and routes of a discovery chain
+pub(crate) mod clusters; // clusters and their settings
+mod context; // what applies to all resources of a proxy
+pub(crate) mod endpoints; // load assignments
+mod gateways; // the four kinds of gateways
+mod hatches; // resources that users write in Envoy's own JSON
+mod instance; // inbound listeners, before they have the address of one sidecar
+mod jwt; // JWT authentication
+pub(crate) mod listeners; // listeners and filter chains
+pub(crate) mod names; // names of clusters, SNIs and SPIFFE IDs
+pub(crate) mod proxying; // TCP proxies and HTTP connection managers
+mod rbac; // intentions as RBAC filters
+pub(crate) mod routes; // route configurations
+pub(crate) mod settings; // keys of the opaque `Config` maps
+mod sidecar; // sidecars
+pub(crate) mod tls; // TLS contexts
+pub(crate) mod values; // durations, addresses and matchers
+
+pub(crate) use context::{Context, Warnings};
+use proconsul_envoy::{
+    TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,
+    tls::Secret,
+};
+use proconsul_msgpack::GoStr;
+
+use self::instance::UnboundListener;
+use crate::{
+    Resource, ResourceType, Resources,
+    needs::{Kind, Snapshot},
+};
+
+/// Why a snapshot gives no configuration. The proxy keeps the configuration that it has.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TranslateError {
+    /// The settings contradict each other, or an escape hatch is invalid. Consul's status for this is `Unavailable`.
+    #[error("{0}")]
+    Invalid(String),
+    /// An extension with `Required` failed. Consul's status for this is `InvalidArgument`.
+    #[error("{0}")]
+    Extension(String),
+}
+
+impl TranslateError {
+    /// Returns [`Self::Invalid`].
+    pub(crate) fn new(cause: impl Into<String>) -> Self {
+        Self::Invalid(cause.into())
+    }
+}
+
+/// The resources of a proxy before they are encoded. Of two resources with the same type and name, the later one counts.
+#[derive(Clone, Default)]
+pub(crate) struct Messages {
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) routes: Vec<RouteConfiguration>,
+    pub(crate) clusters: Vec<Cluster>,
+    pub(crate) endpoints: Vec<ClusterLoadAssignment>,
+    pub(crate) secrets: Vec<Secret>,
+}
+
+/// The configuration of all proxies that share a snapshot.
+#[derive(Clone, Debug)]
+pub(crate) struct Translation {
+    /// The resources that are equal for all of these proxies.
+    pub(crate) shared: Resources,
+    unbound: Vec<UnboundListener>,
+    /// The settings that were ignored, each with the reason.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Translates a snapshot. A sidecar's `address` and `port` are not read here, but given to [`Translation::for_instance`].
+pub(crate) fn translate(snapshot: &Snapshot) -> Result<Translation, TranslateError> {
+    let mut context = Context::new(snapshot);
+    let mut messages = Messages::default();
+    match &snapshot.kind {
+        Kind::Sidecar(needs) => {
+            context.leaf = Some(&needs.leaf);
+            sidecar::translate(&context, needs, &mut messages)?;
+        }
+        _ => gateways::translate(&mut context, &mut messages)?,
+    }
+    Ok(Translation::encode(messages, &snapshot.kind, context.warnings))
+}
+
+impl Translation {
+    fn encode(messages: Messages, kind: &Kind, warnings: Warnings) -> Self {
+        let (unbound, listeners): (Vec<_>, Vec<_>) = messages.listeners.into_iter().partition(instance::is_unbound);
+        let encoded = encode_all(ResourceType::Listener, &listeners)
+            .chain(encode_all(ResourceType::Route, &messages.routes))
+            .chain(encode_all(ResourceType::Cluster, &messages.clusters))
+            .chain(encode_all(ResourceType::Endpoints, &messages.endpoints))
+            .chain(encode_all(ResourceType::Secret, &messages.secrets));
+        let may_be_empty: &[ResourceType] = match kind {
+            Kind::Sidecar(_) => &[],
+            Kind::MeshGateway(_) | Kind::TerminatingGateway(_) => &[ResourceType::Cluster],
+            Kind::IngressGateway(_) | Kind::ApiGateway(_) => {
+                &[ResourceType::Cluster, ResourceType::Listener, ResourceType::Route]
+            }
+        };
+        Self {
+            shared: may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty),
+            unbound: unbound.into_iter().map(UnboundListener::new).collect(),
+            warnings: warnings.into_vec(),
+        }
+    }
+
+    /// Returns all resources of the proxy that is registered with this address and port. Only a sidecar's inbound listeners are new
+    /// bytes; all other resources are shared.
+    pub(crate) fn for_instance(&self, address: &GoStr, port: i64) -> Resources {
+        self.shared.clone().with(self.unbound.iter().map(|listener| listener.bind(&address.to_str_lossy(), port)))
+    }
+}
+
+fn encode_all<M: TopLevel>(kind: ResourceType, messages: &[M]) -> impl Iterator<Item = Resource> {
+    messages.iter().map(move |message| Resource::from_encoded(kind, &message.to_bytes()))
+}
