@@ -63,6 +63,13 @@ pub(crate) fn cluster(name: &str, discovery: DiscoveryType, connect_timeout: Dur
     }
 }
 
+/// A cluster with one endpoint and Envoy's default timeout. `host` is an IP address or a host name, as `discovery` requires.
+pub(crate) fn single_host_cluster(name: &str, discovery: DiscoveryType, host: &str, port: i64) -> Cluster {
+    let endpoints = vec![super::endpoints::endpoint(super::values::socket_address(host, port))];
+    let load_assignment = Some(super::endpoints::assignment(name, endpoints));
+    Cluster { load_assignment, connect_timeout: None, ..cluster(name, discovery, Duration::default()) }
+}
+
 /// A cluster that contains its endpoints, which are IP addresses or Unix sockets.
 pub(crate) fn static_cluster(name: &str, connect_timeout: Duration, endpoints: Vec<LbEndpoint>) -> Cluster {
     Cluster {

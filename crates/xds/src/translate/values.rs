@@ -71,3 +71,19 @@ pub(crate) fn string_matcher(pattern: MatchPattern) -> StringMatcher {
 pub(crate) fn regex(pattern: impl Into<String>) -> RegexMatcher {
     RegexMatcher { regex: pattern.into(), ..Default::default() }
 }
+
+/// A matcher that ignores case if `ignore_case` is set. Envoy does not support that for a regular expression.
+pub(crate) fn folding_matcher(pattern: MatchPattern, ignore_case: bool) -> StringMatcher {
+    let ignore_case = ignore_case && !matches!(pattern, MatchPattern::SafeRegex(_));
+    StringMatcher { ignore_case, match_pattern: Some(pattern) }
+}
+
+/// Copies a text for which empty means "not set".
+pub(crate) fn non_empty(text: &GoStr) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_string())
+}
+
+/// A URI that Envoy fetches through `cluster`.
+pub(crate) fn http_uri(uri: String, cluster: String, timeout: Option<Duration>) -> core::HttpUri {
+    core::HttpUri { uri, timeout, http_upstream_type: Some(core::http_uri::HttpUpstreamType::Cluster(cluster)) }
+}

@@ -1,0 +1,156 @@
+//! Where the keys of a JWT provider come from: the entry itself, a file beside the proxy, or a URL that needs a cluster.
+use base64::{Engine, engine::general_purpose::STANDARD};
+use proconsul_envoy::{
+    cluster::{
+        Cluster,
+        cluster::{DiscoveryType, DnsLookupFamily},
+    },
+    core::{BackoffStrategy, DataSource, RetryPolicy, data_source::Specifier},
+    http_filters::jwt_authn::v3::{self as jwt_authn, JwksAsyncFetch, jwt_provider::JwksSourceSpecifier},
+    tls::{
+        CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
+        common_tls_context::ValidationContextType,
+    },
+};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::config_entry::{ClusterDiscoveryType, JwksTlsCertificate, JwtProvider, RemoteJwks};
+use prost_types::Duration;
+use url::{Host, Url};
+
+use super::Providers;
+use crate::translate::{
+    TranslateError, Warnings,
+    clusters::single_host_cluster,
+    tls::upstream_socket,
+    values::{duration, file, http_uri, inline, milliseconds, non_empty},
+};
+
+/// Returns a sidecar's clusters for the providers with a remote key set, whether or not an intention names them.
+pub(crate) fn clusters(providers: &Providers, warnings: &Warnings) -> Vec<Cluster> {
+    let cluster_of = |provider: &JwtProvider| {
+        let cluster = cluster(&provider.name, provider.json_web_key_set.as_ref()?.remote.as_ref()?);
+        if cluster.is_none() {
+            warnings.add(format!("the JWT provider {:?} gets no cluster, because its URI has no host", provider.name));
+        }
+        cluster
+    };
+    providers.values().filter_map(|provider| cluster_of(provider)).collect()
+}
+
+pub(super) fn source(provider: &JwtProvider) -> Result<JwksSourceSpecifier, TranslateError> {
+    let invalid = |fault| TranslateError::new(format!("the JWT provider {:?} {fault}", provider.name));
+    let no_keys = || invalid("has no keys: set JWKS, Filename or URI in its JSONWebKeySet");
+    let key_set = provider.json_web_key_set.as_ref().ok_or_else(no_keys)?;
+    let Some(local) = &key_set.local else {
+        let remote = key_set.remote.as_ref().filter(|remote| !remote.uri.is_empty()).ok_or_else(no_keys)?;
+        return Ok(JwksSourceSpecifier::RemoteJwks(fetched(&provider.name, remote)));
+    };
+    let keys = if local.jwks.is_empty() {
+        file(non_empty(&local.filename).ok_or_else(no_keys)?)
+    } else {
+        // Go's decoder, which has accepted the entry, skips line breaks.
+        let encoded: Vec<u8> = local.jwks.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+        let text = STANDARD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        inline(text.ok_or_else(|| invalid("has a JWKS that is not text in base64"))?)
+    };
+    Ok(JwksSourceSpecifier::LocalJwks(keys))
+}
+
+fn fetched(provider: &GoStr, remote: &RemoteJwks) -> jwt_authn::RemoteJwks {
+    let timeout = milliseconds(remote.request_timeout_ms);
+    jwt_authn::RemoteJwks {
+        http_uri: Some(http_uri(remote.uri.to_string(), cluster_name(provider), Some(timeout))),
+        cache_duration: (remote.cache_duration.0 > 0).then(|| duration(remote.cache_duration)),
+        async_fetch: Some(JwksAsyncFetch { fast_listener: remote.fetch_asynchronously, ..Default::default() }),
+        retry_policy: remote.retry_policy.as_ref().map(|retries| RetryPolicy {
+            num_retries: Some(u32::try_from(retries.num_retries.max(0)).unwrap_or(u32::MAX)),
+            retry_back_off: retries.retry_policy_back_off.as_ref().map(|back_off| BackoffStrategy {
+                base_interval: Some(duration(back_off.base_interval)),
+                max_interval: Some(duration(back_off.max_interval)),
+            }),
+            ..Default::default()
+        }),
+    }
+}
+
+fn cluster_name(provider: &GoStr) -> String {
+    format!("jwks_cluster_{provider}")
+}
+
+fn cluster(provider: &GoStr, remote: &RemoteJwks) -> Option<Cluster> {
+    let url = Url::parse(remote.uri.to_str()?).ok()?;
+    let host = match url.host()? {
+        Host::Ipv6(address) => address.to_string(),
+        other => other.to_string(),
+    };
+    let is_https = url.scheme() == "https";
+    let port = url.port().filter(|port| *port != 0).unwrap_or(if is_https { 443 } else { 80 });
+    let settings = remote.jwks_cluster.as_ref();
+    let (discovery, family) = match settings.map(|settings| &settings.discovery_type) {
+        None | Some(ClusterDiscoveryType::Static) => (DiscoveryType::Static, DnsLookupFamily::Auto),
+        Some(ClusterDiscoveryType::LogicalDns) => (DiscoveryType::LogicalDns, DnsLookupFamily::All),
+        Some(ClusterDiscoveryType::Eds) => (DiscoveryType::Eds, DnsLookupFamily::Auto),
+        Some(ClusterDiscoveryType::OriginalDst) => (DiscoveryType::OriginalDst, DnsLookupFamily::Auto),
+        Some(_) => (DiscoveryType::StrictDns, DnsLookupFamily::V4Preferred),
+    };
+    let mut cluster = single_host_cluster(&cluster_name(provider), discovery, &host, port.into());
+    cluster.dns_lookup_family = family.into();
+    let seconds = settings.map_or(0, |settings| duration(settings.connect_timeout).seconds);
+    cluster.connect_timeout = (seconds > 0).then_some(Duration { seconds, nanos: 0 });
+    cluster.transport_socket = is_https.then(|| {
+        let trusted =
+            settings.and_then(|settings| settings.tls_certificates.as_ref()).map(validation).unwrap_or_default();
+        let validation_context_type = Some(ValidationContextType::ValidationContext(trusted));
+        let sni = if remote.use_sni { host } else { String::new() };
+        upstream_socket(CommonTlsContext { validation_context_type, ..Default::default() }, sni)
+    });
+    Some(cluster)
+}
+
+fn validation(certificates: &JwksTlsCertificate) -> CertificateValidationContext {
+    let trusted_ca = certificates.trusted_ca.as_ref().map(|ca| {
+        let specifier = (ca.inline_bytes.clone().filter(|bytes| !bytes.is_empty()).map(Specifier::InlineBytes))
+            .or_else(|| non_empty(&ca.inline_string).map(Specifier::InlineString))
+            .or_else(|| non_empty(&ca.environment_variable).map(Specifier::EnvironmentVariable))
+            .or_else(|| non_empty(&ca.filename).map(Specifier::Filename));
+        DataSource { specifier, watched_directory: None }
+    });
+    let plugin =
+        certificates.ca_certificate_provider_instance.as_ref().map(|plugin| CertificateProviderPluginInstance {
+            instance_name: plugin.instance_name.to_string(),
+            certificate_name: plugin.certificate_name.to_string(),
+        });
+    CertificateValidationContext { trusted_ca, ca_certificate_provider_instance: plugin, ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_structs::GoDuration;
+
+    use super::*;
+
+    #[test]
+    fn durations_keep_their_value() {
+        let ten_minutes = GoDuration(600_000_000_000);
+        let remote = RemoteJwks { request_timeout_ms: 1500, cache_duration: ten_minutes, ..Default::default() };
+        let fetched = fetched(&"sso".into(), &remote);
+        assert_eq!(fetched.cache_duration, Some(Duration { seconds: 600, nanos: 0 }));
+        assert_eq!(fetched.http_uri.unwrap().timeout, Some(Duration { seconds: 1, nanos: 500_000_000 }));
+    }
+
+    #[test]
+    fn a_cluster_dials_the_host_of_the_uri() {
+        for (uri, expected) in [
+            ("https://sso.example/keys", Some(("sso.example", 443))),
+            ("http://sso.example/keys", Some(("sso.example", 80))),
+            ("https://[::1]:8443/keys", Some(("::1", 8443))),
+            ("/keys", None),
+        ] {
+            let found = cluster(&"sso".into(), &RemoteJwks { uri: uri.into(), ..Default::default() });
+            let assignment = |(host, port): (&str, i64)| {
+                single_host_cluster("jwks_cluster_sso", DiscoveryType::Static, host, port).load_assignment
+            };
+            assert_eq!(found.map(|cluster| cluster.load_assignment), expected.map(assignment), "{uri}");
+        }
+    }
+}

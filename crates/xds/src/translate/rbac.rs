@@ -1,0 +1,177 @@
+//! Intentions as Envoy's RBAC filters.
+//!
+//! Intentions are an ordered list in which the first match decides. An RBAC filter is an unordered set of policies with one action.
+//! The filter therefore lists only the intentions that differ from the default policy, and each of them excludes what an earlier
+//! intention has decided. With a default of `deny`, the list `web: deny, *: allow` becomes the one policy "allow `*` and not `web`".
+mod connection_manager; // path normalization, the caller's identity as metadata, and custom listeners
+mod permissions; // the HTTP requests that an L7 intention selects
+mod principals; // the callers that an intention selects
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+pub(crate) use connection_manager::{caller_metadata_filter, connection_manager_of, normalize_requests};
+use proconsul_envoy::{
+    hcm::HttpFilter,
+    http_filters,
+    listener::Filter,
+    network_filters, pack,
+    rbac::{Policy, Principal, Rbac, rbac::Action},
+};
+use proconsul_msgpack::GoStr;
+use proconsul_proto::pbpeering::PeeringTrustBundle;
+use proconsul_structs::{
+    Shared,
+    config_entry::{JwtProvider, Mesh},
+    intention::{Intention, IntentionAction},
+};
+
+use self::principals::{Callers, Source};
+use super::{TranslateError, jwt, listeners::network_filter, proxying::http_filter};
+use crate::needs::Snapshot;
+
+/// The intentions towards one service, with all else that decides whether a caller may reach the service.
+#[derive(Clone, Copy)]
+pub(crate) struct Authorization<'a> {
+    intentions: &'a [Shared<Intention>],
+    default_allow: bool,
+    trust_domain: &'a GoStr,
+    peers: &'a [PeeringTrustBundle],
+    jwt_providers: &'a BTreeMap<GoStr, Shared<JwtProvider>>,
+    mesh: Option<&'a Mesh>,
+}
+
+/// An intention that can take effect.
+struct Rule<'a> {
+    intention: &'a Intention,
+    source: Source<'a>,
+    /// The named sources that an earlier intention has decided, if `source` is a wildcard. The latest comes first.
+    exceptions: Vec<Source<'a>>,
+}
+
+impl<'a> Authorization<'a> {
+    /// `peers` are the trust bundles of the peers to which the service is exported.
+    pub(crate) fn new(
+        snapshot: &'a Snapshot,
+        intentions: &'a [Shared<Intention>],
+        peers: &'a [PeeringTrustBundle],
+    ) -> Self {
+        Self {
+            intentions,
+            default_allow: snapshot.environment.intention_default_allow,
+            trust_domain: &snapshot.roots.trust_domain,
+            peers,
+            jwt_providers: &snapshot.jwt_providers,
+            mesh: snapshot.mesh.as_deref(),
+        }
+    }
+
+    /// Returns the first filter of a TCP filter chain. An intention with HTTP permissions denies the connection.
+    pub(crate) fn network_filter(&self) -> Filter {
+        let callers = Callers::new(self, false);
+        let allows = |rule: &Rule<'_>| !has_permissions(rule.intention) && is_allow(&rule.intention.action);
+        let listed = self.rules(&callers).into_iter().filter(|rule| allows(rule) != self.default_allow);
+        let principals = listed.map(|rule| callers.principal(&rule.source, &rule.exceptions)).collect();
+        let config = network_filters::rbac::v3::Rbac {
+            stat_prefix: "connect_authz".into(),
+            rules: Some(self.policies(principals, Vec::new())),
+            ..Default::default()
+        };
+        network_filter("envoy.filters.network.rbac", pack(&config))
+    }
+
+    /// Returns the HTTP filter that decides each request. It follows the [JWT filter](Self::jwt_filter).
+    ///
+    /// # Errors
+    /// An intention names a JWT provider that does not exist.
+    pub(crate) fn http_filter(&self) -> Result<HttpFilter, TranslateError> {
+        let callers = Callers::new(self, true);
+        let (mut whole_sources, mut by_request, mut position) = (Vec::new(), Vec::new(), 0);
+        for Rule { intention, source, exceptions } in self.rules(&callers) {
+            let tokens = jwt::claims(intention.jwt.as_ref(), self.jwt_providers)?;
+            let principal = || principals::with_token(callers.principal(&source, &exceptions), &tokens);
+            if has_permissions(intention) {
+                let permissions = permissions::listed(intention, self.default_allow, self.jwt_providers)?;
+                if permissions.is_empty() {
+                    continue;
+                }
+                by_request
+                    .push((position, Policy { permissions, principals: vec![principal()], ..Default::default() }));
+            } else if is_allow(&intention.action) != self.default_allow {
+                whole_sources.push(principal());
+            } else {
+                continue;
+            }
+            position += 1;
+        }
+        let rules = Some(self.policies(whole_sources, by_request));
+        Ok(http_filter("envoy.filters.http.rbac", pack(&http_filters::rbac::v3::Rbac { rules, ..Default::default() })))
+    }
+
+    /// Returns the first HTTP filter of a sidecar's public listener, which verifies tokens; `None`: no intention asks for a token.
+    ///
+    /// # Errors
+    /// An intention names a JWT provider that does not exist, or that has no usable key set.
+    pub(crate) fn jwt_filter(&self) -> Result<Option<HttpFilter>, TranslateError> {
+        jwt::filter(self.intentions, self.jwt_providers)
+    }
+
+    /// Returns the intentions that can take effect, highest precedence first.
+    fn rules(&self, callers: &Callers<'a>) -> Vec<Rule<'a>> {
+        let mut ordered: Vec<&'a Intention> = self.intentions.iter().map(|intention| &**intention).collect();
+        ordered.sort_by_key(|it| (Reverse(it.precedence), &it.source_peer, &it.source_name, &it.destination_name));
+        let mut seen = BTreeSet::new();
+        let mut wildcards: BTreeMap<&GoStr, &Intention> = BTreeMap::new();
+        let mut rules: Vec<Rule<'a>> = Vec::new();
+        for intention in ordered {
+            let peer = &intention.source_peer;
+            if !seen.insert((peer, &intention.source_name)) {
+                continue;
+            }
+            // Without the peer's trust bundle, no caller from the peer completes a handshake.
+            let Some(source) = callers.source(intention) else { continue };
+            // `* -> db` outranks `web -> *`, so the latter must not let `web` past what the former restricts.
+            if !self.default_allow && wildcards.get(peer).is_some_and(|wildcard| !allows_everything(wildcard)) {
+                continue;
+            }
+            let mut exceptions = Vec::new();
+            if source.is_wildcard() {
+                wildcards.insert(peer, intention);
+                let earlier = rules.iter().rev().filter(|rule| rule.intention.source_peer == *peer);
+                exceptions.extend(earlier.map(|rule| rule.source));
+            }
+            rules.push(Rule { intention, source, exceptions });
+        }
+        rules
+    }
+
+    /// Collects the policies: one for the sources that are decided as a whole, and one for each L7 intention with its position.
+    fn policies(&self, whole_sources: Vec<Principal>, by_request: Vec<(usize, Policy)>) -> Rbac {
+        let mut policies: BTreeMap<_, _> =
+            by_request.into_iter().map(|(at, policy)| (format!("consul-intentions-layer7-{at}"), policy)).collect();
+        if !whole_sources.is_empty() {
+            let policy =
+                Policy { permissions: vec![permissions::any()], principals: whole_sources, ..Default::default() };
+            policies.insert("consul-intentions-layer4".into(), policy);
+        }
+        let action = if self.default_allow { Action::Deny } else { Action::Allow };
+        Rbac { action: action.into(), policies, ..Default::default() }
+    }
+}
+
+fn has_permissions(intention: &Intention) -> bool {
+    intention.permissions.as_ref().is_some_and(|permissions| !permissions.is_empty())
+}
+
+fn is_allow(action: &IntentionAction) -> bool {
+    *action == IntentionAction::Allow
+}
+
+fn allows_everything(intention: &Intention) -> bool {
+    let needs_token = intention.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten()).next().is_some();
+    is_allow(&intention.action) && !has_permissions(intention) && !needs_token
+}

@@ -1,0 +1,113 @@
+//! The HTTP requests that the permissions of an L7 intention select.
+use std::collections::BTreeMap;
+
+use proconsul_envoy::{
+    matcher::{PathMatcher, path_matcher, string_matcher::MatchPattern},
+    rbac::{
+        Permission,
+        permission::{Rule, Set},
+    },
+    route::{HeaderMatcher, header_matcher::HeaderMatchSpecifier},
+};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    Shared,
+    config_entry::JwtProvider,
+    intention::{Intention, IntentionHttpHeaderPermission, IntentionHttpPermission},
+};
+
+use super::is_allow;
+use crate::translate::{
+    TranslateError,
+    jwt::{self, RequiredToken},
+    values::{folding_matcher, non_empty, regex, string_matcher},
+};
+
+/// Returns the permissions whose action differs from the default, each without the requests that earlier permissions decide.
+pub(super) fn listed(
+    intention: &Intention,
+    default_allow: bool,
+    providers: &BTreeMap<GoStr, Shared<JwtProvider>>,
+) -> Result<Vec<Permission>, TranslateError> {
+    let (mut listed, mut decided) = (Vec::new(), Vec::<Permission>::new());
+    for permission in intention.permissions.iter().flatten() {
+        let tokens = jwt::claims(permission.jwt.as_ref(), providers)?;
+        let requests = permission.http.as_ref().map_or_else(any, requests);
+        let allows = is_allow(&permission.action);
+        if allows != default_allow {
+            let excluded = decided.iter().rev().map(|earlier| of(Rule::NotRule(Box::new(earlier.clone()))));
+            listed.push(with_token(all([requests.clone()].into_iter().chain(excluded).collect()), &tokens));
+        }
+        // In a list of denials, an allowed request is exempt from the later permissions only if it has the token.
+        decided.push(if allows && default_allow { with_token(requests, &tokens) } else { requests });
+    }
+    Ok(listed)
+}
+
+/// Matches every request.
+pub(super) fn any() -> Permission {
+    of(Rule::Any(true))
+}
+
+/// The condition on the path, if there is one.
+pub(super) fn path(http: &IntentionHttpPermission) -> Option<MatchPattern> {
+    (non_empty(&http.path_exact).map(MatchPattern::Exact))
+        .or_else(|| non_empty(&http.path_prefix).map(MatchPattern::Prefix))
+        .or_else(|| non_empty(&http.path_regex).map(regex).map(MatchPattern::SafeRegex))
+}
+
+/// Matches a header by a regular expression.
+pub(super) fn header_matching(name: &str, pattern: String) -> HeaderMatcher {
+    let specifier = HeaderMatchSpecifier::StringMatch(string_matcher(MatchPattern::SafeRegex(regex(pattern))));
+    HeaderMatcher { name: name.into(), header_match_specifier: Some(specifier), ..Default::default() }
+}
+
+fn requests(http: &IntentionHttpPermission) -> Permission {
+    let path = path(http).map(|path| PathMatcher { rule: Some(path_matcher::Rule::Path(string_matcher(path))) });
+    let methods: Vec<_> = http.methods.iter().flatten().map(GoStr::to_str_lossy).collect();
+    let methods = (!methods.is_empty()).then(|| header_matching(":method", methods.join("|")));
+    let headers = http.header.iter().flatten().filter_map(header).chain(methods);
+    all(path.map(Rule::UrlPath).into_iter().chain(headers.map(Rule::Header)).map(of).collect())
+}
+
+fn header(header: &IntentionHttpHeaderPermission) -> Option<HeaderMatcher> {
+    let pattern = (non_empty(&header.exact).map(MatchPattern::Exact))
+        .or_else(|| non_empty(&header.regex).map(regex).map(MatchPattern::SafeRegex))
+        .or_else(|| non_empty(&header.prefix).map(MatchPattern::Prefix))
+        .or_else(|| non_empty(&header.suffix).map(MatchPattern::Suffix))
+        .or_else(|| non_empty(&header.contains).map(MatchPattern::Contains));
+    let specifier = match pattern {
+        Some(pattern) => HeaderMatchSpecifier::StringMatch(folding_matcher(pattern, header.ignore_case)),
+        None => header.present.then_some(HeaderMatchSpecifier::PresentMatch(true))?,
+    };
+    Some(HeaderMatcher {
+        name: header.name.to_string(),
+        invert_match: header.invert,
+        header_match_specifier: Some(specifier),
+        ..Default::default()
+    })
+}
+
+/// Restricts `requests` to the requests that have one of `tokens`. Without tokens, nothing is restricted.
+fn with_token(requests: Permission, tokens: &[RequiredToken]) -> Permission {
+    let metadata = |matcher: &_| of(Rule::Metadata(Clone::clone(matcher)));
+    let alternatives =
+        tokens.iter().map(|token| all(vec![metadata(&token.issuer), all(token.claims.iter().map(metadata).collect())]));
+    match <[Permission; 1]>::try_from(alternatives.collect::<Vec<_>>()) {
+        Ok([token]) => all(vec![requests, token]),
+        Err(rules) if rules.is_empty() => requests,
+        Err(rules) => all(vec![requests, of(Rule::OrRules(Set { rules }))]),
+    }
+}
+
+fn all(rules: Vec<Permission>) -> Permission {
+    match <[Permission; 1]>::try_from(rules) {
+        Ok([only]) => only,
+        Err(rules) if rules.is_empty() => any(),
+        Err(rules) => of(Rule::AndRules(Set { rules })),
+    }
+}
+
+fn of(rule: Rule) -> Permission {
+    Permission { rule: Some(rule) }
+}

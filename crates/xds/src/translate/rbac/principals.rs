@@ -1,0 +1,155 @@
+//! The callers that an intention selects, as regular expressions over SPIFFE IDs.
+use std::fmt::Write;
+
+use proconsul_envoy::{
+    matcher::string_matcher::MatchPattern,
+    rbac::{
+        Principal,
+        principal::{Authenticated, Identifier, Set},
+    },
+};
+use proconsul_msgpack::GoStr;
+use proconsul_proto::pbpeering::PeeringTrustBundle;
+use proconsul_structs::intention::Intention;
+
+use super::{Authorization, permissions::header_matching};
+use crate::translate::{
+    jwt::RequiredToken,
+    values::{regex, string_matcher},
+};
+
+/// Matches one segment of a SPIFFE ID's path.
+const ANY_SEGMENT: &str = "[^/]+";
+
+/// The header in which a mesh gateway forwards the certificate of a peer's service.
+pub(super) const XFCC: &str = "x-forwarded-client-cert";
+
+/// The source of an intention.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    name: &'a GoStr,
+    /// `None`: the source is in this cluster.
+    peer: Option<&'a PeeringTrustBundle>,
+}
+
+impl Source<'_> {
+    pub(super) fn is_wildcard(&self) -> bool {
+        *self.name == "*"
+    }
+}
+
+/// Makes the principals of one filter.
+pub(super) struct Callers<'a> {
+    trust_domain: &'a GoStr,
+    peers: &'a [PeeringTrustBundle],
+    /// The filter lists the callers that are denied.
+    lists_denied: bool,
+    /// A mesh gateway terminates the TLS of a peer's HTTP requests, so the caller's identity is in [`XFCC`].
+    peers_use_xfcc: bool,
+    /// Every trust domain that the listener accepts is a UUID followed by `.consul`. The dot then cannot make one match another,
+    /// and stays unescaped as in Consul 1.21, so that a proxy that moves between the two keeps its listener.
+    domains_are_plain: bool,
+}
+
+impl<'a> Callers<'a> {
+    pub(super) fn new(authorization: &Authorization<'a>, is_http: bool) -> Self {
+        let Authorization { trust_domain, peers, default_allow, .. } = *authorization;
+        let mut domains = peers.iter().map(|peer| peer.trust_domain.as_bytes()).chain([trust_domain.as_bytes()]);
+        let domains_are_plain = domains.all(|domain| {
+            let id = domain.strip_suffix(b".consul");
+            id.is_some_and(|id| id.len() == 36 && id.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-'))
+        });
+        Self { trust_domain, peers, lists_denied: default_allow, peers_use_xfcc: is_http, domains_are_plain }
+    }
+
+    /// Returns the source of an intention; `None`: it is in a peer whose trust bundle is missing.
+    pub(super) fn source(&self, intention: &'a Intention) -> Option<Source<'a>> {
+        let peer = match intention.source_peer.is_empty() {
+            true => None,
+            false => Some(self.peers.iter().find(|bundle| intention.source_peer == *bundle.peer_name)?),
+        };
+        Some(Source { name: &intention.source_name, peer })
+    }
+
+    /// Matches the callers that are `source` and none of `exceptions`, which are in the same cluster as `source`.
+    pub(super) fn principal(&self, source: &Source<'_>, exceptions: &[Source<'_>]) -> Principal {
+        let is_forwarded = self.peers_use_xfcc && source.peer.is_some();
+        let matching = |source: &Source<'_>, is_denied: bool| match is_forwarded {
+            true => self.forwarded(source, is_denied),
+            false => authenticated(&self.pattern(source)),
+        };
+        let excluded = exceptions.iter().map(|it| of(Identifier::NotId(Box::new(matching(it, !self.lists_denied)))));
+        let caller = all([matching(source, self.lists_denied)].into_iter().chain(excluded).collect());
+        if !is_forwarded {
+            return caller;
+        }
+        // Only a mesh gateway of this cluster is believed about the header.
+        let domain = self.domain(self.trust_domain);
+        all(vec![authenticated(&format!("spiffe://{domain}/gateway/mesh/dc/{ANY_SEGMENT}")), caller])
+    }
+
+    /// Matches the first certificate in [`XFCC`].
+    ///
+    /// The certificate's DNS names follow its URI. Where a match denies, they are skipped, or a caller could escape the intention by
+    /// asking its CA for a DNS name.
+    fn forwarded(&self, source: &Source<'_>, is_denied: bool) -> Principal {
+        let dns_names = if is_denied && !source.is_wildcard() { "(?:;[^,]*)?" } else { "" };
+        let pattern = format!("^[^,]+;URI={}{dns_names}(?:,.*)?$", self.pattern(source));
+        of(Identifier::Header(header_matching(XFCC, pattern)))
+    }
+
+    /// The SPIFFE IDs of a source in every datacenter, without anchors.
+    fn pattern(&self, source: &Source<'_>) -> String {
+        let domain = self.domain(source.peer.map_or(self.trust_domain.as_bytes(), |peer| peer.trust_domain.as_bytes()));
+        let partition = match source.peer.map(|peer| peer.exported_partition.to_lowercase()).as_deref() {
+            None | Some("" | "default") => String::new(),
+            Some(partition) => format!("/ap/{}", literal(partition.as_bytes())),
+        };
+        let name = if source.is_wildcard() { ANY_SEGMENT.to_owned() } else { literal(source.name) };
+        format!("spiffe://{domain}{partition}/ns/default/dc/{ANY_SEGMENT}/svc/{name}")
+    }
+
+    fn domain(&self, domain: &[u8]) -> String {
+        if self.domains_are_plain { String::from_utf8_lossy(domain).into_owned() } else { literal(domain) }
+    }
+}
+
+/// Returns a regular expression that matches only `name`, spelled as in the URI of a certificate.
+fn literal(name: &[u8]) -> String {
+    let mut pattern = String::with_capacity(name.len());
+    for &byte in name {
+        match byte {
+            b'.' | b'+' | b'$' => pattern.extend(['\\', byte.into()]),
+            _ if byte.is_ascii_alphanumeric() || b"-_~&,/:;=@".contains(&byte) => pattern.push(byte.into()),
+            _ => _ = write!(pattern, "%{byte:02X}"),
+        }
+    }
+    pattern
+}
+
+/// Restricts `caller` to the requests that have one of `tokens`. Without tokens, nothing is restricted.
+pub(super) fn with_token(caller: Principal, tokens: &[RequiredToken]) -> Principal {
+    let metadata = |matcher: &_| of(Identifier::Metadata(Clone::clone(matcher)));
+    let alternatives = tokens.iter().map(|token| match token.claims.is_empty() {
+        true => metadata(&token.issuer),
+        false => all(vec![metadata(&token.issuer), all(token.claims.iter().map(metadata).collect())]),
+    });
+    match <[Principal; 1]>::try_from(alternatives.collect::<Vec<_>>()) {
+        Ok([token]) => all(vec![caller, token]),
+        Err(ids) if ids.is_empty() => caller,
+        Err(ids) => all(vec![caller, of(Identifier::OrIds(Set { ids }))]),
+    }
+}
+
+fn authenticated(pattern: &str) -> Principal {
+    let name = string_matcher(MatchPattern::SafeRegex(regex(format!("^{pattern}$"))));
+    of(Identifier::Authenticated(Authenticated { principal_name: Some(name) }))
+}
+
+fn all(ids: Vec<Principal>) -> Principal {
+    <[Principal; 1]>::try_from(ids).map_or_else(|ids| of(Identifier::AndIds(Set { ids })), |[only]| only)
+}
+
+fn of(identifier: Identifier) -> Principal {
+    Principal { identifier: Some(identifier) }
+}
