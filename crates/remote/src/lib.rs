@@ -1,1 +1,29 @@
-//! The typed entry of a client agent.
+//! The typed entry of a client agent: calls to the servers, the agent's cache, and tokens resolved at the servers.
+//!
+//! Start at [`Remote`]. Its backend looks at the query options of each encoded request and chooses one of four paths:
+//!
+//! | request | path |
+//! |---|---|
+//! | `UseCache` with `AllowStale`, or a blocking query for a service's health | a cache entry that a subscription or a blocking query keeps current |
+//! | the same for a method that cannot block, or `StaleIfError` with `AllowStale` | the last reply, within the age that the caller accepts |
+//! | any other blocking query | one query at the servers for all identical local ones |
+//! | everything else | one call through the router |
+//!
+//! Not here: gossip, which tells the [router](Remote::router) of the servers, and the HTTP API.
+mod backend; // the choice of a path for each call
+mod cache; // replies that are kept, and kept current
+mod encoded; // requests and replies, read and edited as msgpack
+mod flights; // identical queries that share one call
+mod grpc; // unary calls and subscriptions on the server port
+mod remote; // the handle, which wires the parts
+mod servers; // calls through the router: limits, errors, outages
+mod settings; // settings
+mod snapshot; // saving and restoring snapshots
+mod tokens; // token resolution
+mod watched; // connections that end when their server freezes
+
+pub use cache::{ENTRY_IDLE_TTL, FOLLOWED_BYTES_MAX, FOLLOWED_MAX, LAST_REPLIES_BYTES_MAX, LAST_REPLIES_MAX};
+pub use remote::Remote;
+pub use settings::{RateLimit, RemoteSettings};
+#[doc(hidden)]
+pub use snapshot::exchange_snapshot;

@@ -1,0 +1,191 @@
+//! The task that keeps one cache entry current, by a subscription or by blocking queries.
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use proconsul_client::views::{Reading, ServiceHealth, View, ViewOptions};
+use proconsul_msgpack::to_vec;
+use proconsul_router::Persistence;
+use proconsul_structs::{
+    health::{CheckServiceNode, IndexedCheckServiceNodes},
+    query::{QueryBackend, QueryMeta, QueryOptions},
+};
+use proconsul_types::{TokenBucket, metric};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{State, followed::Current};
+use crate::{
+    RateLimit,
+    encoded::{QueryKey, index_of},
+    servers::Failure,
+};
+
+/// Time after a failed subscription for which blocking queries take its place. Servers may have streaming turned off.
+const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(30);
+
+/// Shortest time between two queries if the first one brought nothing new, as from a server that is stopping.
+const UNCHANGED_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Limits of the pause between two looks at the bucket of `cache.entry_fetch_rate`.
+const FETCH_PAUSE_MIN: Duration = Duration::from_millis(1);
+const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Memory of a view as a multiple of its encoded reply: the reply, the folded state, and the output.
+const VIEW_WEIGHT: usize = 4;
+
+pub(super) struct Follower<'a> {
+    state: &'a State,
+    key: &'a QueryKey,
+    id: &'a Arc<()>,
+    current: &'a watch::Sender<Current>,
+    /// Failures since a blocking query or a subscription last delivered.
+    failures: u32,
+    fetches: (RateLimit, Option<TokenBucket>),
+}
+
+impl<'a> Follower<'a> {
+    pub(super) fn new(
+        state: &'a State,
+        key: &'a QueryKey,
+        id: &'a Arc<()>,
+        current: &'a watch::Sender<Current>,
+    ) -> Self {
+        Self { state, key, id, current, failures: 0, fetches: (RateLimit::NONE, None) }
+    }
+
+    /// Keeps the entry current. It returns, with the entry removed, if the first read fails or if a server refuses the query.
+    pub(super) async fn run(mut self) {
+        loop {
+            let Err(failure) = self.follow().await;
+            let is_fatal = !failure.is_transient || self.index().is_none();
+            metrics::counter!(metric::CACHE_FETCH_ERROR.name, "fatal" => label(is_fatal)).increment(1);
+            tracing::debug!(method = self.key.method.name, error = %failure.error, is_fatal, "a cache entry was not refreshed");
+            if is_fatal {
+                let mut store = self.state.followed.lock();
+                self.current.send_modify(|current| current.error = Some(failure.error));
+                if store.peek(self.key).is_some_and(|entry| entry.is(self.id)) {
+                    store.remove(self.key);
+                }
+                return;
+            }
+            self.lose_contact();
+            self.failures = self.failures.saturating_add(1);
+            sleep(self.state.servers.pause_after(self.failures, Duration::MAX)).await;
+        }
+    }
+
+    async fn follow(&mut self) -> Result<Infallible, Failure> {
+        let topic = self.state.topic_of(self.key);
+        loop {
+            if let Some(topic) = &topic {
+                self.subscribe(topic).await?;
+            }
+            // The first query does not block. The server may be another one now, or have lost its state, and would then hold a query
+            // with the old index for the whole wait. For the same reason the router must not repeat a blocking query on its own.
+            let began = Instant::now();
+            let mut index = self.query(0).await?;
+            while topic.is_none() || began.elapsed() < RESUBSCRIBE_AFTER {
+                let asked = Instant::now();
+                let before = index;
+                index = self.query(before.max(1)).await?;
+                self.failures = 0;
+                if index == before {
+                    sleep(UNCHANGED_INTERVAL_MIN.saturating_sub(asked.elapsed())).await;
+                }
+            }
+        }
+    }
+
+    /// Publishes the states of a view, and returns when its subscription fails. The query that follows classifies the failure.
+    async fn subscribe(&mut self, topic: &ServiceHealth) -> Result<(), Failure> {
+        let Some(source) = &self.state.subscriptions else { return Ok(()) };
+        let Ok(view) = View::start(topic.clone(), Arc::clone(source), ViewOptions::default()) else { return Ok(()) };
+        let mut states = view.states();
+        while let Some(Ok(reading)) = states.next().await {
+            let Some(reply) = encode(&reading) else { break };
+            self.publish(reply, reading.index, VIEW_WEIGHT).await?;
+            self.failures = 0;
+        }
+        Ok(())
+    }
+
+    /// Runs one query, publishes its reply, and returns the index to wait on next.
+    async fn query(&mut self, min_query_index: u64) -> Result<u64, Failure> {
+        self.wait_for_fetch_rate().await;
+        let max_query_time = self.state.servers.time_limits().max_query_time.into();
+        let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
+        let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::Once };
+        let reply = self.state.flights.call(self.key, &options, persistence).await?;
+        // The reply is a slice of the connection's buffer, which the cache must not keep alive.
+        self.publish(Bytes::copy_from_slice(&reply), index_of(&reply), 1).await
+    }
+
+    /// Hands a reply to the readers, and returns the entry's index.
+    ///
+    /// A reply with a lower index than the entry's comes from a follower that lags, or from servers that were restored. The leader's
+    /// reply is published in its place, so the index goes back only if the leader's did.
+    async fn publish(&self, mut reply: Bytes, mut index: u64, weight: usize) -> Result<u64, Failure> {
+        let known = self.index();
+        if known.is_some_and(|known| index < known) {
+            let options = QueryOptions::default();
+            let confirmed = self.state.flights.call(self.key, &options, Persistence::EachServerOnce);
+            reply = Bytes::copy_from_slice(&Box::pin(confirmed).await?);
+            index = index_of(&reply);
+        }
+        let is_unchanged = known == Some(index);
+        metrics::counter!(metric::CACHE_FETCH_SUCCESS.name, "result_not_modified" => label(is_unchanged)).increment(1);
+        let bytes = reply.len() * weight;
+        self.current.send_modify(|current| {
+            current.resets += u64::from(known.is_some_and(|known| index < known));
+            (current.reply, current.lost_contact) = (Some((reply, index)), None);
+        });
+        let mut store = self.state.followed.lock();
+        if store.peek(self.key).is_some_and(|entry| entry.is(self.id)) {
+            store.resize(self.key, bytes);
+        }
+        Ok(index)
+    }
+
+    fn lose_contact(&self) {
+        self.current.send_if_modified(|current| {
+            let had_contact = current.lost_contact.is_none();
+            current.lost_contact.get_or_insert_with(Instant::now);
+            had_contact
+        });
+    }
+
+    fn index(&self) -> Option<u64> {
+        self.current.borrow().reply.as_ref().map(|(_, index)| *index)
+    }
+
+    /// Waits until `cache.entry_fetch_rate` allows a refresh. The first read of an entry never waits.
+    async fn wait_for_fetch_rate(&mut self) {
+        loop {
+            let limit = *self.state.fetch_rate.lock();
+            if limit != self.fetches.0 {
+                self.fetches = (limit, limit.bucket());
+            }
+            if self.fetches.1.as_mut().is_none_or(|bucket| bucket.take(Instant::now().into_std()))
+                || self.index().is_none()
+            {
+                return;
+            }
+            let pause = Duration::try_from_secs_f64(1.0 / limit.rate).unwrap_or(FETCH_PAUSE_MAX);
+            sleep(pause.clamp(FETCH_PAUSE_MIN, FETCH_PAUSE_MAX)).await;
+        }
+    }
+}
+
+/// Encodes the state of a view as the reply of `Health.ServiceNodes`.
+fn encode(reading: &Reading<Vec<CheckServiceNode>>) -> Option<Bytes> {
+    let query_meta = QueryMeta { index: reading.index, backend: QueryBackend::STREAMING, ..QueryMeta::default() };
+    let reply = IndexedCheckServiceNodes { nodes: Some(reading.value.to_vec()), query_meta };
+    Some(to_vec(&reply).ok()?.into_boxed_slice().into())
+}
+
+fn label(truth: bool) -> &'static str {
+    if truth { "true" } else { "false" }
+}

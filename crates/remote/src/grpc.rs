@@ -1,0 +1,128 @@
+//! gRPC on the server port: unary calls for the HTTP API and xDS, and the subscriptions of views.
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::{Buf, BufMut, Bytes};
+use futures_util::future::BoxFuture;
+use http::uri::PathAndQuery;
+use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
+use proconsul_client::{
+    changes_nothing,
+    grpc::{GrpcChannel, GrpcOptions, MESSAGE_BYTES_MAX},
+    views::Source,
+};
+use proconsul_mux::{
+    Route,
+    driver::dial::{Cause, DialError, Step},
+};
+use proconsul_router::{Backoff, Dialler, Io};
+use tonic::{
+    Status,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    metadata::MetadataMap,
+};
+
+use crate::{servers::Servers, watched::Watched};
+
+/// Pauses between attempts to connect. They are short because views and callers have pauses of their own.
+const REDIAL: Backoff = Backoff { first: Duration::from_millis(50), most: Duration::from_millis(500) };
+
+/// Channels to the servers.
+pub(crate) struct Grpc {
+    servers: Arc<Servers>,
+    /// Channel of subscriptions and of calls that only read. It moves to another server when its server freezes.
+    reads: GrpcChannel,
+}
+
+impl Grpc {
+    pub(crate) fn new(servers: &Arc<Servers>) -> Self {
+        Self { servers: Arc::clone(servers), reads: channel(servers, true) }
+    }
+
+    pub(crate) fn subscriptions(&self) -> Arc<dyn Source> {
+        Arc::new(self.reads.clone())
+    }
+
+    pub(crate) async fn unary(&self, call: GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
+        let only_reads = proconsul_methods::find(call.path).is_some_and(|method| changes_nothing(method.row()));
+        // A write has a connection of its own, to a server that has just responded, and waits for its outcome however slow the server is.
+        let channel = if only_reads { self.reads.clone() } else { channel(&self.servers, false) };
+        let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut request = tonic::Request::new(call.message);
+        *request.metadata_mut() = MetadataMap::from_headers(call.metadata);
+        match client.unary(request, PathAndQuery::from_static(call.path), Verbatim).await {
+            Ok(response) => {
+                let (metadata, message, _) = response.into_parts();
+                Ok(GrpcReply::new(metadata.into_headers(), message))
+            }
+            Err(status) => Err(GrpcStatus::new(status.code() as u8, status.message())),
+        }
+    }
+}
+
+fn channel(servers: &Arc<Servers>, is_watched: bool) -> GrpcChannel {
+    let options = GrpcOptions { redial: REDIAL, ..GrpcOptions::default() };
+    GrpcChannel::new(
+        Arc::clone(&servers.datacenter),
+        RespondingServer { servers: Arc::clone(servers), is_watched },
+        options,
+    )
+}
+
+/// Dials a server that has just responded to a ping.
+struct RespondingServer {
+    servers: Arc<Servers>,
+    is_watched: bool,
+}
+
+impl Dialler for RespondingServer {
+    fn dial<'a>(&'a self, datacenter: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        Box::pin(async move {
+            let io = self.servers.open(route).await.map_err(|failure| DialError {
+                server: format!("a server of {datacenter}"),
+                step: Step::Connect,
+                cause: Cause::Io(io::Error::other(failure.error)),
+            })?;
+            Ok(match self.is_watched {
+                true => Box::new(Watched::new(io, Arc::clone(&self.servers))) as Box<dyn Io>,
+                false => Box::new(io),
+            })
+        })
+    }
+}
+
+/// Codec of messages that are encoded already.
+struct Verbatim;
+
+impl Codec for Verbatim {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Verbatim {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        to.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for Verbatim {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(from.copy_to_bytes(from.remaining())))
+    }
+}

@@ -1,0 +1,280 @@
+//! Calls through the router, within the agent's limits, and the knowledge that no server responds.
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use fastrand::Rng;
+use metrics::Counter;
+use parking_lot::Mutex;
+use proconsul_backend::CallError;
+use proconsul_client::changes_nothing;
+use proconsul_mux::Route;
+use proconsul_router::{
+    Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
+    PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TRIAL_TIME, TimeLimits,
+    pool::{CLIENT_IDLE_MAX, SILENCE},
+};
+use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use crate::{RateLimit, RemoteSettings};
+
+/// Agents a second that return to the servers after a long outage.
+const RETURNING_PER_SECOND: u32 = 50;
+
+/// Limits of the time over which they return.
+const RETURN_SPREAD_MIN: Duration = Duration::from_secs(2);
+const RETURN_SPREAD_MAX: Duration = Duration::from_secs(60);
+
+/// The call by which a server shows that it responds.
+const PING: Outgoing<'_> = Outgoing {
+    method: "Status.Ping",
+    body: &[0x80],
+    repeatable: true,
+    waits: false,
+    timeout: Some(TRIAL_TIME),
+    caller: None,
+};
+
+/// Phrases by which a server reports that it could not forward a call.
+const NOT_FORWARDED: [&str; 2] = ["rpc error getting client", "i/o deadline reached"];
+
+/// The servers of the agent's datacenter.
+pub(crate) struct Servers {
+    pub(crate) router: Router,
+    pub(crate) datacenter: Arc<str>,
+    limits: Mutex<Limits>,
+    random: Mutex<Rng>,
+    cluster_size: AtomicUsize,
+    /// True while trying the servers takes long and reaches none. Callers that have a last reply do not try then.
+    is_outage: watch::Sender<bool>,
+    calls: Counter,
+    exceeded: Counter,
+    failed: Counter,
+}
+
+struct Limits {
+    times: TimeLimits,
+    bucket: Option<TokenBucket>,
+}
+
+/// A call that failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) error: CallError,
+    /// True if the failure says nothing about the request: no server was reached, or none could serve it now.
+    pub(crate) is_transient: bool,
+}
+
+/// An encoded request.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) method: &'static MethodRow,
+    pub(crate) body: &'a [u8],
+    /// The request is a blocking query.
+    pub(crate) waits: bool,
+    pub(crate) persistence: Persistence,
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl Servers {
+    pub(crate) fn new(settings: &RemoteSettings, connect: impl Connect) -> Self {
+        let mut random = Rng::with_seed(settings.seed);
+        let datacenter = settings.datacenter.to_str_lossy();
+        let directory = Directory::new(&datacenter, &settings.node.to_str_lossy(), Order::Balanced, random.u64(..));
+        let options = RouterOptions {
+            pool: PoolOptions { idle_max: CLIENT_IDLE_MAX, ..PoolOptions::default() },
+            hold: settings.time_limits.hold,
+            backoff: CALL_BACKOFF,
+            seed: random.u64(..),
+        };
+        Self {
+            router: Router::new(directory.sticky(), connect, options),
+            datacenter: datacenter.into(),
+            limits: Mutex::new(Limits { times: settings.time_limits, bucket: settings.rpc_rate.bucket() }),
+            random: Mutex::new(random),
+            cluster_size: AtomicUsize::new(1),
+            is_outage: watch::Sender::new(false),
+            calls: metrics::counter!(metric::CLIENT_RPC.name),
+            exceeded: metrics::counter!(metric::CLIENT_RPC_EXCEEDED.name),
+            failed: metrics::counter!(metric::CLIENT_RPC_FAILED.name),
+        }
+    }
+
+    pub(crate) fn set_rate(&self, limit: RateLimit) {
+        self.limits.lock().bucket = limit.bucket();
+    }
+
+    pub(crate) fn set_call_timeout(&self, timeout: Duration) {
+        self.limits.lock().times.call_timeout = timeout;
+    }
+
+    pub(crate) fn set_cluster_size(&self, members: usize) {
+        self.cluster_size.store(members, Relaxed);
+    }
+
+    pub(crate) fn time_limits(&self) -> TimeLimits {
+        self.limits.lock().times
+    }
+
+    pub(crate) fn any(&self) -> Destination<'_> {
+        Destination::Datacenter(&self.datacenter)
+    }
+
+    /// Counts a call against `limits.rpc_rate`, and returns the time limits.
+    pub(crate) fn admit(&self) -> Result<TimeLimits, Failure> {
+        self.calls.increment(1);
+        let mut limits = self.limits.lock();
+        if limits.bucket.as_mut().is_some_and(|bucket| !bucket.take(Instant::now().into_std())) {
+            self.exceeded.increment(1);
+            return Err(Failure::transient(WireText::RPC_RATE_EXCEEDED));
+        }
+        Ok(limits.times)
+    }
+
+    /// Makes a call. A write is sent again only if it was never sent, or if a server's rate limiter rejected it unread.
+    pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, Failure> {
+        let Request { method, body, waits, persistence, deadline } = request;
+        let (times, began) = (self.admit()?, Instant::now());
+        let left = deadline.map(|deadline| deadline.saturating_duration_since(began));
+        let timeout = times.of(method, body).into_iter().chain(left).min();
+        let repeatable = changes_nothing(method);
+        let call = Outgoing { method: method.name, body, repeatable, waits, timeout, caller: None };
+        let mut rejections = 0;
+        let error = loop {
+            let error = match self.router.call_with(self.any(), call, persistence).await {
+                Ok(reply) => {
+                    self.set_outage(false);
+                    return Ok(reply);
+                }
+                Err(error) => error,
+            };
+            rejections += 1;
+            let pause = CALL_BACKOFF.pause(rejections, self.random());
+            if repeatable || !is_rate_limited(&error) || began.elapsed() + pause >= times.hold {
+                break error;
+            }
+            sleep(pause).await;
+        };
+        self.failed.increment(1);
+        match &error {
+            RouteError::Call { cause: Cause::Answered(_), .. } => self.set_outage(false),
+            // Connections that are refused cost a caller nothing, so they need no shortcut.
+            RouteError::Call { cause: Cause::Frozen(_) | Cause::Dial(_), .. }
+                if persistence == Persistence::EachServerOnce && began.elapsed() >= SILENCE =>
+            {
+                self.set_outage(true);
+            }
+            _ => {}
+        }
+        tracing::debug!(method = method.name, error = %ErrorChain(&error), "a call to the servers failed");
+        Err(Failure::of(&error))
+    }
+
+    /// Pings one server, or the servers in turn until one responds. That server is then the first of the router's list.
+    pub(crate) async fn ping(&self, to: Destination<'_>) -> Result<(), RouteError> {
+        match self.router.call_with(to, PING, Persistence::EachServerOnce).await {
+            Ok(_) | Err(RouteError::Call { cause: Cause::Answered(_), .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Connects on a route of the port to a server that has just responded to a ping. A frozen server would accept the connection.
+    pub(crate) async fn open(&self, route: Route) -> Result<Opened, Failure> {
+        let opened = async {
+            self.ping(self.any()).await?;
+            self.router.open(self.any(), route).await
+        };
+        opened.await.map_err(|error| Failure::of(&error))
+    }
+
+    pub(crate) fn is_outage(&self) -> bool {
+        *self.is_outage.borrow()
+    }
+
+    fn set_outage(&self, is_outage: bool) {
+        if self.is_outage() != is_outage && self.is_outage.send_replace(is_outage) != is_outage {
+            match is_outage {
+                true => tracing::warn!("no server responds: DNS and cached reads get their last replies"),
+                false => tracing::info!("a server responds again"),
+            }
+        }
+    }
+
+    /// Pings the servers during each outage until one responds. It never returns.
+    pub(crate) async fn probe_during_outages(&self) {
+        let mut outages = self.is_outage.subscribe();
+        while outages.wait_for(|is_outage| *is_outage).await.is_ok() {
+            let mut failures = 0_u32;
+            while self.is_outage() {
+                failures = failures.saturating_add(1);
+                sleep(self.pause_after(failures, TRIAL_PAUSE_MAX)).await;
+                if self.ping(self.any()).await.is_ok() {
+                    self.set_outage(false);
+                }
+            }
+        }
+    }
+
+    /// Returns a random pause of background work that has failed so many times in a row, no longer than `most`.
+    ///
+    /// Pauses grow to a length that depends on the size of the cluster, so that the agents of a large one do not return together.
+    pub(crate) fn pause_after(&self, failures: u32, most: Duration) -> Duration {
+        let members = u32::try_from(self.cluster_size.load(Relaxed)).unwrap_or(u32::MAX);
+        let spread =
+            (Duration::from_secs(1) * members / RETURNING_PER_SECOND).clamp(RETURN_SPREAD_MIN, RETURN_SPREAD_MAX);
+        Backoff { first: spread / 32, most: spread.min(most) }.pause(failures, self.random())
+    }
+
+    /// Returns a wait with the jitter that a server adds to it: up to a sixteenth.
+    pub(crate) fn with_jitter(&self, wait: Duration) -> Duration {
+        wait + (wait / 16).mul_f64(self.random.lock().f64())
+    }
+
+    fn random(&self) -> u64 {
+        self.random.lock().u64(..)
+    }
+}
+
+fn is_rate_limited(error: &RouteError) -> bool {
+    matches!(error, RouteError::Call { cause: Cause::Answered(text), .. } if *text == WireText::RATE_LIMITED)
+}
+
+impl Failure {
+    pub(crate) fn transient(text: WireText) -> Self {
+        Self { error: CallError::Failed(String::from(text).into()), is_transient: true }
+    }
+
+    /// Classifies the router's error. Its text is what Consul's client agent reports, with `rpc error making call: ` in front of a
+    /// server's own text.
+    pub(crate) fn of(error: &RouteError) -> Self {
+        match error {
+            RouteError::NoRoute(_) => Self::transient(WireText::NO_SERVERS),
+            RouteError::Call { cause: Cause::Answered(text), .. } if *text == WireText::NO_PATH_TO_DATACENTER => {
+                Self { error: CallError::UnknownDatacenter, is_transient: false }
+            }
+            RouteError::Call { cause: cause @ Cause::Answered(text), .. } => {
+                let is_transient = cause.advice(Operation::Read).may_retry()
+                    || NOT_FORWARDED.iter().any(|phrase| text.as_str().contains(phrase));
+                let failure = Self::transient(error.wire_text());
+                // An ACL error quotes names that a user chose, which may contain any phrase.
+                Self { is_transient: is_transient && !failure.error.kind().is_acl_error(), ..failure }
+            }
+            RouteError::Call { .. } => Self::transient(error.wire_text()),
+        }
+    }
+}
+
+impl From<Failure> for CallError {
+    fn from(failure: Failure) -> Self {
+        failure.error
+    }
+}

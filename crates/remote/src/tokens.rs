@@ -1,0 +1,93 @@
+//! Token resolution on a client agent, by the resolver that a secondary datacenter uses for the primary one.
+use std::sync::Arc;
+
+use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, ErrorKind, SharedBackend};
+use proconsul_router::Persistence;
+use proconsul_services::{
+    Authorizers, Rights,
+    acl::{DownPolicy, Resolver},
+};
+use proconsul_structs::Token;
+use proconsul_types::WireText;
+
+use crate::{
+    RemoteSettings,
+    servers::{Failure, Request, Servers},
+};
+
+/// The agent's view of tokens.
+pub(crate) struct Tokens {
+    pub(crate) resolver: Arc<Resolver>,
+    is_enabled: bool,
+    down_policy: DownPolicy,
+}
+
+/// Whether the cache may serve a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It may. The number changes with the token's policies, and replies that were filtered by other policies are outdated. `None`:
+    /// the policies are not known now.
+    Valid(Option<u64>),
+    /// The token does not exist.
+    Revoked,
+    /// No server resolves the token, and `acl.down_policy` is `deny`.
+    Denied,
+}
+
+impl Tokens {
+    pub(crate) fn new(settings: &RemoteSettings, servers: &Arc<Servers>) -> Self {
+        let (acl, down_policy) = (&settings.acl, settings.acl.down_policy);
+        let extends_cache = matches!(down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
+        let lookups = SharedBackend::new(Lookups { servers: Arc::clone(servers), extends_cache });
+        let resolver = Resolver::of_client(acl, &settings.node, &settings.datacenter, lookups);
+        Self { resolver, is_enabled: acl.enabled, down_policy }
+    }
+
+    pub(crate) async fn rights(&self, token: &Token) -> Result<Rights, CallError> {
+        if !self.is_enabled {
+            return Ok(Rights::default());
+        }
+        let resolved = match self.resolver.resolve_locally(Some(token)).transpose() {
+            Some(resolved) => resolved,
+            None => self.resolver.fetch(Some(token)).await,
+        };
+        resolved.map_err(|fault| CallError::Failed(fault.text))
+    }
+
+    pub(crate) async fn standing(&self, token: &Token) -> Standing {
+        match self.rights(token).await {
+            // The permissions of the down policy have no rules, and so the version zero.
+            Ok(rights) if rights.version() != Some(0) => Standing::Valid(rights.version()),
+            Err(error) if error.kind() == ErrorKind::UnknownToken => Standing::Revoked,
+            _ if self.serves_unresolved() => Standing::Valid(None),
+            _ => Standing::Denied,
+        }
+    }
+
+    /// True if a token that no server can vouch for still gets the replies that it got before.
+    pub(crate) fn serves_unresolved(&self) -> bool {
+        !self.is_enabled || self.down_policy != DownPolicy::Deny
+    }
+}
+
+/// The resolver's calls. They do not wait for a server to return, because the down policy has a result at once.
+struct Lookups {
+    servers: Arc<Servers>,
+    /// The down policy keeps cached tokens. The other policies change what a valid token may do, so every lookup is tried first.
+    extends_cache: bool,
+}
+
+impl EncodedBackend for Lookups {
+    fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
+        Box::pin(async move {
+            if self.extends_cache && self.servers.is_outage() {
+                return Err(Failure::transient(WireText::NO_SERVERS).into());
+            }
+            let (method, persistence) = (call.method, Persistence::EachServerOnce);
+            Ok(self
+                .servers
+                .call(Request { method, body: &call.body, waits: false, persistence, deadline: None })
+                .await?)
+        })
+    }
+}
