@@ -92,6 +92,12 @@ impl<'a> Chain<'a> {
         Ok(routes)
     }
 
+    /// Returns the action for the requests that match no route of the chain's router, or for all requests if it has no router.
+    pub(crate) fn default_action(&self) -> Result<Option<RouteAction>, TranslateError> {
+        let start = self.node(&self.compiled.start_node)?;
+        self.action(items(&start.routes).last().map_or(Ok(start), |route| self.node(&route.next_node))?)
+    }
+
     /// The action that leads to a splitter or a resolver.
     fn action(&self, node: &DiscoveryGraphNode) -> Result<Option<RouteAction>, TranslateError> {
         let action = match node.node_type {

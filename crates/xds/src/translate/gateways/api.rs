@@ -1,0 +1,174 @@
+//! API gateways: their listeners, and the certificates that the listeners present.
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use proconsul_envoy::{
+    core::{ApiVersion, ConfigSource, config_source::ConfigSourceSpecifier},
+    listener::{Filter, FilterChain},
+    tls::{CommonTlsContext, SdsSecretConfig, Secret, TlsParameters, secret},
+};
+use proconsul_structs::config_entry::{ApiGatewayListenerProtocol, TlsVersion};
+use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
+
+use super::{
+    config::GatewaySettings,
+    edge::{EdgePort, STAT_PREFIX},
+    http_routes::virtual_hosts,
+};
+use crate::{
+    needs::gateways::{ApiGateway, ApiListener, ListenerCertificate},
+    translate::{
+        Context, Messages, TranslateError,
+        listeners::{filter_chain, matching_sni},
+        settings::Protocol,
+        tls::{certificate, join_pems},
+        values::{file, inline, items},
+    },
+};
+
+pub(super) fn translate(
+    context: &Context<'_>,
+    settings: &GatewaySettings,
+    needs: &ApiGateway,
+    out: &mut Messages,
+) -> Result<(), TranslateError> {
+    let mut with_clusters = BTreeSet::new();
+    for bound in &needs.listeners {
+        let is_http = bound.listener.protocol == ApiGatewayListenerProtocol::Http;
+        let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
+        let port = EdgePort { context, settings, upstreams: &needs.upstreams, port: bound.listener.port, protocol };
+        for service in bound.services.iter().filter(|service| with_clusters.insert(*service)) {
+            port.add_clusters(service, out)?;
+        }
+        let inspects_tls = !bound.certificates.is_empty();
+        if is_http {
+            let route_name = port.port.to_string();
+            let hosts = virtual_hosts(&port, bound)?;
+            if !hosts.is_empty() {
+                out.routes.push(context.route_configuration(&route_name, hosts));
+            }
+            let normalizes = asks_for_normalization(context);
+            let filter = |certificate: Option<&str>| {
+                port.http_filter(certificate.unwrap_or(&route_name), &route_name, normalizes)
+            };
+            port.add_listeners("http", &filter_chains(&port, needs, bound, &filter)?, inspects_tls, out);
+        } else if let Some(service) = bound.services.first() {
+            let Some((stat_name, cluster)) = port.tcp_target(service) else { continue };
+            let filter = |certificate: Option<&str>| {
+                let (prefix, name) = certificate.map_or(("upstream.", stat_name.as_str()), |name| (STAT_PREFIX, name));
+                Ok(context.tcp_proxy(prefix, name, &cluster))
+            };
+            port.add_listeners(
+                &service.to_str_lossy(),
+                &filter_chains(&port, needs, bound, &filter)?,
+                inspects_tls,
+                out,
+            );
+        }
+    }
+    // Envoy watches a certificate's files for changes only if a secret names them.
+    out.secrets.extend(needs.file_certificates.iter().map(|(name, files)| {
+        let files = certificate(file(files.certificate.to_string()), file(files.private_key.to_string()));
+        Secret { name: name.to_string(), r#type: Some(secret::Type::TlsCertificate(files)) }
+    }));
+    Ok(())
+}
+
+/// Returns true if the `mesh` entry has a `RequestNormalization`. Consul 1.21 never normalizes in an API gateway, so without that
+/// setting the listener stays equal to Consul's. The sidecar behind it normalizes before it applies intentions.
+fn asks_for_normalization(context: &Context<'_>) -> bool {
+    let incoming = context.mesh.and_then(|mesh| mesh.http.as_ref()?.incoming.as_ref());
+    incoming.is_some_and(|incoming| incoming.request_normalization.is_some())
+}
+
+/// Returns a listener's filter chains. `filter` builds the filter of a chain, from the name of the chain's certificate if it has one.
+///
+/// One certificate serves all connections. Several certificates are chosen by SNI, and the gateway's leaf serves the other connections.
+/// Without certificates, any TLS setting makes the listener present the leaf.
+fn filter_chains(
+    port: &EdgePort<'_>,
+    needs: &ApiGateway,
+    bound: &ApiListener,
+    filter: &dyn Fn(Option<&str>) -> Result<Filter, TranslateError>,
+) -> Result<Vec<FilterChain>, TranslateError> {
+    let tls = &bound.listener.tls;
+    let parameters = port.tls_parameters(&tls.min_version, &tls.max_version, items(&tls.cipher_suites))?;
+    let leaf = || port.leaf_socket(&needs.leaf, parameters.clone());
+    if bound.certificates.is_empty() {
+        let has_version = tls.min_version != TlsVersion::Unspecified || tls.max_version != TlsVersion::Unspecified;
+        let has_tls = has_version || !items(&tls.cipher_suites).is_empty() || !items(&tls.certificates).is_empty();
+        return Ok(vec![filter_chain(None, vec![filter(None)?], has_tls.then(leaf))]);
+    }
+    let are_several = bound.certificates.len() > 1;
+    let hosts = bound.certificates.iter().map(|certificate| match certificate {
+        ListenerCertificate::Inline(entry) if are_several => Some(certificate_hosts(&entry.certificate)),
+        _ => None,
+    });
+    let mut chains = Vec::new();
+    for (certificate, hosts) in bound.certificates.iter().zip(without_repeated(hosts.collect())) {
+        if hosts.as_ref().is_some_and(Vec::is_empty) {
+            continue;
+        }
+        let (name, common) = tls_context(certificate, parameters.clone());
+        chains.push(filter_chain(hosts.map(matching_sni), vec![filter(Some(&name))?], Some(port.socket(common))));
+    }
+    if are_several {
+        chains.push(filter_chain(None, vec![filter(Some("default"))?], Some(leaf())));
+    }
+    Ok(chains)
+}
+
+/// Returns the name of a certificate's entry, and the context that presents it.
+fn tls_context(presented: &ListenerCertificate, parameters: TlsParameters) -> (String, CommonTlsContext) {
+    let mut common = CommonTlsContext { tls_params: Some(parameters), ..Default::default() };
+    let name = match presented {
+        ListenerCertificate::Inline(entry) => {
+            let (chain, key) = (join_pems([&entry.certificate]), join_pems([entry.private_key.reveal()]));
+            common.tls_certificates.push(certificate(inline(chain), inline(key)));
+            &entry.name
+        }
+        ListenerCertificate::File(name) => {
+            let sds_config = Some(ConfigSource {
+                config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
+                resource_api_version: ApiVersion::V3.into(),
+                ..Default::default()
+            });
+            common.tls_certificate_sds_secret_configs.push(SdsSecretConfig { name: name.to_string(), sds_config });
+            name
+        }
+    };
+    (name.to_string(), common)
+}
+
+/// Removes every host that occurs more than once, because Envoy rejects two filter chains for one SNI. As in Consul, that includes a
+/// common name that its own certificate repeats as an alternative name.
+pub(super) fn without_repeated(mut lists: Vec<Option<Vec<String>>>) -> Vec<Option<Vec<String>>> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for host in lists.iter().flatten().flatten() {
+        *counts.entry(host.clone()).or_default() += 1;
+    }
+    for hosts in lists.iter_mut().flatten() {
+        hosts.retain(|host| counts.get(host) == Some(&1));
+    }
+    lists
+}
+
+/// Returns the common name, the DNS names and the IP addresses of the first certificate in a PEM text.
+fn certificate_hosts(pem: &[u8]) -> Vec<String> {
+    let Ok((_, block)) = parse_x509_pem(pem) else { return Vec::new() };
+    let Ok(leaf) = block.parse_x509() else { return Vec::new() };
+    let common = leaf.subject().iter_common_name().last().and_then(|name| name.as_str().ok()).map(str::to_owned);
+    let alternatives = leaf.subject_alternative_name().ok().flatten();
+    let others = alternatives.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let address =
+                <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_canonical().to_string())
+        }
+        _ => None,
+    });
+    common.into_iter().chain(others).collect()
+}

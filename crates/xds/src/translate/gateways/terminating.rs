@@ -1,0 +1,205 @@
+//! Terminating gateways.
+//!
+//! The gateway stands in for the sidecars of services outside the mesh. For each SNI of such a service it has a filter chain, which
+//! presents the service's leaf and enforces its intentions, and a cluster of the same name.
+use std::net::IpAddr;
+
+use proconsul_envoy::{
+    cluster::cluster::DiscoveryType,
+    core::{TrafficDirection, TransportSocket},
+    hcm::http_connection_manager::ForwardClientCertDetails,
+    listener::FilterChain,
+    route::{RouteAction, route_action::HostRewriteSpecifier},
+    tls::{CommonTlsContext, common_tls_context::ValidationContextType, subject_alt_name_matcher::SanType},
+};
+use proconsul_structs::gateway::GatewayService;
+
+use super::{
+    config::GatewaySettings,
+    forwarding::{Forwarder, apply_resolver_timeout},
+};
+use crate::{
+    needs::{
+        gateways::{LinkedService, LocalService, TerminatingGateway},
+        with_hostnames,
+    },
+    translate::{
+        Context, Messages, TranslateError,
+        clusters::{apply_load_balancer, dns_cluster, static_cluster, use_http2},
+        endpoints::{Network, endpoint, instances_assignment},
+        listeners::{filter_chain, matching_sni},
+        names::{destination_sni, exported_service_sni, service_stat_name},
+        proxying::{Proxying, Routing},
+        rbac::Authorization,
+        routes::{any_host, hash_policies, route_for_all, route_timeout, to_cluster},
+        settings::{Protocol, ProxySettings},
+        tls::{certificate, upstream_socket, validation},
+        values::{file, items, socket_address},
+    },
+};
+
+/// A linked service, while its resources are built.
+struct Linked<'a> {
+    context: &'a Context<'a>,
+    forwarder: Forwarder<'a>,
+    service: &'a LinkedService,
+    name: String,
+    protocol: Protocol,
+}
+
+pub(super) fn translate(
+    context: &Context<'_>,
+    settings: &GatewaySettings,
+    needs: &TerminatingGateway,
+    out: &mut Messages,
+) -> Result<(), TranslateError> {
+    let forwarder = Forwarder { context, settings, limits: None };
+    let mut chains = Vec::new();
+    for service in &needs.services {
+        let protocol = ProxySettings::read(&service.config.proxy_config, &context.warnings).protocol;
+        let linked = Linked { context, forwarder, service, name: service.link.service.name.to_string(), protocol };
+        let first = out.clusters.len();
+        let action = match &service.local {
+            Some(local) => linked.add_instances(local, out)?,
+            None => linked.add_destination(out),
+        };
+        for (position, cluster) in out.clusters.iter_mut().skip(first).enumerate() {
+            cluster.transport_socket = originated_tls(&service.link);
+            let sni = &cluster.name;
+            chains.push(linked.filter_chain(sni, position == 0)?);
+            if protocol.is_http() {
+                let action =
+                    RouteAction { cluster_specifier: to_cluster(sni.clone()).cluster_specifier, ..action.clone() };
+                out.routes.push(context.route_configuration(sni, vec![any_host(sni, vec![route_for_all(action)])]));
+            }
+        }
+    }
+    for bind in &settings.binds {
+        out.listeners.push(forwarder.listener(bind, TrafficDirection::Inbound, chains.clone(), "terminating_gateway."));
+    }
+    Ok(())
+}
+
+impl Linked<'_> {
+    /// Adds a cluster for the service and for each of its subsets, and returns what their route actions have in common.
+    fn add_instances(&self, local: &LocalService, out: &mut Messages) -> Result<RouteAction, TranslateError> {
+        let here = &self.context.datacenter;
+        let network = Network::SeenFrom(here);
+        let balancer = local.resolver.as_ref().and_then(|resolver| resolver.load_balancer.as_ref());
+        let all_named = with_hostnames(&local.instances, here.as_bytes());
+        for (position, portion) in self.forwarder.portions(&self.name, local).into_iter().enumerate() {
+            // As in Consul, the default subset narrows the service's own cluster only if that uses EDS.
+            let (named, only_passing) = match position {
+                0 => (all_named.clone(), false),
+                _ => (with_hostnames(portion.instances, here.as_bytes()), portion.only_passing),
+            };
+            if all_named.is_empty() {
+                out.endpoints.push(instances_assignment(
+                    &portion.sni,
+                    portion.instances,
+                    network,
+                    portion.only_passing,
+                ));
+            }
+            let mut cluster = self.forwarder.with_keepalive(if named.is_empty() {
+                self.forwarder.eds_cluster(&portion.sni)
+            } else {
+                self.forwarder.dns_cluster(&portion.sni, &named, network, only_passing)
+            });
+            apply_resolver_timeout(&mut cluster, local);
+            apply_load_balancer(&mut cluster, balancer)?;
+            if self.protocol.is_http2() {
+                use_http2(&mut cluster);
+            }
+            out.clusters.push(cluster);
+        }
+        Ok(RouteAction {
+            hash_policy: hash_policies(balancer)?,
+            host_rewrite_specifier: self
+                .service
+                .link
+                .auto_host_rewrite
+                .then_some(HostRewriteSpecifier::AutoHostRewrite(true)),
+            timeout: local.resolver.as_ref().and_then(|resolver| route_timeout(resolver.request_timeout)),
+            ..Default::default()
+        })
+    }
+
+    /// Adds a cluster for each address of a destination, and returns what their route actions have in common.
+    fn add_destination(&self, out: &mut Messages) -> RouteAction {
+        let destination = &self.service.config.destination;
+        let timeout = self.forwarder.settings.connect_timeout;
+        for address in items(&destination.addresses) {
+            let address = address.to_str_lossy();
+            let name = destination_sni(&self.name, &address, &self.context.datacenter, &self.context.trust_domain);
+            let endpoints = vec![endpoint(socket_address(&address, destination.port))];
+            let cluster = match address.parse::<IpAddr>() {
+                Ok(_) => static_cluster(&name, timeout, endpoints),
+                Err(_) => dns_cluster(&name, DiscoveryType::LogicalDns, timeout, endpoints),
+            };
+            out.clusters.push(self.forwarder.with_defaults(cluster));
+        }
+        RouteAction::default()
+    }
+
+    /// The filter chain that leads to the cluster `sni`.
+    ///
+    /// The TCP connections of peers arrive with their own certificate and SNI, because mesh gateways terminate only HTTP. Envoy rejects
+    /// a listener on which two chains match one SNI, so only the service's first chain takes the peers' SNIs.
+    fn filter_chain(&self, sni: &str, is_first: bool) -> Result<FilterChain, TranslateError> {
+        let Self { context, service, protocol, .. } = *self;
+        let peers: Vec<_> = service.bundles.iter().filter(|_| !protocol.is_http()).collect();
+        let mut server_names = vec![sni.to_owned()];
+        if is_first {
+            server_names.extend(
+                peers.iter().map(|peer| exported_service_sni(&self.name, &peer.peer_name, &context.trust_domain)),
+            );
+        }
+        let name = service_stat_name(&self.name, &context.datacenter);
+        let mut proxying = Proxying {
+            protocol,
+            stat_prefix: "upstream.",
+            name: &name,
+            route_name: sni,
+            is_traced: true,
+            ..Proxying::default()
+        };
+        let authorization = Authorization::new(context.snapshot, &service.intentions, &service.bundles);
+        let mut filters = Vec::new();
+        if protocol.is_http() {
+            proxying.http_filters.push(authorization.http_filter()?);
+            proxying.client_certificate =
+                context.forwards_client_certificates().then_some(ForwardClientCertDetails::AppendForward);
+            proxying.normalizes_requests = authorization.needs_normalization();
+        } else {
+            filters.push(authorization.network_filter());
+            proxying.routing = Routing::Cluster(sni.to_owned());
+        }
+        filters.push(context.proxy_filter(proxying)?);
+        let tls = context.inbound_mtls(&service.leaf, Protocol::Tcp, &peers);
+        Ok(filter_chain(Some(matching_sni(server_names)), filters, Some(tls)))
+    }
+}
+
+/// The TLS with which the gateway dials a service whose link has a `CAFile`. All files are on the gateway's host.
+fn originated_tls(link: &GatewayService) -> Option<TransportSocket> {
+    if link.ca_file.is_empty() {
+        return None;
+    }
+    let sni = link.sni.to_string();
+    let names = if sni.is_empty() { &[][..] } else { std::slice::from_ref(&sni) };
+    let types = [SanType::Uri, SanType::Dns, SanType::Email, SanType::IpAddress];
+    let has_certificate = !link.cert_file.is_empty() && !link.key_file.is_empty();
+    let own = has_certificate.then(|| certificate(file(link.cert_file.to_string()), file(link.key_file.to_string())));
+    let common = CommonTlsContext {
+        tls_params: Some(Default::default()),
+        tls_certificates: own.into_iter().collect(),
+        validation_context_type: Some(ValidationContextType::ValidationContext(validation(
+            file(link.ca_file.to_string()),
+            names,
+            &types,
+        ))),
+        ..Default::default()
+    };
+    Some(upstream_socket(common, sni))
+}
