@@ -12,7 +12,11 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{check::HealthCheck, node::Node, service::NodeService};
+use proconsul_structs::{
+    check::{CheckType, HealthCheck},
+    node::Node,
+    service::NodeService,
+};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -205,6 +209,13 @@ impl Agent {
     pub fn checks_affecting(&self, service_id: &GoStr) -> Vec<Arc<HealthCheck>> {
         let is_relevant = |check: &&Arc<HealthCheck>| check.service_id.is_empty() || check.service_id == *service_id;
         self.0.state.lock().local.checks().filter(is_relevant).cloned().collect()
+    }
+
+    /// Returns the definitions of a local service's checks that run through its proxy, with `proxy_http` or `proxy_grpc` set, in order
+    /// of their IDs.
+    #[doc(hidden)]
+    pub fn exposed_checks(&self, service_id: &GoStr) -> Vec<CheckType> {
+        self.0.state.lock().local.exposed_checks(service_id).collect()
     }
 
     /// Returns a receiver that is notified when a local service or check is added, replaced or removed, or a check changes its status.

@@ -62,6 +62,13 @@ pub trait Host: Send + Sync + 'static {
     /// back to the default token, as in Consul; the others do not.
     fn token(&self, kind: TokenKind) -> Token;
 
+    /// Returns the management token of this datacenter's servers, which is empty with ACLs off and until a leader has made it. `None`:
+    /// the process has no copy of the state store.
+    #[doc(hidden)]
+    fn server_token(&self) -> Option<Token> {
+        None
+    }
+
     /// Replaces one of the agent's own tokens. With `acl.enable_token_persistence` it is on disk when this returns.
     ///
     /// # Errors

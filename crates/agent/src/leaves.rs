@@ -17,7 +17,7 @@ use proconsul_backend::{Backend, CallError, ErrorKind, Origin, SharedBackend};
 use proconsul_ca::{KeyKind, Names, PrivateKey};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    Secret,
+    Secret, Token,
     connect_ca::{CaSignRequest, IndexedCaRoots, IssuedCert},
     methods::connect_ca::{Roots, Sign},
     query::{DcSpecificRequest, QueryOptions, WriteRequest},
@@ -59,6 +59,16 @@ pub struct Leaf {
     pub cached_for: Option<Duration>,
 }
 
+/// The identity that the leaf of an Envoy proxy certifies.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum LeafSubject {
+    /// A service, with DNS names besides its SPIFFE ID.
+    Service { name: GoStr, dns_names: Vec<String> },
+    /// The mesh gateways of this datacenter.
+    MeshGateway,
+}
+
 /// Reason why there is no leaf. `Display` gives Consul's error text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -90,11 +100,11 @@ impl Agent {
         service: GoStr,
         options: &QueryOptions,
     ) -> Result<Leaf, LeafError> {
-        let key = Key { token: options.token.clone(), datacenter, service };
+        let key = Key { token: options.token.clone(), datacenter, service, proxies: None };
         let is_allowed = async || {
             self.host().rights(&key.token).await.is_ok_and(|rights| rights.allows(Access::ServiceWrite(&key.service)))
         };
-        let request = LeafRequest { backend: self.backend(), origin, key: &key };
+        let request = LeafRequest { backend: self.backend(), origin, key: &key, token: &key.token };
         // A cached leaf is served only while the token has its permission. In any other case the servers decide anew.
         if is_allowed().await {
             let leaf = request.cached(self.leaf_cache(), options).await?;
@@ -104,12 +114,45 @@ impl Agent {
         }
         Ok(Leaf { certificate: Box::pin(request.sign()).await?.certificate, cached_for: None })
     }
+
+    /// Returns the leaf of the Envoy proxies with this identity. While its index is `known_index`, it waits for a renewal, for up to ten
+    /// minutes.
+    ///
+    /// All tokens that have the permission share one leaf. So a proxy that reconnects with a new token keeps its certificate, and the
+    /// CA signs once for a service rather than once for each of its proxies.
+    ///
+    /// # Errors
+    /// See [`LeafError`]. The token needs `service:write`, or `mesh:write` for a mesh gateway.
+    #[doc(hidden)]
+    pub async fn proxy_leaf(
+        &self,
+        subject: &LeafSubject,
+        token: Token,
+        known_index: u64,
+    ) -> Result<Arc<IssuedCert>, LeafError> {
+        let (service, access) = match subject {
+            LeafSubject::Service { name, .. } => (name.clone(), Access::ServiceWrite(name)),
+            LeafSubject::MeshGateway => (GoStr::EMPTY, Access::MeshWrite),
+        };
+        let authorize =
+            async || self.host().rights(&token).await?.demand(access).map_err(|it| CallError::Failed(it.text));
+        let datacenter = self.host().node().datacenter.clone();
+        let key = Key { token: Token::default(), datacenter, service, proxies: Some(subject.clone()) };
+        let request = LeafRequest { backend: self.backend(), origin: Origin::local(), key: &key, token: &token };
+        authorize().await?;
+        let options = QueryOptions { min_query_index: known_index, ..Default::default() };
+        let leaf = request.cached(self.leaf_cache(), &options).await?;
+        authorize().await?;
+        Ok(leaf.certificate)
+    }
 }
 
 struct LeafRequest<'a> {
     backend: &'a SharedBackend,
     origin: Origin,
     key: &'a Key,
+    /// Token with which the leaf is signed.
+    token: &'a Token,
 }
 
 impl LeafRequest<'_> {
@@ -182,20 +225,23 @@ impl LeafRequest<'_> {
     }
 
     async fn sign(&self) -> Result<HeldLeaf, LeafError> {
-        let Key { token, datacenter, service } = self.key;
+        let (Key { datacenter, service, proxies, .. }, token) = (self.key, self.token);
         let roots = self.roots(false, 0).await?;
         if roots.trust_domain.is_empty() {
             return Err(LeafError::NoAuthority);
         }
-        if service.is_empty() {
-            return Err(LeafError::NoService);
+        let (domain, escape) = (&roots.trust_domain, |segment| percent_encode(segment, ESCAPED_IN_PATH));
+        let mut names = Names::of_uri(match proxies {
+            Some(LeafSubject::MeshGateway) => format!("spiffe://{domain}/gateway/mesh/dc/{}", escape(datacenter)),
+            _ if service.is_empty() => return Err(LeafError::NoService),
+            _ => format!("spiffe://{domain}/ns/default/dc/{}/svc/{}", escape(datacenter), escape(service)),
+        });
+        if let Some(LeafSubject::Service { dns_names, .. }) = proxies {
+            names.dns.clone_from(dns_names);
         }
-        let escape = |segment| percent_encode(segment, ESCAPED_IN_PATH);
-        let uri =
-            format!("spiffe://{}/ns/default/dc/{}/svc/{}", roots.trust_domain, escape(datacenter), escape(service));
         let key_error = |error: proconsul_ca::Error| LeafError::Key(error.to_string());
         let key = PrivateKey::generate(KeyKind::P256).map_err(key_error)?;
-        let csr = key.request(&Names::of_uri(uri)).map_err(key_error)?.into();
+        let csr = key.request(&names).map_err(key_error)?.into();
         let request =
             CaSignRequest { datacenter: datacenter.clone(), csr, write_request: WriteRequest { token: token.clone() } };
         let mut certificate = self.backend.call::<Sign>(self.origin, request).await?;

@@ -11,7 +11,7 @@ use std::{
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
-    check::{CRITICAL, HealthCheck},
+    check::{CRITICAL, CheckType, HealthCheck},
     node::Node,
     service::NodeService,
 };
@@ -109,6 +109,14 @@ impl LocalState {
 
     pub(crate) fn checks(&self) -> impl Iterator<Item = &Arc<HealthCheck>> {
         self.checks.values().map(|local| &local.check)
+    }
+
+    pub(crate) fn exposed_checks(&self, service_id: &GoStr) -> impl Iterator<Item = CheckType> {
+        self.checks.values().filter(move |local| local.check.service_id == *service_id).filter_map(|local| {
+            let (exposure, mut definition) = (local.entry.exposure.as_ref()?, local.entry.definition.clone()?);
+            exposure.reroute(&mut definition);
+            Some(definition)
+        })
     }
 
     pub(crate) fn set_node(&mut self, node: Node) {

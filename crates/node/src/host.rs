@@ -183,6 +183,10 @@ impl Host for NodeHost {
         }
     }
 
+    fn server_token(&self) -> Option<Token> {
+        self.server().map(|server| server.services().acl.server_token())
+    }
+
     fn set_token(&self, kind: TokenKind, token: Token) -> BoxFuture<'_, Result<(), HostError>> {
         Box::pin(async move { self.local.set_token(kind.as_str(), &token).await.map_err(HostError::new) })
     }

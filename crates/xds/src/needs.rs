@@ -3,18 +3,34 @@
 //! A [`Snapshot`] is plain data. A gathering makes it from a [`Registration`] by asking a [`Reader`] for the values of queries. The
 //! reader takes them from one table, which runs each distinct query once, however many proxies need it. Proxies with the same
 //! registration and equal permissions form a group, which gathers and translates once for all of them. A stream follows its proxy
-//! through a [`Subscription`].
+//! through a [`ProxyWatch`].
 mod address; // the address at which an instance is dialled
-pub(crate) mod gateways; // what the four kinds of gateways need, and `gather(reader, registration) -> Option<Kind>`
+mod fetch; // the ways in which a query is made
+pub(crate) mod gateways; // what the four kinds of gateways need
+mod gather; // the snapshot of any kind of proxy
+mod group; // proxies that share one gathering and one translation
+mod principal; // the token with which a shared query runs
+mod probe; // reports about a proxy
+mod process; // what the watching needs from its process
+mod proxy_watch; // follows one proxy for its stream
 mod queries; // the queries that several kinds of proxies make
 mod reader; // gives a gathering its values, and records its reads
+mod registration; // finds a proxy at the agent or in the catalog
+mod registry; // values that are shared by key
+mod sidecar; // what a sidecar needs
 mod snapshot; // the input of translation
+mod sources; // the config entries behind a resource
+mod table; // the queries in flight
 mod upstreams; // discovery chains and the instances behind them
+mod watcher; // the entry to the watching
 
 pub(crate) use address::{best_address, with_hostnames};
 pub(crate) use queries::InstanceQuery;
 pub(crate) use reader::Reader;
 pub(crate) use snapshot::{
-    Destination, Environment, Instances, Intentions, JwtProviders, Kind, Registration, Sidecar, Snapshot, TrustBundles,
+    Destination, Environment, EnvoyVersion, Instances, Intentions, JwtProviders, Kind, Registration, Sidecar, Snapshot, TrustBundles,
 };
 pub(crate) use upstreams::{PREPARED_QUERY, PeeredUpstream, UpstreamChain, UpstreamId, Upstreams, chain_id, is_explicit};
+pub(crate) use probe::{ProxyProbe, ProxyStatus};
+pub(crate) use proxy_watch::ProxyWatch;
+pub(crate) use watcher::{ProxyRequest, Watcher};

@@ -7,7 +7,7 @@ use proconsul_structs::Token;
 use proconsul_types::metric;
 use tokio::{sync::watch, time::Instant};
 
-use super::renewal::HeldLeaf;
+use super::{LeafSubject, renewal::HeldLeaf};
 
 /// Leaves that are cached beyond those with a request in flight. The token with the most leaves loses its least recently used.
 pub(super) const LEAVES_MAX: usize = 4096;
@@ -21,6 +21,8 @@ pub(super) struct Key {
     pub(super) token: Token,
     pub(super) datacenter: GoStr,
     pub(super) service: GoStr,
+    /// Set for the leaf of Envoy proxies, which all tokens with the permission share. `token` is empty then.
+    pub(super) proxies: Option<LeafSubject>,
 }
 
 /// Place of one leaf.

@@ -69,7 +69,7 @@ struct Fixture {
 }
 
 fn key(token: &str, service: &str) -> Key {
-    Key { token: Token::new(token), datacenter: "dc1".into(), service: service.into() }
+    Key { token: Token::new(token), datacenter: "dc1".into(), service: service.into(), proxies: None }
 }
 
 impl Fixture {
@@ -81,8 +81,9 @@ impl Fixture {
             max_query_time: Duration::from_secs(wait_secs).into(),
             ..Default::default()
         };
-        let leaf =
-            LeafRequest { backend: &backend, origin: Origin::local(), key }.cached(&self.cache, &options).await?;
+        let leaf = LeafRequest { backend: &backend, origin: Origin::local(), key, token: &key.token }
+            .cached(&self.cache, &options)
+            .await?;
         assert!(leaf.certificate.private_key_pem.reveal().starts_with(b"-----BEGIN EC PRIVATE KEY"));
         Ok((leaf.certificate.raft_index.modify_index, start.elapsed().as_secs()))
     }

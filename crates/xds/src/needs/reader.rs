@@ -16,7 +16,7 @@ use prost::Message;
 use super::{
     Environment,
     fetch::{Fetch, GrpcQuery, LeafQuery, RpcPoll, RpcQuery},
-    principal::{Credentials, Principal},
+    principal::Credentials,
     table::{Key, Listener, Reads, Table},
 };
 
@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
         }
         let query = self.describe(M::ROW.name, subject, request.datacenter(), visibility);
         let encoded = proconsul_msgpack::to_vec(&request).unwrap_or_default();
-        self.read(query, encoded, &|encoded| Box::new(RpcQuery::<M, T>::new(encoded, keep)))
+        self.read(query, encoded, &|| Box::new(RpcQuery::<M, T> { request: request.clone(), keep }))
     }
 
     /// Repeats a call that cannot block, such as `Catalog.ListDatacenters`, with this pause between calls.
@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
     {
         let query = self.describe(M::ROW.name, subject, request.datacenter(), visibility);
         let encoded = proconsul_msgpack::to_vec(&request).unwrap_or_default();
-        self.read(query, encoded, &|encoded| Box::new(RpcPoll::<M, T>::new(encoded, interval, keep)))
+        self.read(query, encoded, &|| Box::new(RpcPoll::<M, T> { request: request.clone(), interval, keep }))
     }
 
     /// Follows a blocking query of the peering service, by the path of its gRPC method, and keeps a part of its reply. With peering
@@ -147,7 +147,9 @@ impl<'a> Reader<'a> {
     {
         let method = path.rsplit('.').next().unwrap_or(path);
         let query = self.describe(method, subject, &GoStr::EMPTY, Visibility::Permissions);
-        self.read(query, request.encode_to_vec(), &|encoded| Box::new(GrpcQuery::new(path, encoded, keep)))
+        self.read(query, request.encode_to_vec(), &|| {
+            Box::new(GrpcQuery { path, request: request.encode_to_vec().into(), keep })
+        })
     }
 
     /// Follows the leaf of a service, which has these DNS names besides its SPIFFE ID. It needs `service:write`.
@@ -165,8 +167,7 @@ impl<'a> Reader<'a> {
 
     fn leaf_of(&mut self, name: &[u8], encoded: Vec<u8>, subject: &LeafSubject) -> Option<Arc<IssuedCert>> {
         let query = self.describe("ConnectCA.Sign", name, &GoStr::EMPTY, Visibility::Permissions);
-        let leaf: Arc<Arc<IssuedCert>> = self.read(query, encoded, &|_| Box::new(LeafQuery(subject.clone())))?;
-        Some(Arc::clone(&*leaf))
+        self.read(query, encoded, &|| Box::new(LeafQuery(subject.clone())))
     }
 
     fn describe(&self, method: &'static str, subject: &[u8], datacenter: &GoStr, visibility: Visibility) -> Query {
@@ -187,7 +188,7 @@ impl<'a> Reader<'a> {
         kept: TypeId,
         start: Start<'_>,
     ) -> Option<Arc<dyn Any + Send + Sync>> {
-        let Some(principal): Option<&Arc<Principal>> = self.credentials.principal_for(visibility) else {
+        let Some(principal) = self.credentials.principal_for(visibility) else {
             self.needs_own_token = true;
             return None;
         };
@@ -206,13 +207,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Creates the query for an encoded request. It is called only if no proxy follows that query yet.
-pub(super) type Start<'a> = &'a dyn Fn(Bytes) -> Box<dyn Fetch>;
+/// Creates a query. It is called only if no proxy follows that query yet.
+type Start<'a> = &'a dyn Fn() -> Box<dyn Fetch>;
 
 struct Query {
     method: &'static str,
     subject: GoStr,
-    /// The datacenter; empty: this one.
+    /// The datacenter; empty: this datacenter.
     remote: GoStr,
     visibility: Visibility,
 }

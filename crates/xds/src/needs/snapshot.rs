@@ -30,6 +30,9 @@ pub(crate) type TrustBundles = Arc<Vec<PeeringTrustBundle>>;
 /// The `jwt-provider` entries by name.
 pub(crate) type JwtProviders = Arc<BTreeMap<GoStr, Shared<JwtProvider>>>;
 
+/// Envoy's major, minor and patch version.
+pub(crate) type EnvoyVersion = [u32; 3];
+
 /// The input of translation. Clones are cheap.
 ///
 /// The sidecars of a service share one snapshot, and differ only in [`address`](Self::address) and [`port`](Self::port). So only the
@@ -51,6 +54,8 @@ pub(crate) struct Snapshot {
     /// The proxy's settings, merged with `proxy-defaults` and `service-defaults`. Extensions have their version constraints, and
     /// `destination_service_id` is empty.
     pub(crate) proxy: Arc<ConnectProxyConfig>,
+    /// `None`: the proxy states no version.
+    pub(crate) envoy_version: Option<EnvoyVersion>,
     /// Facts about this process.
     pub(crate) environment: Arc<Environment>,
     /// The roots of the CA, and the trust domain, which is never empty.
