@@ -1,10 +1,9 @@
 //! The last filter of a filter chain, which forwards the traffic: a TCP proxy or an HTTP connection manager.
 use proconsul_envoy::{
-    core::{HttpProtocolOptions, http_protocol_options::HeadersWithUnderscoresAction},
     hcm::{
         HttpConnectionManager, HttpFilter, Rds,
         http_connection_manager::{
-            ForwardClientCertDetails, PathWithEscapedSlashesAction, RouteSpecifier, SetCurrentClientCertDetails,
+            ForwardClientCertDetails, RouteSpecifier, SetCurrentClientCertDetails,
             Tracing, UpgradeConfig,
         },
         http_filter::ConfigType,
@@ -16,12 +15,12 @@ use proconsul_envoy::{
     tcp_proxy::{TcpProxy, tcp_proxy::ClusterSpecifier},
     types::Percent,
 };
-use proconsul_structs::config_entry::RequestNormalizationMeshConfig;
 use prost_types::Any;
 
 use super::{
     Context, TranslateError,
     listeners::network_filter,
+    rbac::normalize_requests,
     routes::{any_host, route_for_all, to_cluster},
     settings::Protocol,
 };
@@ -128,9 +127,7 @@ impl Context<'_> {
             ..Default::default()
         };
         if proxying.normalizes_requests {
-            let incoming = self.mesh.and_then(|mesh| mesh.http.as_ref()?.incoming.as_ref());
-            let config = incoming.and_then(|incoming| incoming.request_normalization.as_ref());
-            normalize(&mut manager, config.unwrap_or(&Default::default()));
+            normalize_requests(self.mesh, &mut manager);
         }
         manager
     }
@@ -169,16 +166,4 @@ fn whole_certificate() -> SetCurrentClientCertDetails {
         uri: true,
         ..Default::default()
     }
-}
-
-/// The `mesh` entry spells its actions as Envoy's enums do. Unlike in Envoy, paths are normalized by default.
-fn normalize(manager: &mut HttpConnectionManager, config: &RequestNormalizationMeshConfig) {
-    let slashes = PathWithEscapedSlashesAction::from_str_name(&config.path_with_escaped_slashes_action.to_string());
-    let underscores = HeadersWithUnderscoresAction::from_str_name(&config.headers_with_underscores_action.to_string());
-    manager.normalize_path = (!config.insecure_disable_path_normalization).then_some(true);
-    manager.merge_slashes = config.merge_slashes;
-    manager.path_with_escaped_slashes_action = slashes.unwrap_or_default().into();
-    manager.common_http_protocol_options = underscores
-        .filter(|action| *action != HeadersWithUnderscoresAction::Allow)
-        .map(|action| HttpProtocolOptions { headers_with_underscores_action: action.into(), ..Default::default() });
 }

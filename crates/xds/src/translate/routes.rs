@@ -27,7 +27,7 @@ use prost_types::Duration;
 
 use super::{
     Context, TranslateError,
-    values::{duration, items, nonzero_duration, regex, string_matcher, strings},
+    values::{duration, items, non_empty, nonzero_duration, regex, string_matcher, strings},
 };
 
 impl Context<'_> {
@@ -110,16 +110,11 @@ fn retry_policy(destination: &ServiceRouteDestination) -> Option<RetryPolicy> {
     })
 }
 
-/// Copies a text that is not empty.
-fn given(text: &GoStr) -> Option<String> {
-    (!text.is_empty()).then(|| text.to_string())
-}
-
 fn route_match(http: &ServiceRouteHttpMatch) -> RouteMatch {
-    let path = given(&http.path_exact)
+    let path = non_empty(&http.path_exact)
         .map(PathSpecifier::Path)
-        .or_else(|| given(&http.path_prefix).map(PathSpecifier::Prefix))
-        .or_else(|| given(&http.path_regex).map(regex).map(PathSpecifier::SafeRegex))
+        .or_else(|| non_empty(&http.path_prefix).map(PathSpecifier::Prefix))
+        .or_else(|| non_empty(&http.path_regex).map(regex).map(PathSpecifier::SafeRegex))
         .unwrap_or_else(|| PathSpecifier::Prefix("/".to_owned()));
     let mut headers: Vec<_> = items(&http.header).iter().filter_map(header_matcher).collect();
     if !items(&http.methods).is_empty() {
@@ -137,13 +132,13 @@ fn route_match(http: &ServiceRouteHttpMatch) -> RouteMatch {
 }
 
 fn exact_or_regex(exact: &GoStr, pattern: &GoStr) -> Option<MatchPattern> {
-    given(exact).map(MatchPattern::Exact).or_else(|| given(pattern).map(regex).map(MatchPattern::SafeRegex))
+    non_empty(exact).map(MatchPattern::Exact).or_else(|| non_empty(pattern).map(regex).map(MatchPattern::SafeRegex))
 }
 
 fn header_matcher(header: &ServiceRouteHttpMatchHeader) -> Option<HeaderMatcher> {
     let specifier = exact_or_regex(&header.exact, &header.regex)
-        .or_else(|| given(&header.prefix).map(MatchPattern::Prefix))
-        .or_else(|| given(&header.suffix).map(MatchPattern::Suffix))
+        .or_else(|| non_empty(&header.prefix).map(MatchPattern::Prefix))
+        .or_else(|| non_empty(&header.suffix).map(MatchPattern::Suffix))
         .map(|pattern| HeaderMatchSpecifier::StringMatch(string_matcher(pattern)))
         .or(header.present.then_some(HeaderMatchSpecifier::PresentMatch(true)))?;
     Some(HeaderMatcher {

@@ -22,7 +22,7 @@ use crate::{
         endpoints::endpoint,
         hatches,
         instance::{REGISTERED_HOST, use_registered_port},
-        jwt::{self, JwtError},
+        jwt,
         listeners::{exact_balance, filter_chain, network_filter, original_destination},
         names::{LOCAL_APP_CLUSTER, PUBLIC_LISTENER},
         proxying::{Proxying, Routing},
@@ -41,7 +41,7 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
     let is_generated = own.is_none();
     let mut listener = match own {
         Some(mut own) => {
-            authorization.enforce_in_custom_listener(&mut own, settings.protocol.is_http()).map_err(invalid)?;
+            authorization.enforce_in_custom_listener(&mut own, settings.protocol.is_http(), &context.warnings)?;
             own
         }
         None => public_listener(context, &authorization)?,
@@ -62,7 +62,7 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
         }
         cluster
     }));
-    out.clusters.extend(jwt::clusters(&snapshot.jwt_providers));
+    out.clusters.extend(jwt::clusters(&snapshot.jwt_providers, &context.warnings));
     Ok(())
 }
 
@@ -112,8 +112,8 @@ fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) 
     let settings = &context.settings;
     let forwards_certificates = context.forwards_client_certificates() && settings.protocol != Protocol::Grpc;
     let http_filters = [
-        authorization.jwt_filter().map_err(invalid)?,
-        Some(authorization.http_filter().map_err(invalid)?),
+        authorization.jwt_filter()?,
+        Some(authorization.http_filter()?),
         forwards_certificates.then(caller_metadata_filter),
     ];
     let action = RouteAction {
@@ -154,8 +154,4 @@ fn admit_plaintext(context: &Context<'_>, listener: &mut Listener) {
         listener.filter_chains.push(filter_chain(Some(matching_port(proxy.local_service_port)), vec![filter], None));
         listener.listener_filters.push(original_destination());
     }
-}
-
-fn invalid(cause: JwtError) -> TranslateError {
-    TranslateError::new(cause.to_string())
 }
