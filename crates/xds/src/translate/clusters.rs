@@ -27,9 +27,9 @@ use prost_types::Duration;
 
 use super::{
     Context, TranslateError,
-    endpoints::{Network, assignment, instance_endpoint},
+    endpoints::{Network, assignment, endpoint, instance_endpoint},
     settings::{Protocol, UpstreamSettings},
-    values::{duration, milliseconds, nonzero_duration},
+    values::{duration, milliseconds, nonzero_duration, socket_address},
 };
 
 /// How often Envoy resolves the host names of a cluster.
@@ -65,8 +65,8 @@ pub(crate) fn cluster(name: &str, discovery: DiscoveryType, connect_timeout: Dur
 
 /// A cluster with one endpoint and Envoy's default timeout. `host` is an IP address or a host name, as `discovery` requires.
 pub(crate) fn single_host_cluster(name: &str, discovery: DiscoveryType, host: &str, port: i64) -> Cluster {
-    let endpoints = vec![super::endpoints::endpoint(super::values::socket_address(host, port))];
-    let load_assignment = Some(super::endpoints::assignment(name, endpoints));
+    let endpoints = vec![endpoint(socket_address(host, port))];
+    let load_assignment = Some(assignment(name, endpoints));
     Cluster { load_assignment, connect_timeout: None, ..cluster(name, discovery, Duration::default()) }
 }
 

@@ -3,8 +3,7 @@ use proconsul_envoy::{
     hcm::{
         HttpConnectionManager, HttpFilter, Rds,
         http_connection_manager::{
-            ForwardClientCertDetails, RouteSpecifier, SetCurrentClientCertDetails,
-            Tracing, UpgradeConfig,
+            ForwardClientCertDetails, RouteSpecifier, SetCurrentClientCertDetails, Tracing, UpgradeConfig,
         },
         http_filter::ConfigType,
     },

@@ -1,6 +1,8 @@
 //! The resources of a sidecar: inbound traffic to its application, and outbound traffic to its upstreams.
 mod exposed; // paths of the application that are open without mTLS
 mod inbound; // the public listener and the application's cluster
+#[cfg(test)]
+mod tests;
 mod transparent; // the outbound listener of a transparent proxy, and what only that listener reaches
 mod upstreams; // services, peers' services and prepared queries
 

@@ -1,0 +1,146 @@
+//! Rules that recordings of Consul cannot show: sharing between instances, invalid settings, and deliberate differences.
+use std::sync::Arc;
+
+use proconsul_envoy::json::to_value;
+use proconsul_msgpack::Value;
+use proconsul_proto::pbpeering::PeeringTrustBundle;
+use proconsul_structs::{
+    connect_ca::{CaRoot, IndexedCaRoots},
+    proxy::{ConnectProxyConfig, ExposePath, Opaque, Upstream},
+};
+use serde_json::json;
+
+use crate::{
+    ResourceType, Resources,
+    needs::{Environment, Kind, PREPARED_QUERY, Sidecar, Snapshot, UpstreamId},
+    translate::{TranslateError, Translation},
+};
+
+const LISTENER: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
+
+fn config(pairs: &[(&str, &str)]) -> Opaque {
+    Some(pairs.iter().map(|(key, value)| ((*key).into(), Value::Str((*value).into()))).collect())
+}
+
+fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, TranslateError> {
+    let roots = Some(vec![CaRoot { root_cert: "local root".into(), ..Default::default() }.into()]);
+    crate::translate::translate(&Snapshot {
+        address: Default::default(),
+        port: 0,
+        service: "web-sidecar-proxy".into(),
+        meta: Arc::default(),
+        tagged_addresses: Arc::default(),
+        proxy: Arc::new(ConnectProxyConfig { config: config(keys), local_service_port: 8080, ..Default::default() }),
+        environment: Arc::new(Environment {
+            datacenter: "dc1".into(),
+            advertise_address: [10, 0, 0, 9].into(),
+            dns_domain: "consul.".to_owned(),
+            dns_alt_domain: String::new(),
+            intention_default_allow: false,
+        }),
+        roots: Arc::new(IndexedCaRoots { trust_domain: "local.consul".into(), roots, ..Default::default() }),
+        mesh: None,
+        jwt_providers: Arc::default(),
+        kind: Kind::Sidecar(Arc::new(needs)),
+    })
+}
+
+fn listener(resources: &Resources, name: &str) -> serde_json::Value {
+    to_value(LISTENER, resources.get(ResourceType::Listener, name).expect(name).message()).unwrap()
+}
+
+fn with_query(keys: &[(&str, &str)]) -> Sidecar {
+    let upstream = Upstream {
+        destination_type: PREPARED_QUERY.into(),
+        destination_name: "db".into(),
+        local_bind_port: 5432,
+        config: config(keys),
+        ..Default::default()
+    };
+    let mut needs = Sidecar::default();
+    needs.upstreams.config.insert(UpstreamId::of(&upstream), upstream);
+    needs
+}
+
+#[test]
+fn instances_share_all_bytes_but_their_inbound_listeners() {
+    let translation = translate(&[], with_query(&[])).unwrap();
+    let [first, second] = ["10.0.0.1", "10.0.0.2"].map(|address| translation.for_instance(&address.into(), 21000));
+    let is_shared = |own: &&crate::Resource| {
+        second.get(own.kind(), own.name()).is_some_and(|other| std::ptr::eq(own.message(), other.message()))
+    };
+    let (shared, own): (Vec<_>, Vec<_>) = first.iter().partition(is_shared);
+    assert_eq!(own.iter().map(|resource| resource.name()).collect::<Vec<_>>(), ["public_listener:10.0.0.1:21000"]);
+    assert_eq!(shared.len(), 3, "{shared:?}");
+}
+
+#[test]
+fn an_exposed_check_admits_only_this_node() {
+    let check = ExposePath {
+        listener_port: 21500,
+        path: "/health".into(),
+        local_path_port: 8081,
+        protocol: "http".into(),
+        parsed_from_check: true,
+    };
+    let needs = Sidecar { exposed_checks: vec![check], ..Default::default() };
+    let resources = translate(&[], needs).unwrap().for_instance(&"10.0.0.1".into(), 21000);
+    let exposed = listener(&resources, "exposed_path_health:10.0.0.1:21500");
+    let ranges = exposed["filterChains"][0]["filterChainMatch"]["sourcePrefixRanges"].as_array().unwrap();
+    let expected =
+        [json!({"addressPrefix": "127.0.0.1", "prefixLen": 8}), json!({"addressPrefix": "10.0.0.9", "prefixLen": 32})];
+    assert_eq!(ranges[..2], expected);
+    assert!(resources.get(ResourceType::Cluster, "exposed_cluster_8081").is_some());
+}
+
+#[test]
+fn the_default_chain_of_a_custom_public_listener_gets_mtls_and_intentions() {
+    let own = json!({"@type": LISTENER, "name": "own", "defaultFilterChain": {"filters": [{"name": "mine"}]}});
+    let translation = translate(&[("envoy_public_listener_json", &own.to_string())], Sidecar::default()).unwrap();
+    let chain = &listener(&translation.shared, "own")["defaultFilterChain"];
+    assert_eq!(chain["transportSocket"]["typedConfig"]["requireClientCertificate"], true);
+    assert_eq!(chain["filters"][0]["name"], "envoy.filters.network.rbac");
+}
+
+#[test]
+fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain() {
+    let bundle = |domain: &str| PeeringTrustBundle {
+        trust_domain: domain.to_owned(),
+        root_pe_ms: vec!["peer's root".to_owned()],
+        ..Default::default()
+    };
+    let needs = Sidecar {
+        inbound_bundles: Arc::new(vec![bundle("local.consul"), bundle("peer.consul")]),
+        ..Default::default()
+    };
+    let resources = translate(&[], needs).unwrap().for_instance(&Default::default(), 21000);
+    let public = listener(&resources, "public_listener:0.0.0.0:21000");
+    let validation =
+        &public["filterChains"][0]["transportSocket"]["typedConfig"]["commonTlsContext"]["validationContext"];
+    let expected = json!([
+        {"name": "local.consul", "trustBundle": {"inlineString": "local root\n"}},
+        {"name": "peer.consul", "trustBundle": {"inlineString": "peer's root\n"}},
+    ]);
+    assert_eq!(validation["customValidatorConfig"]["typedConfig"]["trustDomains"], expected);
+}
+
+#[test]
+fn an_invalid_escape_hatch_fails_the_translation_and_is_named() {
+    for invalid in ["{", "{}x", r#"{"name": "no type"}"#, r#"{"@type": "type.googleapis.com/no.Such"}"#] {
+        let of_proxy = ["envoy_public_listener_json", "envoy_local_cluster_json"]
+            .map(|key| (key, translate(&[(key, invalid)], Sidecar::default())));
+        let of_upstream = ["envoy_listener_json", "envoy_cluster_json"]
+            .map(|key| (key, translate(&[], with_query(&[(key, invalid)]))));
+        for (key, outcome) in of_proxy.into_iter().chain(of_upstream) {
+            assert!(outcome.unwrap_err().to_string().contains(key), "{key} = {invalid}");
+        }
+    }
+}
+
+#[test]
+fn invalid_tracing_costs_only_the_tracing() {
+    let keys = [("protocol", "http"), ("envoy_listener_tracing_json", "{")];
+    let [with, without] = [&keys[..], &keys[..1]].map(|keys| translate(keys, Sidecar::default()).unwrap());
+    assert_eq!(with.for_instance(&Default::default(), 1), without.for_instance(&Default::default(), 1));
+    assert!(matches!(with.warnings.as_slice(), [one] if one.contains("envoy_listener_tracing_json")));
+}
