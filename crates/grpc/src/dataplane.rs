@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use crate::options;
 
-mod access_logs; // loggers of Envoy's admin listener
+pub(crate) mod access_logs; // loggers of Envoy's admin listener
 mod bootstrap; // Envoy's bootstrap parameters
 
 /// Features of Consul's servers, with true for those of this server.

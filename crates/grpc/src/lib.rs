@@ -30,6 +30,8 @@ mod xds; // the place of Envoy's configuration service
 
 pub use client_surface::client_surface;
 pub use cluster::{Cluster, LeaderChannel};
+#[doc(hidden)]
+pub use dataplane::access_logs::of as admin_access_loggers;
 pub use health::{Health, LEADER, READY};
 pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};
 pub use peers::{PeerNetwork, PeeringDuty};

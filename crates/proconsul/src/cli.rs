@@ -83,7 +83,7 @@ pub(crate) enum Command {
     /// Manage intentions, which allow or deny connections between services.
     #[command(subcommand)]
     Intention(Box<crate::intention::Command>),
-    /// Manage the certificate authority of the service mesh.
+    /// Start Envoy for the service mesh, and manage its certificate authority.
     #[command(subcommand)]
     Connect(Box<crate::connect::Command>),
     /// Manage peerings, which share services with other proconsul or Consul clusters.
@@ -184,6 +184,7 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
         match name {
             None => {
                 is_daily |= std::ptr::eq(command, &root) && crate::daily::Command::has_subcommand(text);
+                is_daily |= command.get_name() == "connect" && text == "envoy";
                 command = command.find_subcommand(text).unwrap_or(command);
                 changed.push(word);
             }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::runtime;
 
 use crate::{
+    daily::envoy,
     input,
     operator::{Output, Remote, boolean},
     print,
@@ -27,7 +28,10 @@ const SHOWN: [&str; 6] = ["Provider", "Config", "State", "ForceWithoutCrossSigni
 pub(crate) enum Command {
     /// Show and change the certificate authority.
     #[command(subcommand)]
-    Ca(Ca),
+    Ca(Box<Ca>),
+    /// Start Envoy as a sidecar or a gateway, or print its bootstrap.
+    #[command(after_help = envoy::HELP)]
+    Envoy(Box<envoy::Arguments>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -50,7 +54,7 @@ pub(crate) struct SetConfig {
     remote: Remote,
 }
 
-pub(crate) fn run(Command::Ca(command): &Command, json: bool) -> Result<()> {
+pub(crate) fn run(command: &Ca, json: bool) -> Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let output = match command {
         Ca::GetConfig(remote) => runtime.block_on(get_config(remote))?,

@@ -5,6 +5,7 @@
 mod agent; // info, monitor, reload and maint
 mod catalog; // catalog
 mod child; // child processes, and signals that stop a command
+pub(crate) mod envoy; // connect envoy
 mod go_flags; // command lines as Go's package flag reads them
 mod kv; // kv
 mod lock; // lock
@@ -57,10 +58,17 @@ pub(crate) enum Command {
 }
 
 pub(crate) fn run(command: &Command, json: bool) -> ExitCode {
-    block_on(dispatch(command, json)).unwrap_or_else(|error| {
-        eprintln!("{error:#}");
-        ExitCode::FAILURE
-    })
+    block_on(dispatch(command, json)).unwrap_or_else(failure)
+}
+
+/// Runs `connect envoy`, whose sibling `connect ca` is no daily command.
+pub(crate) fn run_envoy(arguments: &envoy::Arguments) -> ExitCode {
+    block_on(Box::pin(envoy::run(arguments))).map_or_else(failure, |()| ExitCode::SUCCESS)
+}
+
+fn failure(error: anyhow::Error) -> ExitCode {
+    eprintln!("{error:#}");
+    ExitCode::FAILURE
 }
 
 async fn dispatch(command: &Command, json: bool) -> Result<ExitCode> {

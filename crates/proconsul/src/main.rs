@@ -65,7 +65,10 @@ fn main() -> ExitCode {
         cli::Command::Streams(arguments) => admin::streams(&arguments, json),
         cli::Command::Slow(arguments) => admin::slow(&arguments, json),
         cli::Command::Top(arguments) => admin::top(&arguments, json),
-        cli::Command::Connect(command) => connect::run(&command, json),
+        cli::Command::Connect(command) => match *command {
+            connect::Command::Ca(command) => connect::run(&command, json),
+            connect::Command::Envoy(arguments) => return daily::run_envoy(&arguments),
+        },
         cli::Command::Gossip(command) => gossip::run(&command, json),
         cli::Command::Operator(command) => operator::run(&command, json),
         cli::Command::Acl(command) => acl::run(&command, json),

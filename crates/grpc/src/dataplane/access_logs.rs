@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 const TYPES: &str = "type.googleapis.com/envoy.extensions.access_loggers";
 
 /// Returns one logger, or none if logs are off or their settings are invalid.
-pub(super) fn of(logs: &AccessLogsConfig) -> Vec<String> {
+pub fn of(logs: &AccessLogsConfig) -> Vec<String> {
     if !logs.enabled {
         return Vec::new();
     }

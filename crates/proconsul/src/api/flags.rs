@@ -164,7 +164,7 @@ impl ClientFlags {
     }
 
     /// Returns the first token that is not empty: `-token-file`, `-token`, then the environment's.
-    fn token(&self) -> Result<Token> {
+    pub(crate) fn token(&self) -> Result<Token> {
         if let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) {
             let text = file_or_stdin(Path::new(path)).context("-token-file")?;
             if !text.trim().is_empty() {

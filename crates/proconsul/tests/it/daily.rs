@@ -135,6 +135,32 @@ fn services_catalog_watch_and_maint_print_what_consul_prints() {
 }
 
 #[test]
+fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
+    Shell::plain().replay(include_str!("daily/envoy.txt"));
+}
+
+#[test]
+fn envoy_reads_its_bootstrap_from_an_inherited_file_and_an_old_envoy_is_refused() {
+    let shell = Shell::with_acls();
+    let script = "#!/bin/sh\n[ $1 = --version ] && { echo \"envoy  version: 0/$VERSION/Clean\"; exit; }\n\
+                  grep -c '\"value\": \"root\"' $2; shift 2; echo \"$@\"; exit 7\n";
+    fs::write(shell.folder.path().join("script"), script).unwrap();
+    // `cp` writes the program, since a file that this process has open for writing cannot be run.
+    shell.prints(
+        "cp script bin/envoy; chmod +x bin/envoy; proconsul services register -name gate -kind mesh-gateway -port 1",
+    );
+    let start = "proconsul connect envoy -gateway mesh -grpc-addr $CONSUL_HTTP_ADDR";
+    for (more, expected) in
+        [("-l debug", "1\n--disable-hot-restart -l debug\n"), ("--restart-epoch=1", "1\n--restart-epoch=1\n")]
+    {
+        let output = shell.run(&format!("VERSION=1.34.1 {start} -- {more}"));
+        assert_eq!((code(&output), out(&output).as_str()), (Some(7), expected), "{output:?}");
+    }
+    shell.fails(&format!("VERSION=1.30.4 {start}"), 1, "Envoy version 1.30.x is not supported");
+    shell.fails(&format!("{start} -envoy-binary ./none"), 1, "name it with -envoy-binary");
+}
+
+#[test]
 fn lock_prints_what_consul_prints() {
     Shell::plain().replay(include_str!("daily/lock.txt"));
 }
