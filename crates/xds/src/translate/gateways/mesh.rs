@@ -261,8 +261,10 @@ impl Translator<'_> {
             let Some(routes) = context.warnings.ignoring(chain.routes().map(Some)) else { return Ok(None) };
             self.out.routes.push(context.route_configuration(service, vec![any_host(service, routes)]));
             let bundles = self.needs.bundles.iter();
-            let peers: Vec<_> =
-                bundles.filter(|bundle| export.peers.iter().any(|peer| peer == bundle.peer_name.as_str())).collect();
+            let peers: Vec<_> = bundles
+                .filter(|bundle| export.peers.iter().any(|peer| peer == bundle.peer_name.as_str()))
+                .cloned()
+                .collect();
             (Routing::Discovered, Some(context.inbound_mtls(leaf, context.settings.protocol, &peers)))
         } else {
             let Some(cluster) = context.warnings.ignoring(chain.only_cluster()) else { return Ok(None) };

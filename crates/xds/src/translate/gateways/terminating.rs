@@ -148,7 +148,7 @@ impl Linked<'_> {
     /// a listener on which two chains match one SNI, so only the service's first chain takes the peers' SNIs.
     fn filter_chain(&self, sni: &str, is_first: bool) -> Result<FilterChain, TranslateError> {
         let Self { context, service, protocol, .. } = *self;
-        let peers: Vec<_> = service.bundles.iter().filter(|_| !protocol.is_http()).collect();
+        let peers = if protocol.is_http() { &[][..] } else { &service.bundles[..] };
         let mut server_names = vec![sni.to_owned()];
         if is_first {
             server_names.extend(
@@ -176,7 +176,7 @@ impl Linked<'_> {
             proxying.routing = Routing::Cluster(sni.to_owned());
         }
         filters.push(context.proxy_filter(proxying)?);
-        let tls = context.inbound_mtls(&service.leaf, Protocol::Tcp, &peers);
+        let tls = context.inbound_mtls(&service.leaf, Protocol::Tcp, peers);
         Ok(filter_chain(Some(matching_sni(server_names)), filters, Some(tls)))
     }
 }

@@ -55,6 +55,7 @@ fn snapshot(kind: Kind) -> Snapshot {
         meta: Arc::default(),
         tagged_addresses: Arc::default(),
         proxy: Arc::default(),
+        envoy_version: None,
         environment: Arc::new(Environment {
             datacenter: "dc1".into(),
             advertise_address: Ipv4Addr::LOCALHOST.into(),
