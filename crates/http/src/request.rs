@@ -3,13 +3,16 @@ mod body; // reads the body within its limits
 mod calls; // calls methods, and sets the headers of their replies
 mod options; // Consul's common parameters: token, datacenter, consistency, blocking
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
 pub(crate) use calls::{consistency_level, decode_reply};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use proconsul_agent::{Agent, Host};
-use proconsul_backend::{Origin, SharedBackend};
+use proconsul_backend::{CacheReport, Origin, SharedBackend};
 use proconsul_msgpack::GoStr;
 
 use crate::{
@@ -34,6 +37,8 @@ pub(crate) struct Request {
     pub(crate) headers: HeaderMap,
     body: Mutex<body::BodyState>,
     pub(crate) response_headers: Mutex<HeaderMap>,
+    /// Slot for the backend's cache status, once the route has honoured `?cached`.
+    cache_report: OnceLock<CacheReport>,
 }
 
 impl Request {
@@ -54,6 +59,7 @@ impl Request {
             headers,
             body: Mutex::new(body::BodyState::new(body)),
             response_headers: Mutex::default(),
+            cache_report: OnceLock::new(),
         }
     }
 

@@ -19,6 +19,8 @@ mod remote; // the handle, which wires the parts
 mod servers; // calls through the router: limits, errors, outages
 mod settings; // settings
 mod snapshot; // saving and restoring snapshots
+#[cfg(test)]
+mod tests;
 mod tokens; // token resolution
 mod watched; // connections that end when their server freezes
 

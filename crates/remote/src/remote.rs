@@ -3,7 +3,6 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus, SnapshotStream};
 use proconsul_backend::{CallError, SharedBackend};
-use proconsul_client::views::Source;
 use proconsul_router::{Area, Connect, Router, RpcSessionOptions, TcpConnect, pool::CLIENT_IDLE_STREAMS_MAX};
 use proconsul_services::{Rights, acl::Resolver};
 use proconsul_structs::{Token, query::QueryMeta, snapshot::SnapshotRequest};
@@ -35,15 +34,6 @@ impl Remote {
         let servers = Arc::new(Servers::new(settings, connect));
         let grpc = Grpc::new(&servers);
         let subscriptions = settings.use_streaming_backend.then(|| grpc.subscriptions());
-        Self::of_parts(settings, servers, grpc, subscriptions)
-    }
-
-    pub(crate) fn of_parts(
-        settings: &RemoteSettings,
-        servers: Arc<Servers>,
-        grpc: Grpc,
-        subscriptions: Option<Arc<dyn Source>>,
-    ) -> Self {
         let tokens = Arc::new(Tokens::new(settings, &servers));
         let flights = Flights::new(&servers);
         let cache = Cache::new(&servers, &flights, &tokens, subscriptions, settings.entry_fetch_rate);

@@ -13,7 +13,7 @@ use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::CallError;
 use proconsul_client::changes_nothing;
-use proconsul_mux::Route;
+use proconsul_mux::{Route, driver::dial::Cause as DialCause};
 use proconsul_router::{
     Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
     PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TRIAL_TIME, TimeLimits,
@@ -140,26 +140,31 @@ impl Servers {
         Ok(limits.times)
     }
 
-    /// Makes a call. A write is sent again only if it was never sent, or if a server's rate limiter rejected it unread.
+    /// Makes a call. With [`Persistence::Hold`], the servers are tried in rounds for as long as [`is_worth_a_round`] says.
     pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, Failure> {
         let Request { method, body, waits, persistence, deadline } = request;
         let (times, began) = (self.admit()?, Instant::now());
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(began));
-        let timeout = times.of(method, body).into_iter().chain(left).min();
-        let repeatable = changes_nothing(method);
-        let call = Outgoing { method: method.name, body, repeatable, waits, timeout, caller: None };
-        let mut rejections = 0;
+        let (limit, repeatable) = (times.of(method, body), changes_nothing(method));
+        let holds = persistence == Persistence::Hold;
+        let round = if holds { Persistence::EachServerOnce } else { persistence };
+        // The hold time of a blocking query counts from its first failure.
+        let (mut held_since, mut rounds) = ((!waits).then_some(began), 0);
         let error = loop {
-            let error = match self.router.call_with(self.any(), call, persistence).await {
+            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            let timeout = limit.into_iter().chain(left).min();
+            let call = Outgoing { method: method.name, body, repeatable, waits, timeout, caller: None };
+            let error = match self.router.call_with(self.any(), call, round).await {
                 Ok(reply) => {
                     self.set_outage(false);
                     return Ok(reply);
                 }
                 Err(error) => error,
             };
-            rejections += 1;
-            let pause = CALL_BACKOFF.pause(rejections, self.random());
-            if repeatable || !is_rate_limited(&error) || began.elapsed() + pause >= times.hold {
+            rounds += 1;
+            let pause = CALL_BACKOFF.pause(rounds, self.random());
+            let held = held_since.get_or_insert_with(Instant::now).elapsed();
+            let goes_on = matches!(&error, RouteError::Call { cause, .. } if is_worth_a_round(cause, repeatable));
+            if !holds || !goes_on || held + pause >= times.hold {
                 break error;
             }
             sleep(pause).await;
@@ -244,8 +249,22 @@ impl Servers {
     }
 }
 
-fn is_rate_limited(error: &RouteError) -> bool {
-    matches!(error, RouteError::Call { cause: Cause::Answered(text), .. } if *text == WireText::RATE_LIMITED)
+/// True if a call that every server has failed is made again after a pause.
+///
+/// A refused connection or certificate is reported at once, as Consul's agent does. A write is sent again only if it was never sent, or
+/// if a server's rate limiter rejected it unread.
+fn is_worth_a_round(cause: &Cause, is_repeatable: bool) -> bool {
+    match cause {
+        Cause::Dial(error) => matches!(error.cause, DialCause::TimedOut(_)),
+        Cause::Answered(text) if *text == WireText::RATE_LIMITED => true,
+        // No other server of this datacenter would do better.
+        Cause::Answered(text)
+            if [WireText::DATACENTER_NOT_AVAILABLE, WireText::RATE_LIMITED_AT_LEADER].contains(text) =>
+        {
+            false
+        }
+        _ => (is_repeatable || cause.is_unsent()) && cause.advice(Operation::Read).may_retry(),
+    }
 }
 
 impl Failure {

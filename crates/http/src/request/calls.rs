@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use proconsul_backend::{Callable, EncodedBackend, EncodedCall};
+use proconsul_backend::{CacheReport, CacheStatus, Callable, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     GoDuration, HasQueryMeta, HasQueryOptions,
@@ -29,8 +29,36 @@ impl Request {
         &'a self,
         args: &M::Request,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<'a, M> {
-        let reply = EncodedCall::new::<M>(self.origin(), args).map(|call| self.backend().call_encoded(call));
-        async move { Ok(reply?.await?) }
+        let reply = EncodedCall::new::<M>(self.origin(), args).map(|call| self.send(call));
+        async move {
+            let reply = reply?.await?;
+            self.report_cache_status();
+            Ok(reply)
+        }
+    }
+
+    /// Starts an encoded call. After its reply, the caller [reports the cache status](Request::report_cache_status).
+    pub(crate) fn send(&self, mut call: EncodedCall) -> EncodedReply<'_> {
+        call.cache_report = self.cache_report.get().cloned();
+        self.backend().call_encoded(call)
+    }
+
+    /// Sets `X-Cache` and `Age` as the backend's cache has reported them, if there is such a cache.
+    pub(crate) fn report_cache_status(&self) {
+        match self.cache_report.get().and_then(CacheReport::get) {
+            Some(CacheStatus::Hit(age)) => self.set_cache_status(Some(age)),
+            Some(_) => self.set_cache_status(None),
+            None => {}
+        }
+    }
+
+    /// Sets `X-Cache`, and `Age` for a hit.
+    pub(crate) fn set_cache_status(&self, hit_age: Option<Duration>) {
+        self.set_header("x-cache", if hit_age.is_some() { "HIT" } else { "MISS" });
+        match hit_age {
+            Some(age) => self.set_header("age", age.as_secs().to_string()),
+            None => drop(self.response_headers.lock().remove("age")),
+        }
     }
 
     /// Calls a query and sets the [headers](Request::set_meta) of its reply. After an error they have their zero values, as on most of
@@ -68,7 +96,8 @@ impl Request {
         }
     }
 
-    /// Honours `?cached`, if the options have it: sets `X-Cache` and `Age`, and lets this server's own state store respond.
+    /// Honours `?cached`, if the options have it: allows a stale read, and sets `X-Cache` and `Age`. A backend with a cache replaces
+    /// these headers by its report.
     pub(crate) fn use_cache(&self, options: &mut QueryOptions) {
         if !options.use_cache {
             return;
@@ -79,10 +108,8 @@ impl Request {
         // Consul keeps its other cache entries current with a blocking query, so only prepared query results expire.
         let has_expired = options.must_revalidate && self.path.starts_with(b"/v1/query/");
         let is_hit = was_known && !has_expired && options.min_query_index == 0;
-        self.set_header("x-cache", if is_hit { "HIT" } else { "MISS" });
-        if is_hit {
-            self.set_header("age", "0");
-        }
+        self.set_cache_status(is_hit.then_some(Duration::ZERO));
+        self.cache_report.get_or_init(CacheReport::default);
         options.allow_stale = true;
     }
 

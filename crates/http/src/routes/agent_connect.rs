@@ -42,7 +42,7 @@ async fn authorize(request: &Request) -> Result<Response> {
         error => Error::other(error.to_string()),
     })?;
     let is_hit = request.state.cached_queries.insert((request.path(), &body.target, &token));
-    set_cache_status(request, is_hit.then_some(0));
+    request.set_cache_status(is_hit.then_some(std::time::Duration::ZERO));
     Ok(Response::plain(&json!({"Authorized": decision.authorized, "Reason": decision.reason})))
 }
 
@@ -63,15 +63,7 @@ async fn leaf(request: &Request) -> Result<Response> {
     let options = request.query_options()?;
     let leaf = request.agent().leaf(request.origin(), request.datacenter(), request.argument().clone(), &options).await;
     let leaf = leaf.map_err(|error| Error::other(error.to_string()))?;
-    set_cache_status(request, leaf.cached_for.map(|age| age.as_secs()));
+    request.set_cache_status(leaf.cached_for);
     request.set_index(leaf.certificate.raft_index.modify_index);
     Ok(Response::typed(&*leaf.certificate))
-}
-
-/// Sets `X-Cache`, and `Age` for a hit.
-fn set_cache_status(request: &Request, age_secs: Option<u64>) {
-    request.set_header("x-cache", if age_secs.is_some() { "HIT" } else { "MISS" });
-    if let Some(age) = age_secs {
-        request.set_header("age", age.to_string());
-    }
 }

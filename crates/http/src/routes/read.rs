@@ -3,7 +3,7 @@
 //! A route prepares a [`Read`] without waiting, and [`serve`] runs it. So a parked blocking query holds its encoded request and little
 //! else, and the future is compiled once for all of these routes.
 use bytes::Bytes;
-use proconsul_backend::{Callable, EncodedBackend, EncodedCall, ErrorKind};
+use proconsul_backend::{Callable, EncodedCall, ErrorKind};
 use proconsul_budget::{LARGE_REQUEST_BYTES, run_on_pool};
 use proconsul_structs::{
     GoDuration, HasQueryOptions,
@@ -144,13 +144,13 @@ impl Query {
 /// The handler of every route that prepares a [`Read`].
 pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Read>) -> Result<Response> {
     let Read { query: Query { call, retry, mut level, headers, not_found }, respond } = prepare(request)?;
-    let mut outcome = with_meta(request.backend().call_encoded(call).await);
+    let mut outcome = with_meta(request.send(call).await);
     if let Some(retry) = retry.filter(|retry| retry.0.applies_to(&outcome)) {
         if let Retry::StalerThan(_) = retry.0 {
             level = GoStr::from_static("leader");
         }
         drop(outcome);
-        outcome = with_meta(request.backend().call_encoded(retry.1).await);
+        outcome = with_meta(request.send(retry.1).await);
     }
     let (reply, mut meta) = outcome.map_err(|error| {
         // A query that failed is neither a hit nor a miss.
@@ -162,6 +162,7 @@ pub(super) async fn serve(request: &Request, prepare: fn(&Request) -> Result<Rea
         }
         if not_found && error.kind() == ErrorKind::NotFound { Error::not_found(error.text) } else { error }
     })?;
+    request.report_cache_status();
     if headers == Headers::Streaming {
         meta = QueryMeta { index: meta.index, backend: QueryBackend::STREAMING, ..QueryMeta::default() };
     }

@@ -1,0 +1,124 @@
+use proconsul_backend::ErrorKind;
+use proconsul_services::{Access, Features, acl::DownPolicy};
+use proconsul_state::Entry;
+use proconsul_structs::Token;
+
+use super::{cluster::typed, *};
+use crate::RateLimit;
+
+const SECRET: &str = "5ec2e700-0000-4000-8000-000000000000";
+const ID: &str = "1d000000-0000-4000-8000-000000000000";
+const READS_WEB: &str = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
+const AFTER_TTL: Duration = Duration::from_secs(32);
+
+fn set_policy(cluster: &Cluster, rules: &str) {
+    cluster.apply(Entry::AclPolicySet(typed!({"Policies": [{"ID": ID, "Name": "p", "Rules": rules}]})));
+}
+
+fn revoke(cluster: &Cluster) {
+    cluster.apply(Entry::AclTokenDelete(typed!({"TokenIDs": [ID]})));
+}
+
+fn agent_of(cluster: &Cluster, down_policy: DownPolicy) -> Remote {
+    cluster.agent_with(|settings| {
+        (settings.acl.enabled, settings.acl.default_allow, settings.acl.down_policy) = (true, false, down_policy);
+        settings.acl.tokens.agent_recovery = Token::new("recovery");
+    })
+}
+
+/// Servers that deny by default, with a token that reads `web` through a role.
+fn secured(down_policy: DownPolicy) -> (Cluster, Remote) {
+    let mut features = Features::default();
+    (features.acl.enabled, features.acl.default_allow) = (true, false);
+    let cluster = Cluster::with(features);
+    cluster.add_web("a");
+    set_policy(&cluster, READS_WEB);
+    cluster.apply(Entry::AclRoleSet(typed!({"Roles": [{"ID": ID, "Name": "r", "Policies": [{"ID": ID}]}]})));
+    cluster
+        .apply(Entry::AclTokenSet(typed!({"Tokens": [{"AccessorID": ID, "SecretID": SECRET, "Roles": [{"ID": ID}]}]})));
+    (cluster.clone(), agent_of(&cluster, down_policy))
+}
+
+async fn reads_web(remote: &Remote, secret: &'static str) -> Result<bool, ErrorKind> {
+    let rights = remote.rights(&Token::new(secret)).await.map_err(|error| error.kind())?;
+    Ok(rights.allows(Access::ServiceRead(&"web".into())))
+}
+
+async fn instances(remote: &Remote, secret: &'static str, options: QueryOptions) -> Result<usize, ErrorKind> {
+    let read = web(remote, QueryOptions { token: Token::new(secret), ..options }).await;
+    read.map(|web| web.instances).map_err(|error| error.kind())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_is_resolved_once_for_concurrent_calls_and_follows_its_records() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    let all = futures_util::future::join_all((0..20).map(|_| reads_web(&remote, SECRET))).await;
+    assert_eq!((all, cluster.take_requests("ACL.TokenRead").len()), (vec![Ok(true); 20], 1));
+    assert_eq!(reads_web(&remote, "guess").await, Err(ErrorKind::UnknownToken));
+    set_policy(&cluster, "");
+    sleep(AFTER_TTL).await;
+    assert_eq!(reads_web(&remote, SECRET).await, Ok(false));
+    revoke(&cluster);
+    sleep(AFTER_TTL).await;
+    assert_eq!(reads_web(&remote, SECRET).await, Err(ErrorKind::UnknownToken));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_down_policy_decides_without_servers_and_the_recovery_token_still_works() {
+    for (policy, known, unknown) in [
+        (DownPolicy::ExtendCache, true, false),
+        (DownPolicy::AsyncCache, true, false),
+        (DownPolicy::Allow, true, true),
+        (DownPolicy::Deny, false, false),
+    ] {
+        let (cluster, remote) = secured(policy);
+        for options in [cached(), dns()] {
+            assert_eq!(instances(&remote, SECRET, options).await, Ok(1));
+        }
+        cluster.set_all(Condition::Down);
+        sleep(AFTER_TTL).await;
+        let outcomes = (reads_web(&remote, SECRET).await, reads_web(&remote, "guess").await);
+        assert_eq!(outcomes, (Ok(known), Ok(unknown)), "{policy:?}");
+        for options in [cached(), dns()] {
+            assert_eq!(instances(&remote, SECRET, options.clone()).await.is_ok(), known, "{policy:?}");
+            assert!(instances(&remote, "guess", options).await.is_err(), "{policy:?}");
+        }
+        let recovery = remote.rights(&Token::new("recovery")).await.unwrap();
+        assert!(recovery.allows(Access::AgentWrite(&"agent".into())) && !recovery.allows_all());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_replies_belong_to_one_token_and_end_with_its_permissions() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    for options in [cached(), dns()] {
+        assert_eq!(instances(&remote, SECRET, options.clone()).await, Ok(1));
+        assert_eq!(instances(&remote, "", options).await.unwrap_or(0), 0);
+    }
+    // These changes leave the service's index as it is, so the entry's blocking query does not return.
+    for (rules, expected) in [("", 0), (READS_WEB, 1)] {
+        set_policy(&cluster, rules);
+        sleep(AFTER_TTL).await;
+        assert_eq!(instances(&remote, SECRET, cached()).await, Ok(expected));
+    }
+    revoke(&cluster);
+    sleep(AFTER_TTL).await;
+    assert_eq!(instances(&remote, SECRET, cached()).await, Err(ErrorKind::UnknownToken));
+    cluster.set_all(Condition::Down);
+    sleep(AFTER_TTL).await;
+    for options in [cached(), dns()] {
+        assert!(instances(&remote, SECRET, options).await.is_err(), "an outage does not bring the replies back");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exhausted_rate_limit_is_no_outage() {
+    let (_cluster, remote) = secured(DownPolicy::Allow);
+    remote.set_rpc_rate(RateLimit::new(0.0, 0));
+    assert_eq!(reads_web(&remote, "guess").await, Err(ErrorKind::RateLimited));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_enforced_in_front_of_servers_without_acls() {
+    assert_eq!(reads_web(&agent_of(&Cluster::new(), DownPolicy::Deny), "any").await, Ok(true));
+}
