@@ -20,7 +20,6 @@ pub(super) use agent::TOP;
 // Reasons that several keys without effect share.
 const NO_CLIENT_AGENT: &str = "it configures a client agent, and proconsul runs servers only";
 const NO_UI: &str = "proconsul serves no web UI";
-const NO_XDS: &str = "proconsul does not serve Envoy's configuration (xDS)";
 const NO_UPDATE_CHECK: &str = "proconsul never checks for updates";
 const ONE_LOG_STORE: &str = "it tunes Consul's Raft log stores, and proconsul has its own";
 

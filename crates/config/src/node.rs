@@ -39,6 +39,10 @@ pub struct NodeSettings {
     pub rpc_rate: Option<f64>,
     /// `limits.rpc_max_burst`.
     pub rpc_max_burst: u32,
+    /// `performance.enable_xds_load_balancing`.
+    pub xds_load_balancing: bool,
+    /// `xds.update_max_per_second`; `None`: no limit.
+    pub xds_update_rate: Option<f64>,
 }
 
 impl Default for NodeSettings {
@@ -53,12 +57,19 @@ impl Default for NodeSettings {
             registration_token: Token::default(),
             rpc_rate: None,
             rpc_max_burst: 1000,
+            xds_load_balancing: true,
+            xds_update_rate: None,
         }
     }
 }
 
 pub(super) fn rpc_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.node.rpc_rate = Some(float(value)?).filter(|rate| *rate >= 0.0);
+    Ok(())
+}
+
+pub(super) fn xds_update_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.node.xds_update_rate = Some(float(value)?).filter(|rate| *rate > 0.0);
     Ok(())
 }
 

@@ -234,6 +234,10 @@ impl Fields {
         self.time("RPCHandshakeTimeout", server.rpc_handshake_timeout);
         self.time("RPCHoldTimeout", server.rpc_hold_timeout);
         self.set("RPCMaxConnsPerClient", server.rpc_max_conns_per_client);
+        self.set("EnableXDSLoadBalancing", config.node.xds_load_balancing);
+        if let Some(rate) = config.node.xds_update_rate {
+            self.rate("XDSUpdateRateLimit", rate);
+        }
         self.set("RPCMaxBurst", config.node.rpc_max_burst);
         self.rate("RPCRateLimit", config.node.rpc_rate.unwrap_or(f64::MAX));
         self.set("RequestLimitsMode", LimitMode::ALL.iter().position(|mode| *mode == server.request_limits.mode));

@@ -7,6 +7,7 @@ mod error; // errors of a start and of a reload
 mod host; // a node as the host of its agent
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node
+mod xds; // Envoy's configuration service
 
 pub use addresses::Addresses;
 pub use error::{ReloadError, StartError};

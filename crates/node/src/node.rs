@@ -12,6 +12,7 @@ use proconsul_config::Loaded;
 use proconsul_http::{Endpoint, Http};
 use proconsul_server::Server;
 use proconsul_telemetry::{Log, Telemetry};
+use proconsul_xds::Xds;
 use tokio::sync::mpsc;
 
 use self::role::Role;
@@ -28,6 +29,8 @@ pub struct Node {
     dns: Dns,
     dns_addresses: Vec<SocketAddr>,
     watches: Watches,
+    /// The gRPC ports serve xDS for as long as this exists.
+    xds: Arc<Xds>,
     observability: Observability,
     reload_requests: mpsc::Receiver<ReloadRequest>,
     /// The configuration of the start, which holds for every key that needs a restart.

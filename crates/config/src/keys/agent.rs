@@ -2,7 +2,7 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
-    NO_CLIENT_AGENT, NO_UI, NO_UPDATE_CHECK, NO_XDS, ONE_LOG_STORE,
+    NO_CLIENT_AGENT, NO_UI, NO_UPDATE_CHECK, ONE_LOG_STORE,
     acl::{ACL, older},
     blocks::{
         ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
@@ -343,7 +343,7 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs),
         "give the WAN addresses of nodes and services in other datacenters",
     ),
-    key("xds", Table(&XDS)).harmful(NO_XDS),
+    key("xds", Table(&XDS)),
     key("ui", Bool).harmful(NO_UI),
     key("ui_content_path", Text).harmful(NO_UI),
     key("ui_dir", Text).harmful(NO_UI),

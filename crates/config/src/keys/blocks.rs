@@ -2,7 +2,7 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
-    NO_CLIENT_AGENT, NO_XDS, ONE_LOG_STORE, key,
+    NO_CLIENT_AGENT, ONE_LOG_STORE, key,
 };
 use crate::{
     addresses,
@@ -221,7 +221,10 @@ pub(super) static PERFORMANCE: Keys = Keys(&[
     ),
     key("grpc_keepalive_interval", Duration).default("30s").harmful("idle gRPC connections are pinged every 30s"),
     key("grpc_keepalive_timeout", Duration).default("20s").harmful("a gRPC client has 20s to answer a ping"),
-    key("enable_xds_load_balancing", Bool).default("true").harmful(NO_XDS),
+    key("enable_xds_load_balancing", Bool).default("true").applies(
+        |to, value| fields::switch(to, value, |all| &mut all.node.xds_load_balancing),
+        "a server rejects and closes xDS streams above its share of the proxies; turn it off behind a load balancer",
+    ),
 ]);
 
 pub(super) static PORTS: Keys = Keys(&[
@@ -282,7 +285,10 @@ pub(super) static PORTS: Keys = Keys(&[
     ),
 ]);
 
-pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).default("250")]);
+pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).applies(
+    node::xds_update_rate,
+    "most configuration updates a second for all proxies together; unset: no limit (Consul: 250)",
+)]);
 
 pub(super) static UI_CONFIG: Keys = Keys(&[
     key("enabled", Bool),

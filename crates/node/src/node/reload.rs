@@ -33,6 +33,7 @@ impl Node {
         record("ACL tokens", self.host.local().reload_tokens(config.features.acl.tokens.clone()).await.map_err(text));
         record("tls configuration", Box::pin(self.role.reload(&self.started, &config)).await);
         record("the HTTP API", self.reload_http(&config).await);
+        self.xds.set_update_rate(config.node.xds_update_rate);
         self.watches.reload(&config.watches);
         self.dns.reload(dns::responses(&self.started, &config), config.dns.clone());
         if let Some(server) = self.role.server() {

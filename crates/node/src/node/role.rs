@@ -5,6 +5,7 @@ use proconsul_admin::Address;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_server::{LocalNode, Server, StopReason};
+use proconsul_xds::Xds;
 
 use super::{Event, Observability, reload::text};
 use crate::{
@@ -72,6 +73,12 @@ impl Role {
         let (acls, settings) = (Arc::clone(self.local().acls()), config.dns.clone());
         match self {
             Self::Server(server) => ports.serve(Arc::clone(server.dns()), acls, settings),
+        }
+    }
+
+    pub(super) fn serve_xds(&self, xds: &Arc<Xds>) {
+        match self {
+            Self::Server(server) => server.local().serve_xds(xds),
         }
     }
 

@@ -75,6 +75,8 @@ impl Node {
         };
         let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
         let dns = role.serve_dns(dns_ports, &config);
+        let xds = crate::xds::start(&agent, role.server(), &config);
+        role.serve_xds(&xds);
         let watches = Watches::start(http.watch_api(), &config.watches);
         let (started, reloaded) = (Box::new(config), None);
         Ok(Self {
@@ -85,6 +87,7 @@ impl Node {
             dns,
             dns_addresses,
             watches,
+            xds,
             observability,
             reload_requests,
             started,

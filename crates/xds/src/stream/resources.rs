@@ -285,6 +285,11 @@ impl Resources {
         list.get(list.binary_search_by(|resource| resource.name().cmp(name)).ok()?)
     }
 
+    /// Returns a hash of the versions of all resources.
+    pub fn version(&self) -> Version {
+        Version::of(&self.iter().flat_map(|resource| resource.version().0).collect::<Vec<_>>())
+    }
+
     /// Iterates over all resources, by type and name.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.lists.iter().flat_map(|list| list.iter())
