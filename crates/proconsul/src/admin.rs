@@ -2,6 +2,7 @@
 mod human; // numbers and texts for people
 pub(crate) mod listener; // address of the admin listener
 mod lists; // tables of conns, streams and slow
+mod proxies; // proconsul proxies
 mod top; // proconsul top
 
 use std::{future::Future, time::Duration};
@@ -15,6 +16,7 @@ use proconsul_admin::{
 use serde_json::json;
 use tokio::runtime;
 
+pub(crate) use self::proxies::{ProxiesArguments, proxies};
 use self::{
     listener::{AdminListener, TOKEN_HINT},
     lists::{PeerFilter, conn_cells, reset_cells, slow_cells, stream_cells},

@@ -65,6 +65,8 @@ pub(crate) enum Command {
     Conns(crate::admin::ConnsArguments),
     /// List streams and their current calls, then the streams that the server reset recently.
     Streams(crate::admin::StreamsArguments),
+    /// List Envoy's xDS streams, with their last ACK and NACK and the end of their certificates.
+    Proxies(crate::admin::ProxiesArguments),
     /// List the slowest recent calls.
     Slow(crate::admin::ListArguments),
     /// Show connections and calls live in the terminal.

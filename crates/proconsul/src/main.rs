@@ -62,6 +62,7 @@ fn main() -> ExitCode {
         cli::Command::Rpc(command) => rpc::run(command, json),
         cli::Command::Validate(arguments) => validate::run(&arguments, json),
         cli::Command::Conns(arguments) => admin::conns(&arguments, json),
+        cli::Command::Proxies(arguments) => admin::proxies(&arguments, json),
         cli::Command::Streams(arguments) => admin::streams(&arguments, json),
         cli::Command::Slow(arguments) => admin::slow(&arguments, json),
         cli::Command::Top(arguments) => admin::top(&arguments, json),

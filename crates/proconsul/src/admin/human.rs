@@ -41,15 +41,20 @@ pub(super) fn bytes(bytes: u64) -> String {
     format!("{amount:.1}{}", UNITS[unit])
 }
 
-/// Prepares a peer's text for a terminal: replaces control characters, and cuts it to [`WORDS_CHARS_MAX`].
-pub(super) fn words(text: &str) -> String {
+/// Replaces the characters of a peer's text that would act on a terminal.
+pub(super) fn clean(text: &str) -> String {
     // Characters that change the direction of writing are no control characters, but can make a line look like another.
     let harmful = |letter: char| {
         letter.is_control()
             || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
     };
-    let clean = |letter: char| if harmful(letter) { '\u{fffd}' } else { letter };
-    let mut letters = text.chars().map(clean);
+    text.replace(harmful, "\u{fffd}")
+}
+
+/// Prepares a peer's text for a table: replaces control characters, and cuts it to [`WORDS_CHARS_MAX`].
+pub(super) fn words(text: &str) -> String {
+    let text = clean(text);
+    let mut letters = text.chars();
     let mut shown: String = letters.by_ref().take(WORDS_CHARS_MAX).collect();
     if letters.next().is_some() {
         shown.pop();
