@@ -9,7 +9,7 @@ pub mod case; // recorded cases and their steps
 pub mod compare; // differences between two outcomes
 pub mod grpc; // a gRPC client that sends and shows bytes
 pub mod link; // a connection read with deadlines
-pub mod lists; // WAITING.json and DEVIATIONS.md
+pub mod lists; // DEVIATIONS.md
 pub mod narrow; // step arguments quiet, pick, shape, sort
 pub mod needs; // features that a case requires of a server and of this runner
 pub mod normalise; // placeholders for indexes, ids, times, addresses

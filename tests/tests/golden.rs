@@ -1,30 +1,31 @@
-//! Replays recorded cases against the proconsul binary. Cases whose needs it meets must have the recorded outcome, and the lists in
-//! `tests/golden` (waiting cases, deviations) must be correct. To update the waiting list after adding a method:
-//! `PROCONSUL_GOLDEN_BLESS=1 cargo test -p proconsul-tests --test golden`.
+//! Replays recorded cases against the proconsul binary. Every case must have the recorded outcome, or the outcome that
+//! `tests/golden/DEVIATIONS.md` states.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
-use std::{collections::BTreeMap, env, net::SocketAddr, thread};
+use std::{net::SocketAddr, thread};
 
 use anyhow::{Context, Result, ensure};
 use proconsul_tests::golden::{
     Case, Report, Suite, Target,
     case::{VARIANTS, golden_dir, load, project_golden_dir},
-    lists::{Deviation, Waiting, load_deviations, load_waiting, stale, store_waiting},
+    lists::{Deviation, load_deviations},
     needs::{Needs, Served},
     server::{served_names, start_server},
 };
 
 /// Minimum number of cases that run. Raise it with new cases; never lower it, as fewer cases mean lost coverage.
-const CASES_RUN_AT_LEAST: usize = 548;
+const CASES_RUN_AT_LEAST: usize = 549;
 
 /// Maximum number of cases that need a second try. One or two depend on the load of the machine; more are a race in the server.
 const SECOND_TRIES_AT_MOST: usize = 5;
 
-/// Variants whose configuration proconsul supports. Cases of other variants wait.
+/// Variants whose configuration proconsul supports.
 const VARIANTS_RUN: &[&str] =
     &["acl", "cluster", "limits", "rate-enforcing", "rate-permissive", "tls", "tls-open", "tls-vsh", "wan"];
 
 /// Methods that are served, and that `rpc list` leaves out as they are not Consul's own.
-const REFLECTION: [&str; 2] = [
+const UNLISTED: [&str; 4] = [
+    "envoy.service.discovery.v3.AggregatedDiscoveryService.DeltaAggregatedResources",
+    "envoy.service.discovery.v3.AggregatedDiscoveryService.StreamAggregatedResources",
     "grpc.reflection.v1.ServerReflection.ServerReflectionInfo",
     "grpc.reflection.v1alpha.ServerReflection.ServerReflectionInfo",
 ];
@@ -78,10 +79,10 @@ fn replay_all() -> Result<()> {
     let dir = golden_dir();
     let needs = Needs::from_recordings(&dir)?;
     let served =
-        Served::listed(served_names()?.into_iter().chain(REFLECTION.map(str::to_owned)), &target_to_be(), VARIANTS_RUN);
+        Served::listed(served_names()?.into_iter().chain(UNLISTED.map(str::to_owned)), &target_to_be(), VARIANTS_RUN);
     let deviations = load_deviations(&project_golden_dir().join("DEVIATIONS.md"))?;
     let all: Vec<Vec<Case>> = VARIANTS.iter().map(|variant| load(&dir, variant)).collect::<Result<_>>()?;
-    check_waiting(&all, &needs, &served)?;
+    check_needs(&all, &needs, &served)?;
 
     let mut lanes: Vec<_> = all.into_iter().flat_map(lanes).collect();
     let can_run = |case: &Case| case.group != "setup" && needs.missing(case, &served).is_empty();
@@ -106,24 +107,11 @@ fn replay_all() -> Result<()> {
     Ok(())
 }
 
-/// Checks that every case that cannot run is on the waiting list, with the needs that are really missing.
-fn check_waiting(all: &[Vec<Case>], needs: &Needs, served: &Served) -> Result<()> {
-    let mut missing: Waiting = BTreeMap::new();
+/// Checks that no case is left out because the server lacks something that it needs.
+fn check_needs(all: &[Vec<Case>], needs: &Needs, served: &Served) -> Result<()> {
     for case in all.iter().flatten() {
-        let needs = needs.missing(case, served);
-        if !needs.is_empty() {
-            missing.entry(case.variant.clone()).or_default().insert(case.name.clone(), needs);
-        }
+        let missing = needs.missing(case, served);
+        ensure!(missing.is_empty(), "{} {} cannot run without {missing:?}", case.variant, case.name);
     }
-    let path = project_golden_dir().join("WAITING.json");
-    if env::var_os("PROCONSUL_GOLDEN_BLESS").is_some() {
-        return store_waiting(&path, &missing);
-    }
-    let complaints = stale(&load_waiting(&path)?, &missing);
-    ensure!(
-        complaints.is_empty(),
-        "WAITING.json is out of date (PROCONSUL_GOLDEN_BLESS=1 writes it anew):\n{}",
-        complaints.join("\n")
-    );
     Ok(())
 }

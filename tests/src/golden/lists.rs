@@ -1,60 +1,8 @@
-//! Two lists about the recordings: cases that cannot run yet (`WAITING.json`), and intended deviations (`DEVIATIONS.md`).
-use std::{collections::BTreeMap, fs, path::Path};
+//! The intended deviations from the recordings: `DEVIATIONS.md`.
+use std::{fs, path::Path};
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
-
-/// Cases that cannot run yet: missing needs by variant and case.
-pub type Waiting = BTreeMap<String, BTreeMap<String, Vec<String>>>;
-
-/// Reads the waiting list.
-///
-/// # Errors
-/// The file is missing or malformed.
-pub fn load_waiting(path: &Path) -> Result<Waiting> {
-    let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("parsing {}", path.display()))
-}
-
-/// Writes the waiting list with one case per line, for readable diffs.
-///
-/// # Errors
-/// The file cannot be written.
-pub fn store_waiting(path: &Path, waiting: &Waiting) -> Result<()> {
-    let variants = waiting.iter().map(|(variant, cases)| {
-        let lines = cases
-            .iter()
-            .map(|(case, needs)| format!("    {}: {}", Value::from(case.as_str()), Value::from(needs.clone())));
-        format!("  {}: {{\n{}\n  }}", Value::from(variant.as_str()), lines.collect::<Vec<_>>().join(",\n"))
-    });
-    let text = format!("{{\n{}\n}}\n", variants.collect::<Vec<_>>().join(",\n"));
-    fs::write(path, text).with_context(|| format!("writing {}", path.display()))
-}
-
-/// Compares the list with the needs that are really missing. Returns one sentence for each wrong entry.
-pub fn stale(listed: &Waiting, missing: &Waiting) -> Vec<String> {
-    let flat = |waiting: &Waiting| -> BTreeMap<(String, String), Vec<String>> {
-        let cases = waiting.iter().flat_map(|(variant, cases)| {
-            cases.iter().map(move |(case, needs)| ((variant.clone(), case.clone()), needs.clone()))
-        });
-        cases.collect()
-    };
-    let (listed, missing) = (flat(listed), flat(missing));
-    let mut complaints = Vec::new();
-    for ((variant, case), needs) in &listed {
-        match missing.get(&(variant.clone(), case.clone())) {
-            None => complaints.push(format!("{variant} {case} waits for {needs:?}, but nothing is missing any more")),
-            Some(really) if really != needs => {
-                complaints.push(format!("{variant} {case} waits for {needs:?}, but what is missing is {really:?}"));
-            }
-            Some(_) => {}
-        }
-    }
-    for ((variant, case), needs) in missing.iter().filter(|(case, _)| !listed.contains_key(*case)) {
-        complaints.push(format!("{variant} {case} cannot run without {needs:?}, but is not on the list"));
-    }
-    complaints
-}
 
 /// Behaviour of proconsul in place of the recorded one.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,20 +67,6 @@ mod tests {
 
     use super::*;
 
-    fn waiting(cases: &[(&str, &str)]) -> Waiting {
-        let cases = cases.iter().map(|(case, need)| ((*case).to_owned(), vec![(*need).to_owned()]));
-        BTreeMap::from([("base".to_owned(), cases.collect())])
-    }
-
-    #[test]
-    fn the_list_is_stale_when_a_need_is_met_or_a_case_is_not_on_it() {
-        let listed = waiting(&[("a", "X.Y"), ("b", "X.Y")]);
-        assert!(stale(&listed, &listed).is_empty());
-        assert_eq!(stale(&listed, &waiting(&[("a", "X.Y")])).len(), 1, "b has what it needs");
-        assert_eq!(stale(&listed, &waiting(&[("a", "X.Y"), ("b", "X.Z")])).len(), 1, "b needs something else");
-        assert_eq!(stale(&waiting(&[("a", "X.Y")]), &listed).len(), 1, "b is not on the list");
-    }
-
     #[test]
     fn deviations_are_rows_of_one_table() {
         let text = "# T\n\n| a | b |\n|---|---|\n| x | y |\n\n| case | step | ours | why |\n|---|---|---|---|\n\
@@ -146,10 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn the_projects_own_lists_are_readable() {
+    fn the_projects_own_list_is_readable() {
         let dir = crate::golden::case::project_golden_dir();
         load_deviations(&dir.join("DEVIATIONS.md")).unwrap();
-        let waiting = load_waiting(&dir.join("WAITING.json")).unwrap();
-        assert!(waiting.values().flatten().all(|(_, needs)| !needs.is_empty()));
     }
 }

@@ -4,12 +4,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Files without an original: the project's own lists about the recordings.
-const OURS: &[&str] = &["DEVIATIONS.md", "WAITING.json"];
+/// Files without an original: the project's own list about the recordings.
+const OURS: &[&str] = &["DEVIATIONS.md"];
 /// Folders without an original: the output of `proconsul decode` for the cassettes, and the project's recordings of the HTTP API.
 const OUR_FOLDERS: &[&str] = &["decoded", "http"];
-/// Folder of copies whose originals lie elsewhere. Only files that tests use are copied.
+/// Folders of copies whose originals lie elsewhere. Only files that tests use are copied.
 const WIRE: &str = "wire";
+const XDS: &str = "xds";
 
 fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
@@ -33,7 +34,7 @@ fn the_copies_are_the_originals() {
     let copies = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
     let originals = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden");
     let mut here = files_below(&copies).unwrap();
-    here.retain(|file| !file.starts_with(WIRE) && !OURS.iter().chain(OUR_FOLDERS).any(|ours| file.starts_with(ours)));
+    here.retain(|file| ![WIRE, XDS].iter().chain(OURS).chain(OUR_FOLDERS).any(|other| file.starts_with(other)));
     assert!(here.iter().any(|file| file == Path::new("base.jsonl")), "the copies are not there");
     if !originals.is_dir() {
         println!("no originals at {}: nothing to compare {} copies with", originals.display(), here.len());
