@@ -169,7 +169,7 @@ fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()>
     Ok(())
 }
 
-fn get<T: serde::de::DeserializeOwned>(listener: &AdminListener, path: &str) -> Result<T> {
+pub(crate) fn get<T: serde::de::DeserializeOwned>(listener: &AdminListener, path: &str) -> Result<T> {
     let client = listener.client()?;
     run(async { client.get(path).await.map_err(explain) })
 }

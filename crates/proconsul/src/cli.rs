@@ -95,7 +95,7 @@ pub(crate) enum Command {
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.
     Decode(crate::decode::Arguments),
-    /// Show how a proconsul or Consul cluster routes the traffic of a service.
+    /// Show how a proconsul or Consul cluster routes the traffic of a service, or what a proxy is sent.
     #[command(subcommand)]
     Explain(Box<crate::explain::Command>),
     /// Test every route of a server, or examine a cluster, and explain each failed check.

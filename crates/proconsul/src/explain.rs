@@ -1,5 +1,6 @@
-//! `proconsul explain chain`: a compiled discovery chain, with the config entries behind each step.
+//! `proconsul explain`: a compiled discovery chain or the configuration of a proxy, with the config entries behind each part.
 mod entries; // config entries behind the steps
+mod proxy; // proconsul explain proxy
 mod steps; // a chain as a tree
 mod words; // routes and targets in words
 
@@ -19,6 +20,8 @@ use entries::{Entries, KINDS};
 pub(crate) enum Command {
     /// Draw the discovery chain of a service: routes, splits, targets and failover, each with its config entries.
     Chain(ChainArguments),
+    /// Show what a connected Envoy is sent, the config entries behind each resource, and what it waits for or may not read.
+    Proxy(proxy::Arguments),
 }
 
 #[derive(Debug, Args)]
@@ -35,7 +38,11 @@ pub(crate) struct ChainArguments {
     remote: Remote,
 }
 
-pub(crate) fn run(Command::Chain(arguments): &Command, json: bool) -> Result<()> {
+pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
+    let arguments = match command {
+        Command::Chain(arguments) => arguments,
+        Command::Proxy(arguments) => return proxy::run(arguments, json),
+    };
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(chain(arguments))?.print(json);
     Ok(())
 }

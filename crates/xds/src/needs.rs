@@ -21,6 +21,8 @@ mod sidecar; // what a sidecar needs
 mod snapshot; // the input of translation
 mod sources; // the config entries behind a resource
 mod table; // the queries in flight
+#[cfg(test)]
+mod tests;
 mod upstreams; // discovery chains and the instances behind them
 mod watcher; // the entry to the watching
 
@@ -30,7 +32,9 @@ pub(crate) use reader::Reader;
 pub(crate) use snapshot::{
     Destination, Environment, EnvoyVersion, Instances, Intentions, JwtProviders, Kind, Registration, Sidecar, Snapshot, TrustBundles,
 };
-pub(crate) use upstreams::{PREPARED_QUERY, PeeredUpstream, UpstreamChain, UpstreamId, Upstreams, chain_id, is_explicit};
-pub(crate) use probe::{ProxyProbe, ProxyStatus};
+pub(crate) use upstreams::{PeeredUpstream, UpstreamChain, UpstreamId, Upstreams, chain_id, is_explicit};
+pub(crate) use probe::ProxyProbe;
 pub(crate) use proxy_watch::ProxyWatch;
 pub(crate) use watcher::{ProxyRequest, Watcher};
+#[cfg(test)]
+pub(crate) use upstreams::PREPARED_QUERY;

@@ -47,13 +47,12 @@ pub(super) fn snapshot(
         Some(ConfigEntry::Mesh(mesh)) => Some(mesh),
         _ => None,
     };
-    let Registration { address, port, service, meta, tagged_addresses, proxy, .. } = merged;
+    let Registration { address, port, service, tagged_addresses, proxy, .. } = merged;
     let environment = Arc::clone(environment);
     Ok(Some(Snapshot {
         address,
         port,
         service,
-        meta,
         tagged_addresses,
         proxy,
         envoy_version,

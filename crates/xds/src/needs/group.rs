@@ -177,11 +177,10 @@ impl GroupState {
             let wait = Box::pin(off_connection_threads(move || state.update(is_overdue))).await;
             let updated_at = Instant::now();
             deadline = match wait {
-                Wait::No => None,
                 Wait::Limited => deadline.or(Some(updated_at + LIMITED_WAIT)),
-                Wait::Unlimited => deadline.filter(|_| !is_overdue),
+                Wait::No | Wait::Unlimited => None,
             };
-            match deadline.filter(|_| wait == Wait::Limited) {
+            match deadline {
                 Some(deadline) => drop(timeout_at(deadline, self.until_outdated()).await),
                 None => self.until_outdated().await,
             }
@@ -242,10 +241,15 @@ impl GroupState {
         };
         let by_token;
         (*reads, by_token) = reader.finish();
-        if is_overdue {
+        if is_overdue && snapshot.is_some() {
             reads.values_mut().for_each(Read::excuse);
         }
-        let wait = reads.values().map(Read::wait).max().unwrap_or(Wait::No);
+        let wait = match reads.values().map(Read::wait).max().unwrap_or(Wait::No) {
+            // While the servers are down, every query fails. The limited wait begins only when the indispensable values are back, so
+            // that the other queries have time to come back too.
+            Wait::Limited if snapshot.is_none() => Wait::Unlimited,
+            wait => wait,
+        };
         let leaves = reads.values().filter_map(|read| read.value()?.downcast().ok()).collect();
         drop(reads);
         if by_token || by_id {

@@ -44,6 +44,7 @@ impl<K: Clone + Eq + Hash, V> Registry<K, V> {
         self.0.lock().values().filter_map(Weak::upgrade).collect()
     }
 
+    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.0.lock().len()
     }

@@ -222,7 +222,7 @@ fn add_own_instances(reader: &mut Reader<'_>, upstreams: &mut Upstreams) {
 ///
 /// Envoy rejects a listener in which two filter chains match one address. An address of several instances, as when a new pod gets the
 /// IP address of a pod that is still registered, belongs to the instance that was written last.
-fn add_passthrough(upstreams: &mut Upstreams, datacenter: &GoStr) {
+pub(super) fn add_passthrough(upstreams: &mut Upstreams, datacenter: &GoStr) {
     let mut owners = HashMap::<GoStr, (u64, UpstreamId, GoStr)>::new();
     for (id, upstream) in &upstreams.chains {
         for (target_id, instances) in &upstream.endpoints {

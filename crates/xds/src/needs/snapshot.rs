@@ -47,8 +47,6 @@ pub(crate) struct Snapshot {
     pub(crate) port: i64,
     /// The name under which the proxy is registered, such as `web-sidecar-proxy` or the name of a gateway.
     pub(crate) service: GoStr,
-    /// A gateway's service metadata; empty for a sidecar.
-    pub(crate) meta: Arc<BTreeMap<GoStr, GoStr>>,
     /// A gateway's tagged addresses; empty for a sidecar.
     pub(crate) tagged_addresses: Arc<BTreeMap<GoStr, ServiceAddress>>,
     /// The proxy's settings, merged with `proxy-defaults` and `service-defaults`. Extensions have their version constraints, and
@@ -141,7 +139,7 @@ pub(crate) struct Registration {
     pub(crate) kind: ServiceKind,
     /// See [`Snapshot::service`].
     pub(crate) service: GoStr,
-    /// See [`Snapshot::meta`].
+    /// A gateway's service metadata; empty for a sidecar.
     pub(crate) meta: Arc<BTreeMap<GoStr, GoStr>>,
     /// See [`Snapshot::tagged_addresses`].
     pub(crate) tagged_addresses: Arc<BTreeMap<GoStr, ServiceAddress>>,

@@ -72,7 +72,7 @@ impl<'a> Sources<'a> {
     /// Returns the sources of a resource: `kind/name` of config entries, `registration`, and `instances of SERVICE`.
     pub(super) fn of(&self, resource: &Resource) -> Vec<String> {
         let (name, mut entries, mut others) = (resource.name(), BTreeSet::new(), Vec::new());
-        let mut add = |kind: Entry, name: &dyn std::fmt::Display| drop(entries.insert(format!("{kind}/{name}")));
+        let mut add = |kind: Entry, name: &dyn std::fmt::Display| entries.extend([format!("{kind}/{name}")]);
         match resource.kind() {
             ResourceType::Secret => add(Entry::FileSystemCertificate, &name),
             ResourceType::Cluster | ResourceType::Endpoints => {

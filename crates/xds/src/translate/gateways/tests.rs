@@ -52,7 +52,6 @@ fn snapshot(kind: Kind) -> Snapshot {
         address: GoStr::EMPTY,
         port: 8443,
         service: "gate".into(),
-        meta: Arc::default(),
         tagged_addresses: Arc::default(),
         proxy: Arc::default(),
         envoy_version: None,

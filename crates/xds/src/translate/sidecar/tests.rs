@@ -25,10 +25,10 @@ fn config(pairs: &[(&str, &str)]) -> Opaque {
 fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, TranslateError> {
     let roots = Some(vec![CaRoot { root_cert: "local root".into(), ..Default::default() }.into()]);
     crate::translate::translate(&Snapshot {
+        envoy_version: None,
         address: Default::default(),
         port: 0,
         service: "web-sidecar-proxy".into(),
-        meta: Arc::default(),
         tagged_addresses: Arc::default(),
         proxy: Arc::new(ConnectProxyConfig { config: config(keys), local_service_port: 8080, ..Default::default() }),
         environment: Arc::new(Environment {
