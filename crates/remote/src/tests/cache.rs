@@ -33,7 +33,8 @@ async fn an_entry_is_fetched_once_kept_current_and_dropped_when_nobody_reads_it(
         sleep(SECOND).await;
         assert_eq!(web(&remote, cached()).await.map(|web| (web.instances, web.status)), Ok((2, FRESH)));
         if !use_streaming_backend {
-            sleep(ENTRY_IDLE_TTL + SECOND).await;
+            tokio::time::advance(ENTRY_IDLE_TTL).await;
+            sleep(SECOND).await;
             assert_eq!(cluster.parked(), 0);
         }
     }

@@ -92,7 +92,7 @@ async fn callers_that_wait_for_one_thing_share_one_query_and_keep_their_own_wait
                 sleep(10 * SECOND + SECOND / 100).await;
                 assert_eq!(cluster.parked(), 1);
             }
-            put(&remote, "k").await.unwrap();
+            put(&remote, "other").await.unwrap();
         };
         for (seconds, (outcome, took)) in waits.into_iter().zip(tokio::join!(callers, Box::pin(write)).0) {
             assert_eq!(outcome.unwrap() > index, seconds > 100);

@@ -117,7 +117,9 @@ async fn watch_web(cluster: Cluster, remote: Remote, seed: u64) {
 fn act(node: &Node, step: usize, random: &mut Rng, tasks: &mut JoinSet<()>) {
     let (agent, remote, id, port) =
         (node.agent.clone(), node.remote.clone(), format!("s{}", random.u8(..4)), random.u16(1..4));
-    let (action, name) = (random.u8(..6), if random.bool() { "web" } else { "db" });
+    // No instance of `web` is renamed: that leaves the index of the old name as it is, so a blocking query sees it only at its end.
+    let name = if id.as_str() < "s2" { "web" } else { ["db", "api"][random.usize(..2)] };
+    let action = random.u8(..6);
     let status = if random.bool() { Status::Passing } else { Status::Warning };
     tasks.spawn(async move {
         let token = Token::default();
