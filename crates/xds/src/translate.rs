@@ -25,6 +25,7 @@ pub(crate) mod tls; // TLS contexts
 pub(crate) mod values; // durations, addresses and matchers
 
 pub(crate) use context::{Context, Warnings};
+pub(crate) use rbac::connection_manager_of;
 use proconsul_envoy::{
     TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,
     tls::Secret,
@@ -86,6 +87,7 @@ pub(crate) fn translate(snapshot: &Snapshot) -> Result<Translation, TranslateErr
         }
         _ => gateways::translate(&mut context, &mut messages)?,
     }
+    crate::extensions::apply(&context, &mut messages)?;
     Ok(Translation::encode(messages, &snapshot.kind, context.warnings))
 }
 

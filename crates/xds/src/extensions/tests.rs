@@ -1,0 +1,118 @@
+//! What recordings of Consul cannot show: version constraints, rollback, and whose extensions a proxy gets.
+use proconsul_envoy::{
+    core::TransportSocket,
+    hcm::HttpConnectionManager,
+    listener::{FilterChain, Listener},
+    pack,
+};
+use proconsul_msgpack::Value;
+
+use super::*;
+use crate::translate::{
+    connection_manager_of,
+    listeners::network_filter,
+    proxying::{CONNECTION_MANAGER, http_filter},
+    settings::Protocol,
+};
+
+static CART: GoStr = GoStr::from_static("cart");
+
+fn map(pairs: &[(&str, Value)]) -> Value {
+    Value::Map(pairs.iter().map(|(key, value)| ((*key).into(), value.clone())).collect())
+}
+
+fn extension(name: &str, required: bool, arguments: &[(&str, Value)]) -> EnvoyExtension {
+    let arguments = Some(arguments.iter().map(|(key, value)| ((*key).into(), value.clone())).collect());
+    EnvoyExtension { name: format!("builtin/{name}").into(), required, arguments, ..Default::default() }
+}
+
+fn lua(direction: &str) -> EnvoyExtension {
+    extension("lua", true, &[("Listener", direction.into()), ("Script", "-- nothing".into())])
+}
+
+fn authorization(required: bool, direction: &str) -> EnvoyExtension {
+    let config = map(&[("GrpcService", map(&[("Target", map(&[("URI", ":9191".into())]))]))]);
+    extension("ext-authz", required, &[("ListenerType", direction.into()), ("Config", config)])
+}
+
+/// A sidecar with the HTTP listeners `own` and `cart`, and the TCP listener `db`.
+fn messages() -> Messages {
+    let router = http_filter("envoy.filters.http.router", Default::default());
+    let manager = HttpConnectionManager { http_filters: vec![router], ..Default::default() };
+    let listener = |name: &str, filter| {
+        let transport_socket = Some(TransportSocket::default());
+        let filter_chains = vec![FilterChain { filters: vec![filter], transport_socket, ..Default::default() }];
+        Listener { name: name.into(), filter_chains, ..Default::default() }
+    };
+    let http = network_filter(CONNECTION_MANAGER, pack(&manager));
+    let tcp = network_filter("envoy.filters.network.tcp_proxy", Default::default());
+    Messages {
+        listeners: vec![listener("own", http.clone()), listener("cart:1", http), listener("db:2", tcp)],
+        ..Default::default()
+    }
+}
+
+/// Returns the numbers of HTTP filters in `own` and `cart`, of clusters, and of warnings.
+fn applied(own: &[EnvoyExtension], of_cart: &[EnvoyExtension]) -> Result<[usize; 4], TranslateError> {
+    let cart = Upstream {
+        service: &CART,
+        id: "cart".into(),
+        primary_sni: String::new(),
+        snis: Default::default(),
+        virtual_ip: None,
+        last_hop: ServiceKind::ConnectProxy,
+        extensions: of_cart,
+    };
+    let scope = Scope {
+        kind: ServiceKind::ConnectProxy,
+        protocol: Protocol::named(b"http"),
+        protocol_name: "http",
+        envoy_version: Some([1, 33, 2]),
+        custom_public_listener: Some("own".into()),
+        upstreams: vec![cart],
+    };
+    let (mut messages, warnings) = (messages(), Warnings::default());
+    scope.apply_all(&"shop".into(), own, &mut messages, &warnings)?;
+    let filters = |at: usize| {
+        connection_manager_of(&messages.listeners[at].filter_chains[0].filters[0]).unwrap().http_filters.len()
+    };
+    Ok([filters(0), filters(1), messages.clusters.len(), warnings.into_vec().len()])
+}
+
+#[test]
+fn version_constraints_select_extensions() {
+    for (envoy, consul, expected) in
+        [(">= 1.33", "~> 1.21", [2, 1, 0, 0]), ("< 1.33", "", [1, 1, 0, 1]), ("", "> 1.21.4", [1, 1, 0, 1])]
+    {
+        let script = EnvoyExtension { envoy_version: envoy.into(), consul_version: consul.into(), ..lua("inbound") };
+        assert_eq!(applied(&[script], &[]), Ok(expected), "{envoy} {consul}");
+    }
+}
+
+#[test]
+fn a_custom_public_listener_is_inbound_whatever_its_name() {
+    assert_eq!(applied(&[authorization(true, "inbound")], &[]), Ok([2, 1, 1, 0]));
+}
+
+#[test]
+fn an_extension_that_fails_halfway_leaves_nothing_behind() {
+    // The filter fits the listener `cart`, but not the TCP listener `db`.
+    assert_eq!(applied(&[authorization(false, "outbound"), lua("inbound")], &[]), Ok([2, 1, 0, 1]));
+    let expected = "failed to patch xDS resources in the \"builtin/ext-authz\" extension: 1 error occurred:\n\t* error \
+        patching listener filter chain \"db:2\": error patching filters: failed to get HTTP connection manager\n\n";
+    assert_eq!(applied(&[authorization(true, "outbound")], &[]), Err(TranslateError::Extension(expected.into())));
+}
+
+#[test]
+fn an_upstream_can_only_make_itself_a_lambda_function() {
+    let lambda = [extension("aws/lambda", true, &[("ARN", "arn:aws:lambda:eu-west-1:1:function:f".into())])];
+    assert_eq!(applied(&[], &[lua("inbound"), lua("outbound"), authorization(true, "inbound")]), Ok([1, 1, 0, 0]));
+    assert_eq!(applied(&[], &lambda), Ok([1, 2, 0, 0]));
+    assert_eq!(applied(&lambda, &[]), Ok([1, 1, 0, 0]));
+}
+
+#[test]
+fn an_unknown_extension_fails_only_if_it_is_required() {
+    assert_eq!(applied(&[extension("other", false, &[])], &[]), Ok([1, 1, 0, 1]));
+    assert!(applied(&[extension("other", true, &[])], &[]).is_err());
+}
