@@ -31,7 +31,7 @@ use proconsul_structs::{
 };
 
 use self::principals::{Callers, Source};
-use super::{TranslateError, jwt, listeners::network_filter, proxying::http_filter};
+use super::{TranslateError, Warnings, jwt, listeners::network_filter, proxying::http_filter};
 use crate::needs::Snapshot;
 
 /// The intentions towards one service, with all else that decides whether a caller may reach the service.
@@ -43,6 +43,8 @@ pub(crate) struct Authorization<'a> {
     peers: &'a [PeeringTrustBundle],
     jwt_providers: &'a BTreeMap<GoStr, Shared<JwtProvider>>,
     mesh: Option<&'a Mesh>,
+    /// The connection manager keeps the header in which a mesh gateway names the caller from a peer.
+    keeps_xfcc: bool,
 }
 
 /// An intention that can take effect.
@@ -60,13 +62,39 @@ impl<'a> Authorization<'a> {
         intentions: &'a [Shared<Intention>],
         peers: &'a [PeeringTrustBundle],
     ) -> Self {
+        let mesh = snapshot.mesh.as_deref();
         Self {
             intentions,
             default_allow: snapshot.environment.intention_default_allow,
             trust_domain: &snapshot.roots.trust_domain,
             peers,
             jwt_providers: &snapshot.jwt_providers,
-            mesh: snapshot.mesh.as_deref(),
+            mesh,
+            keeps_xfcc: !mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|it| it.sanitize_x_forwarded_client_cert),
+        }
+    }
+
+    /// Says whether the connection manager keeps `x-forwarded-client-cert`. The `mesh` entry decides unless this is called.
+    pub(crate) fn keeping_xfcc(self, keeps_xfcc: bool) -> Self {
+        Self { keeps_xfcc, ..self }
+    }
+
+    /// Reports the intentions of an HTTP service that a default policy of `allow` gives another effect than their author expects.
+    pub(crate) fn warn(&self, warnings: &Warnings) {
+        for intention in self.intentions.iter().filter(|_| self.default_allow) {
+            let service = &intention.destination_name;
+            if needs_token(intention) {
+                warnings.add(format!(
+                    "the intentions for {service:?} apply only to requests with a valid JWT, and the default policy \
+                     allows all others: set default_intention_policy to \"deny\""
+                ));
+            }
+            if !self.keeps_xfcc && !intention.source_peer.is_empty() && !is_allow(&intention.action) {
+                warnings.add(format!(
+                    "what the intentions for {service:?} deny to one service of a peer is denied to all peers, because \
+                     the listener removes x-forwarded-client-cert"
+                ));
+            }
         }
     }
 
@@ -171,7 +199,10 @@ fn is_allow(action: &IntentionAction) -> bool {
     *action == IntentionAction::Allow
 }
 
+fn needs_token(intention: &Intention) -> bool {
+    intention.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten()).next().is_some()
+}
+
 fn allows_everything(intention: &Intention) -> bool {
-    let needs_token = intention.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten()).next().is_some();
-    is_allow(&intention.action) && !has_permissions(intention) && !needs_token
+    is_allow(&intention.action) && !has_permissions(intention) && !needs_token(intention)
 }

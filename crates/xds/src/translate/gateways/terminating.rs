@@ -167,6 +167,7 @@ impl Linked<'_> {
         let authorization = Authorization::new(context.snapshot, &service.intentions, &service.bundles);
         let mut filters = Vec::new();
         if protocol.is_http() {
+            authorization.warn(&context.warnings);
             proxying.http_filters.push(authorization.http_filter()?);
             proxying.client_certificate =
                 context.forwards_client_certificates().then_some(ForwardClientCertDetails::AppendForward);

@@ -1,7 +1,10 @@
 //! What an HTTP connection manager needs so that L7 intentions hold, and intentions in a listener that a user has written.
 use proconsul_envoy::{
     core::http_protocol_options::HeadersWithUnderscoresAction,
-    hcm::{HttpConnectionManager, HttpFilter, http_connection_manager::PathWithEscapedSlashesAction},
+    hcm::{
+        HttpConnectionManager, HttpFilter,
+        http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
+    },
     http_filters::header_to_metadata::v3::{
         Config,
         config::{KeyValuePair, Rule},
@@ -107,11 +110,15 @@ impl Authorization<'_> {
     ) -> Result<(), TranslateError> {
         let mut chains: Vec<_> = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain).collect();
         if is_http {
-            let rbac = self.http_filter()?;
             let managers: Option<Vec<_>> = chains.iter_mut().map(|chain| first_manager(&mut chain.filters)).collect();
             if let Some(managers) = managers {
                 for (filter, mut manager) in managers {
-                    manager.http_filters.insert(0, rbac.clone());
+                    let authorization = self.keeping_xfcc(!matches!(
+                        manager.forward_client_cert_details(),
+                        ForwardClientCertDetails::Sanitize | ForwardClientCertDetails::SanitizeSet
+                    ));
+                    authorization.warn(warnings);
+                    manager.http_filters.insert(0, authorization.http_filter()?);
                     if self.needs_normalization() {
                         normalize_requests(self.mesh, &mut manager);
                     }

@@ -46,6 +46,8 @@ pub(super) struct Callers<'a> {
     lists_denied: bool,
     /// A mesh gateway terminates the TLS of a peer's HTTP requests, so the caller's identity is in [`XFCC`].
     peers_use_xfcc: bool,
+    /// [`XFCC`] reaches the filter.
+    keeps_xfcc: bool,
     /// Every trust domain that the listener accepts is a UUID followed by `.consul`. The dot then cannot make one match another,
     /// and stays unescaped as in Consul 1.21, so that a proxy that moves between the two keeps its listener.
     domains_are_plain: bool,
@@ -53,13 +55,20 @@ pub(super) struct Callers<'a> {
 
 impl<'a> Callers<'a> {
     pub(super) fn new(authorization: &Authorization<'a>, is_http: bool) -> Self {
-        let Authorization { trust_domain, peers, default_allow, .. } = *authorization;
+        let Authorization { trust_domain, peers, default_allow, keeps_xfcc, .. } = *authorization;
         let mut domains = peers.iter().map(|peer| peer.trust_domain.as_bytes()).chain([trust_domain.as_bytes()]);
         let domains_are_plain = domains.all(|domain| {
             let id = domain.strip_suffix(b".consul");
             id.is_some_and(|id| id.len() == 36 && id.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-'))
         });
-        Self { trust_domain, peers, lists_denied: default_allow, peers_use_xfcc: is_http, domains_are_plain }
+        Self {
+            trust_domain,
+            peers,
+            lists_denied: default_allow,
+            peers_use_xfcc: is_http,
+            keeps_xfcc,
+            domains_are_plain,
+        }
     }
 
     /// Returns the source of an intention; `None`: it is in a peer whose trust bundle is missing.
@@ -85,7 +94,9 @@ impl<'a> Callers<'a> {
         }
         // Only a mesh gateway of this cluster is believed about the header.
         let domain = self.domain(self.trust_domain);
-        all(vec![authenticated(&format!("spiffe://{domain}/gateway/mesh/dc/{ANY_SEGMENT}")), caller])
+        let gateway = authenticated(&format!("spiffe://{domain}/gateway/mesh/dc/{ANY_SEGMENT}"));
+        // Without the header no caller would match, so a denial has to hold for all that a gateway forwards.
+        if self.lists_denied && !self.keeps_xfcc { gateway } else { all(vec![gateway, caller]) }
     }
 
     /// Matches the first certificate in [`XFCC`].

@@ -14,7 +14,7 @@ use proconsul_structs::intention::{
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::translate::{Warnings, proxying::CONNECTION_MANAGER};
+use crate::translate::proxying::CONNECTION_MANAGER;
 
 const OWN: &str = "aaaaaaaa-0000-4000-8000-000000000001.consul";
 const PEER: &str = "bbbbbbbb-0000-4000-8000-000000000002.consul";
@@ -34,11 +34,12 @@ struct Service {
     intentions: Vec<Shared<Intention>>,
     default_allow: bool,
     peers: Vec<PeeringTrustBundle>,
+    removes_xfcc: bool,
 }
 
 impl Service {
     fn new(default_allow: bool, intentions: impl IntoIterator<Item = Intention>) -> Self {
-        Self { default_allow, intentions: intentions.into_iter().map(Shared::from).collect(), peers: Vec::new() }
+        Self { default_allow, intentions: intentions.into_iter().map(Shared::from).collect(), ..Self::default() }
     }
 
     fn exported_to(self, domain: &str) -> Self {
@@ -54,6 +55,7 @@ impl Service {
             peers: &self.peers,
             jwt_providers: &[("sso".into(), JwtProvider::default().into())].into(),
             mesh: None,
+            keeps_xfcc: !self.removes_xfcc,
         })
     }
 
@@ -225,6 +227,9 @@ fn a_peer_is_known_by_the_header_of_a_local_mesh_gateway() {
     let denying = Service::new(true, [from_peer(false)]).exported_to(PEER);
     assert!(!denying.accepts(&through(&gateway, ";DNS=web.example")));
     assert!(denying.accepts(&through(&gateway, "2")));
+    let blind = Service { removes_xfcc: true, ..denying };
+    assert!(!blind.accepts(&Request { certificate: gateway, ..Request::default() }));
+    assert!(blind.accepts(&Request::from(OWN, "web")));
 }
 
 #[test]

@@ -111,6 +111,8 @@ fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> 
 fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) -> Result<Filter, TranslateError> {
     let settings = &context.settings;
     let forwards_certificates = context.forwards_client_certificates() && settings.protocol != Protocol::Grpc;
+    let authorization = authorization.keeping_xfcc(forwards_certificates);
+    authorization.warn(&context.warnings);
     let http_filters = [
         authorization.jwt_filter()?,
         Some(authorization.http_filter()?),
