@@ -4,8 +4,9 @@
 use uuid::Uuid;
 
 const HTML: &str = include_str!("page/page.html");
-const STYLE: &str = include_str!("page/page.css");
-const SCRIPT: &str = include_str!("page/page.js");
+// The web UI serves `base.css` and `tables.js` too, by links in `crates/http/ui/assets`.
+const STYLE: &str = concat!(include_str!("page/base.css"), include_str!("page/page.css"));
+const SCRIPT: &str = concat!(include_str!("page/tables.js"), include_str!("page/page.js"));
 
 /// Placeholder of the nonce in the page.
 const NONCE: &str = "@nonce@";

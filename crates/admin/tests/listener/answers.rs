@@ -179,7 +179,7 @@ async fn the_page_refers_to_nothing_elsewhere() {
     // Every script and style carries this answer's nonce, and each answer has its own.
     let nonce = policy.split("script-src 'nonce-").nth(1).and_then(|rest| rest.split('\'').next()).expect("a nonce");
     let count = |text: &str| page.matches(text).count();
-    assert_eq!(count("<script"), count(&format!("<script nonce=\"{nonce}\">")));
+    assert_eq!(count("<script"), count(&format!("<script type=\"module\" nonce=\"{nonce}\">")));
     assert_eq!(count("<style"), count(&format!("<style nonce=\"{nonce}\">")));
     assert_eq!((count("<script"), count("<style")), (1, 2), "with that of the diagram");
     assert!(!page.contains(" style=\"") && !page.contains(" onclick=") && !page.contains("@nonce@"));
