@@ -156,8 +156,9 @@ pub(crate) async fn snapshot_with_members<S: Source>(source: &S, caller: &Caller
     WithMembers { snapshot: snapshot(source).await, members: members(source, caller).await, raft }
 }
 
-/// Makes a snapshot, within its bounds.
-async fn snapshot<S: Source>(source: &S) -> Snapshot {
+/// Makes a snapshot of the port, within its bounds. It is for callers with `agent:read`.
+#[doc(hidden)]
+pub async fn snapshot<S: Source>(source: &S) -> Snapshot {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut conns = source.conns(CONNS_SHOWN_MAX).await;
     conns.truncate(CONNS_SHOWN_MAX);

@@ -24,6 +24,8 @@ pub mod view; // types of the JSON answers
 
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use events::EVERY;
+#[doc(hidden)]
+pub use events::snapshot;
 pub use {
     access::{Authorizer, Permission},
     bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix},

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 pub use self::{
-    gossip::{GossipEvent, GossipPool, Member, MemberStatus},
+    gossip::{GossipEvent, GossipPool, Member, MemberDiagnosis, MemberStatus},
     grpc::{GrpcReply, GrpcRequest, GrpcStatus},
     identity::{AclFacts, AgentTls, NodeIdentity, TokenKind},
     process::{Description, LogLevel, Stats},
@@ -83,6 +83,18 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns this node as a member of the LAN pool.
     fn local_member(&self) -> Member;
+
+    /// Returns a member of the LAN pool with its recent troubles; `None`: the pool has no member of this name.
+    #[expect(unused_variables, reason = "implementations need the name")]
+    fn diagnose_member(&self, name: &str) -> Option<MemberDiagnosis> {
+        None
+    }
+
+    /// Describes the connections and calls of the server port, in the JSON of the admin listener's `/v1/snapshot`, without members and
+    /// Raft. `None`: the process has no server port.
+    fn port_view(&self) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async { None })
+    }
 
     /// Returns the number of members of the LAN pool, at least one. Anti-entropy scales its pauses by it.
     fn cluster_size(&self) -> usize;

@@ -196,9 +196,9 @@ pub static FLAGS: &[Flag] = &[
     no_effect("protocol", "protocol"),
     flag("recursor", "recursors", "ADDRESS", "DNS server for names outside Consul's domains. May be repeated"),
     no_effect("segment", "segment"),
-    no_effect("ui", "ui_config.enabled"),
-    no_effect("ui-content-path", "ui_config.content_path"),
-    no_effect("ui-dir", "ui_config.dir"),
+    flag("ui", "ui_config.enabled", "BOOL", "Serve the web UI on the HTTP port. Default: only with --dev"),
+    flag("ui-content-path", "ui_config.content_path", "PATH", "Path of the web UI. Default: /ui/"),
+    flag("ui-dir", "ui_config.dir", "DIR", "Directory whose files are served in place of the built-in web UI"),
 ];
 
 /// Environment variables, each with the flag that it stands for. They let Consul and this server share their files: Consul refuses keys

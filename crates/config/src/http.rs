@@ -48,12 +48,45 @@ pub(super) fn socket_mode(to: &mut Settings, value: &Value) -> Result<(), String
     Ok(())
 }
 
+pub(super) fn ui_enabled(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.ui_enabled = Some(value.is_on());
+    Ok(())
+}
+
+/// Setter of `ui_config.content_path`. The stored path begins and ends with one slash.
+pub(super) fn ui_content_path(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let written = if value.is_on() { text(value) } else { "ui" };
+    if !written.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_/".contains(&byte)) {
+        return Err(format!("is {written:?}: use only letters, digits, `-`, `_` and `/`"));
+    }
+    let segments: Vec<&str> = written.split('/').filter(|segment| !segment.is_empty()).collect();
+    let is_version = |name: &str| name.strip_prefix('v').is_some_and(|number| number.parse::<u64>().is_ok());
+    if matches!(segments[..], [only] if is_version(only)) {
+        return Err(format!("is {written:?}, which is reserved for a version of the HTTP API: choose another path"));
+    }
+    to.http.ui_content_path = segments.iter().fold("/".to_owned(), |path, segment| path + segment + "/");
+    Ok(())
+}
+
+/// Setter of `ui_config.dashboard_url_templates`. A later file replaces single templates.
+pub(super) fn ui_dashboard_url_templates(to: &mut Settings, value: &Value) -> Result<(), String> {
+    for Entry { name, node } in entries(value) {
+        let url = text(&node.value);
+        let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        if !matches!(scheme.as_deref(), Some("http" | "https")) {
+            return Err(format!("has {url:?} for {name:?}: write a URL that begins with http:// or https://"));
+        }
+        to.http.ui_dashboard_url_templates.insert(name.clone(), url.to_owned());
+    }
+    Ok(())
+}
+
 impl Settings {
     /// Copies the values that the HTTP API shares with the server.
     pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
         let http = &mut self.http;
         http.always_pretty = self.cluster.mode == Mode::Dev;
-        http.ui_enabled |= self.cluster.mode == Mode::Dev;
+        http.ui_enabled = self.ui_enabled.unwrap_or(self.cluster.mode == Mode::Dev);
         let domains = [&self.server.domain, &self.server.alt_domain];
         http.dns_domains = domains.into_iter().filter(|domain| !domain.is_empty()).cloned().collect();
         http.tls = self.tls.https();

@@ -12,6 +12,7 @@ mod http; // the blocks of the HTTP API
 mod services; // definitions of services and checks, which an agent's files may have, too
 mod telemetry; // the `telemetry` block
 mod tls; // keys of the tls stanza
+mod ui; // the `ui_config` block
 
 use super::{settings::Set, tree::Value};
 
@@ -19,7 +20,6 @@ pub(super) use agent::TOP;
 
 // Reasons that several keys without effect share.
 const NO_CLIENT_AGENT: &str = "it configures a client agent, and proconsul runs servers only";
-const NO_UI: &str = "proconsul serves no web UI";
 const NO_UPDATE_CHECK: &str = "proconsul never checks for updates";
 const ONE_LOG_STORE: &str = "it tunes Consul's Raft log stores, and proconsul has its own";
 

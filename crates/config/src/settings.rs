@@ -38,6 +38,8 @@ pub(super) struct Settings {
     pub(super) agent: proconsul_agent::Settings,
     pub(super) watches: Vec<Watch>,
     pub(super) http: proconsul_http::Settings,
+    /// `ui_config.enabled`, if it was set.
+    pub(super) ui_enabled: Option<bool>,
     pub(super) dns: proconsul_dns::ListenerSettings,
     pub(super) log: LogSettings,
     pub(super) metrics: MetricsSettings,
@@ -94,6 +96,7 @@ impl Settings {
             agent: proconsul_agent::Settings::default(),
             watches: Vec::new(),
             http: proconsul_http::Settings::default(),
+            ui_enabled: None,
             dns: proconsul_dns::ListenerSettings::default(),
             log: LogSettings::default(),
             metrics: MetricsSettings::default(),

@@ -445,7 +445,7 @@ fn a_key_without_meaning_here_is_a_warning_that_names_it() {
         [
             (1, "disable_update_check", false),
             (5, "acl.tokens.managed_service_provider[0].secret_id", true),
-            (13, "ui", true),
+            (13, "ui", false),
             (14, "bootstrap_expect", true),
             (15, "acl_token", false),
             (16, "segment", true),

@@ -4,6 +4,7 @@ mod gzip; // compresses responses
 mod log; // the log lines of a request
 mod profiles; // profiles of CPU time and memory
 mod router; // finds the rows of a path
+mod ui; // the files of the web UI
 mod url; // paths and queries as Go reads them
 
 use std::{panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Instant};
@@ -44,8 +45,6 @@ const HEADER_OVERHEAD_BYTES: usize = 32;
 
 const INDEX_PAGE: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
-
-const NO_UI_PAGE: &str = "Consul Agent: proconsul has no UI. The HTTP API is under /v1/.";
 
 pub(crate) fn header_bytes_max(settings: &Settings) -> usize {
     if settings.max_header_bytes == 0 { HEADER_BYTES_DEFAULT } else { settings.max_header_bytes }
@@ -124,6 +123,8 @@ enum Target {
     Pattern(usize),
     /// To a profile, under `/debug/pprof/`.
     Profiles,
+    /// To a file of the web UI, or to a redirect that leads there.
+    Ui,
     /// Nowhere, because it has this response.
     Settled(Box<Response>),
 }
@@ -165,7 +166,7 @@ fn find_target(request: &mut Request, method: &Method, uri: &Uri, version: Versi
         Destination::None => {
             request.response_headers.get_mut().clone_from(&request.state.configured_headers);
             match request.path.to_str_lossy() {
-                path if path == "/" && request.settings().ui_enabled => settled(StatusCode::OK, NO_UI_PAGE),
+                path if ui::has_path(request.settings(), &path) => Target::Ui,
                 path if path == "/" => settled(StatusCode::OK, INDEX_PAGE),
                 path if path.contains("/v1/") => {
                     settled(StatusCode::NOT_FOUND, "Invalid URL path: not a recognized HTTP API endpoint\n")
@@ -238,7 +239,9 @@ struct Exchange {
 
 impl Exchange {
     async fn run(self: Box<Self>, target: Target, in_flight: InFlight) -> HttpResponse {
+        let is_ui = matches!(target, Target::Ui);
         let (pattern, result) = match target {
+            Target::Ui => (None, Box::pin(ui::respond(&self.request, &self.method)).await),
             Target::Settled(response) => (None, Ok(*response)),
             Target::Profiles => (None, Box::pin(profiles::respond(&self.request)).await),
             Target::Pattern(index) => {
@@ -255,7 +258,7 @@ impl Exchange {
             }
         };
         // Boxed, so that a blocking query has no room for these steps while it waits.
-        Box::pin(self.finish(pattern, result, in_flight)).await
+        Box::pin(self.finish(pattern, is_ui, result, in_flight)).await
     }
 
     /// Applies `block_endpoints`, the verbs of the pattern and `allow_write_http_from`, then runs the handler.
@@ -274,7 +277,13 @@ impl Exchange {
     }
 
     /// Encodes the response, and records the request in the log and the metrics.
-    async fn finish(&self, pattern: Option<&Pattern>, result: Result<Response>, in_flight: InFlight) -> HttpResponse {
+    async fn finish(
+        &self,
+        pattern: Option<&Pattern>,
+        is_ui: bool,
+        result: Result<Response>,
+        in_flight: InFlight,
+    ) -> HttpResponse {
         let Self { request, method, .. } = self;
         let encoded = match result {
             Ok(response) => self.encode(response, pattern.is_some()).await,
@@ -289,7 +298,7 @@ impl Exchange {
             headers.insert(CONTENT_TYPE, content_type);
         }
         // As in Consul, the resource API has neither the common headers nor compression.
-        if pattern.is_some() && !request.path.starts_with(b"/api/") {
+        if is_ui || (pattern.is_some() && !request.path.starts_with(b"/api/")) {
             for (name, value) in &request.state.route_headers {
                 headers.entry(name).or_insert_with(|| value.clone());
             }
@@ -299,7 +308,7 @@ impl Exchange {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             }
         }
-        if let Some(pattern) = pattern {
+        if is_ui || pattern.is_some() {
             // The response of a write is never withheld, because the client could not learn its outcome otherwise.
             if let Some(bytes) = body.as_bytes_mut().filter(|_| method == Method::GET) {
                 *bytes = request.connection.charge_response(std::mem::take(bytes)).unwrap_or_else(|| {
@@ -309,6 +318,8 @@ impl Exchange {
                     "Too many large responses to this client are unread, try again later".into()
                 });
             }
+        }
+        if let Some(pattern) = pattern {
             let elapsed = self.started.elapsed();
             pattern.record(method, elapsed);
             log::finished(request, method, elapsed);

@@ -10,6 +10,7 @@ mod common; // steps that the routes of ACLs, the service mesh, operators and pe
 mod config; // config entries, discovery chains and exported services
 mod connect_ca; // the certificate authority of the service mesh
 mod coordinate; // network coordinates
+mod diagnostics; // routes that Consul does not have, for the web UI
 mod event; // user events
 mod health; // health checks in the catalog
 mod intentions; // intentions
@@ -54,6 +55,7 @@ pub(crate) static AREAS: &[(&str, &[Route])] = &[
     ("Status", status::ROUTES),
     ("Transactions", txn::ROUTES),
     ("Data for the UI", ui::ROUTES),
+    ("Diagnostics, only in proconsul", diagnostics::ROUTES),
 ];
 
 /// Returns every row of the route table.

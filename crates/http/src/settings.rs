@@ -1,5 +1,6 @@
 //! Settings of the HTTP API and its listeners. The defaults are Consul's.
 use std::{
+    collections::BTreeMap,
     fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -51,8 +52,20 @@ pub struct Settings {
     pub use_streaming_backend: bool,
     /// `domain`, and `alt_domain` if it is set. The UI's summaries name the services of an ingress gateway in these domains.
     pub dns_domains: Vec<String>,
-    /// `ui_config.enabled`, or `ui_config.dir` is set. There is no UI; this only selects the text of a response with status 404.
+    /// `ui_config.enabled`: serves the built-in web UI.
     pub ui_enabled: bool,
+    /// `ui_config.dir`: serves the files of this directory as the web UI, whatever `ui_enabled` is.
+    pub ui_dir: Option<PathBuf>,
+    /// `ui_config.content_path`. It begins and ends with a slash.
+    pub ui_content_path: String,
+    /// `ui_config.dashboard_url_templates`: `http` or `https` URLs by name. The web UI uses `service`.
+    pub ui_dashboard_url_templates: BTreeMap<String, String>,
+}
+
+impl Settings {
+    pub(crate) fn serves_ui(&self) -> bool {
+        self.ui_enabled || self.ui_dir.is_some()
+    }
 }
 
 impl Default for Settings {
@@ -79,6 +92,9 @@ impl Default for Settings {
             use_streaming_backend: true,
             dns_domains: vec!["consul.".into()],
             ui_enabled: false,
+            ui_dir: None,
+            ui_content_path: "/ui/".into(),
+            ui_dashboard_url_templates: BTreeMap::new(),
         }
     }
 }

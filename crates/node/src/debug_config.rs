@@ -284,6 +284,10 @@ impl Fields {
         self.set("EnableDebug", http.enable_debug);
         self.set("TranslateWANAddrs", http.translate_wan_addrs);
         self.set("UseStreamingBackend", http.use_streaming_backend);
+        self.set("UIConfig.Enabled", http.ui_enabled);
+        self.path("UIConfig.Dir", http.ui_dir.as_ref());
+        self.set("UIConfig.ContentPath", &*http.ui_content_path);
+        self.set("UIConfig.DashboardURLTemplates", json!(http.ui_dashboard_url_templates));
         self.set("UnixSocketGroup", &*http.unix_sockets.group);
         self.set("UnixSocketMode", &*http.unix_sockets.mode);
         self.set("UnixSocketUser", &*http.unix_sockets.user);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use proconsul_agent::host::{
     AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
-    HostError, LogLevel, Member, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
+    HostError, LogLevel, Member, MemberDiagnosis, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
 };
 use proconsul_backend::CallError;
 use proconsul_config::Loaded;
@@ -205,6 +205,14 @@ impl Host for NodeHost {
 
     fn local_member(&self) -> Member {
         self.own_member()
+    }
+
+    fn diagnose_member(&self, name: &str) -> Option<MemberDiagnosis> {
+        members::diagnose(self.local.lan()?, name)
+    }
+
+    fn port_view(&self) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async { serde_json::to_value(self.server()?.port_view().await).ok() })
     }
 
     fn cluster_size(&self) -> usize {

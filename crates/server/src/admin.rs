@@ -294,7 +294,7 @@ impl Bound {
                 }),
             ));
         }
-        Admins { addresses, token: self.token, token_file, stopping, serving }
+        Admins { addresses, token: self.token, token_file, source: source.clone(), stopping, serving }
     }
 }
 
@@ -303,6 +303,7 @@ pub(crate) struct Admins {
     pub(crate) addresses: Vec<Address>,
     pub(crate) token: Token,
     pub(crate) token_file: Option<PathBuf>,
+    pub(crate) source: AdminSource,
     stopping: watch::Sender<bool>,
     serving: JoinSet<()>,
 }

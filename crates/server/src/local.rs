@@ -4,7 +4,7 @@ mod node; // the parts that servers and client agents share
 
 use std::{net::SocketAddr, sync::Arc};
 
-use proconsul_admin::Proxies;
+use proconsul_admin::{Proxies, view::Snapshot};
 use proconsul_backend::SharedBackend;
 use proconsul_grpc::Handler;
 use proconsul_raft::Raft;
@@ -13,7 +13,7 @@ use tokio::io::DuplexStream;
 
 pub(crate) use self::client_backend::ClientBackend;
 pub use self::node::LocalNode;
-use crate::{cluster::Cluster, rpc_port::RpcPort};
+use crate::{admin::AdminSource, cluster::Cluster, rpc_port::RpcPort};
 
 /// Handle of a running server that outlives a borrow of the [`Server`](crate::Server). Clones are cheap.
 #[doc(hidden)]
@@ -22,6 +22,7 @@ pub struct LocalServer {
     pub(crate) services: Arc<Services>,
     pub(crate) backend: ClientBackend,
     pub(crate) port: Arc<RpcPort>,
+    pub(crate) admin: AdminSource,
     pub(crate) node: LocalNode,
 }
 
@@ -49,6 +50,11 @@ impl LocalServer {
     /// The parts that a client agent has too.
     pub fn node(&self) -> &LocalNode {
         &self.node
+    }
+
+    /// Describes the connections and calls of the server port, as the admin page shows them.
+    pub async fn port_view(&self) -> Snapshot {
+        proconsul_admin::snapshot(&self.admin).await
     }
 
     /// Serves one snapshot request on `io`, as on a connection with type byte 5.

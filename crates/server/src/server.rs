@@ -176,6 +176,7 @@ impl Server {
             services: Arc::clone(&self.services),
             backend: self.client_backend.clone(),
             port: Arc::clone(&self.port),
+            admin: self.admins.source.clone(),
             node: LocalNode {
                 registration: self.registration.subscribe(),
                 agent_tokens: Arc::clone(&self.agent_tokens),

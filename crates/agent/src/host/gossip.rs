@@ -3,6 +3,7 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -65,6 +66,25 @@ impl Member {
             protocol: [1, 5, 2],
             delegate: [2, 5, 4],
         }
+    }
+}
+
+/// A member with the facts that explain its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberDiagnosis {
+    /// The member.
+    pub member: Member,
+    /// Time for which it has been in its state.
+    pub age: Duration,
+    /// What was tried with the member and what failed, one sentence each. The sentences may name other members.
+    pub why: Vec<String>,
+}
+
+impl MemberDiagnosis {
+    /// Creates a diagnosis.
+    pub fn new(member: Member, age: Duration, why: Vec<String>) -> Self {
+        Self { member, age, why }
     }
 }
 

@@ -2,12 +2,12 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
-    NO_CLIENT_AGENT, NO_UI, NO_UPDATE_CHECK, ONE_LOG_STORE,
+    NO_CLIENT_AGENT, NO_UPDATE_CHECK, ONE_LOG_STORE,
     acl::{ACL, older},
     blocks::{
         ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
         DNS_CONFIG, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE, REPORTING, RPC,
-        SEGMENT, UI_CONFIG, XDS,
+        SEGMENT, XDS,
     },
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
     http::{HTTP_CONFIG, UNIX_SOCKETS},
@@ -15,6 +15,7 @@ use super::{
     services::{CHECK, SERVICE},
     telemetry::TELEMETRY,
     tls::TLS,
+    ui::UI_CONFIG,
 };
 use crate::{acl, addresses, agent, cluster, dns, fields, gossip, node, settings as set, telemetry, tls};
 
@@ -344,10 +345,10 @@ pub(crate) static TOP: Keys = Keys(&[
         "give the WAN addresses of nodes and services in other datacenters",
     ),
     key("xds", Table(&XDS)),
-    key("ui", Bool).harmful(NO_UI),
-    key("ui_content_path", Text).harmful(NO_UI),
-    key("ui_dir", Text).harmful(NO_UI),
-    key("ui_config", Table(&UI_CONFIG)).harmful(NO_UI),
+    older("ui", Bool, "ui_config.enabled").formerly_ignored(),
+    older("ui_content_path", Text, "ui_config.content_path").formerly_ignored(),
+    older("ui_dir", Text, "ui_config.dir").formerly_ignored(),
+    key("ui_config", Table(&UI_CONFIG)),
     key("unix_sockets", Table(&UNIX_SOCKETS)),
     key("watches", Free).applies(agent::watches, "queries whose changes are handed to a command or an HTTP endpoint"),
     key("rpc", Table(&RPC)),

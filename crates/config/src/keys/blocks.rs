@@ -1,7 +1,7 @@
 //! Keys of an agent: the blocks.
 use super::{
     Keys,
-    Kind::{Bool, Duration, Float, Free, Int, Named, Table, Tables, Text, TextMap, Texts, Uint},
+    Kind::{Bool, Duration, Float, Free, Int, Named, Table, Text, TextMap, Texts, Uint},
     NO_CLIENT_AGENT, ONE_LOG_STORE, key,
 };
 use crate::{
@@ -290,17 +290,6 @@ pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).applies
     "most configuration updates a second for all proxies together; unset: no limit (Consul: 250)",
 )]);
 
-pub(super) static UI_CONFIG: Keys = Keys(&[
-    key("enabled", Bool),
-    key("dir", Text),
-    key("content_path", Text),
-    key("metrics_provider", Text),
-    key("metrics_provider_files", Texts),
-    key("metrics_provider_options_json", Text),
-    key("metrics_proxy", Table(&UI_METRICS_PROXY)),
-    key("dashboard_url_templates", TextMap),
-]);
-
 pub(super) static RPC: Keys = Keys(&[
     key("enable_streaming", Bool).default("true").harmful("the streaming service of the server port is always on"),
     key("http2_preface", Bool).default("true").sets(
@@ -367,9 +356,6 @@ static REQUEST_LIMITS: Keys = Keys(&[
         "writes per second from all clients together, with bursts of ten times that number; negative: no limit",
     ),
 ]);
-
-static UI_METRICS_PROXY: Keys =
-    Keys(&[key("base_url", Text), key("add_headers", Tables(&UI_HEADER)), key("path_allowlist", Texts)]);
 
 static RAFT_VERIFICATION: Keys = Keys(&[key("enabled", Bool), key("interval", Duration)]);
 
@@ -447,5 +433,3 @@ static AUTHORIZER: Keys = Keys(&[
     key("clock_skew_leeway", Duration)
         .sets(|to, value| auto_config::leeway(to, value, "ClockSkewLeeway"), "tolerated clock skew; 0: 60s"),
 ]);
-
-static UI_HEADER: Keys = Keys(&[key("name", Text), key("value", Text)]);

@@ -229,7 +229,7 @@ fn script_checks_that_anybody_may_register_are_warned_of() {
 #[test]
 fn only_changed_keys_that_no_reload_applies_need_a_restart() {
     let old = hcl("ports { http = 1, dns = 2 }\nretry_join = [\"a\"]\nlog_level = \"warn\"\npid_file = \"a\"").unwrap();
-    let new = "\nretry_join = [\"a\"]\nports { dns = 2, http = 3 }\nacl_token = \"t\"\nui = true\nservice { name = \"a\" }\n\
+    let new = "\nretry_join = [\"a\"]\nports { dns = 2, http = 3 }\nacl_token = \"t\"\nprotocol = 2\nservice { name = \"a\" }\n\
                limits { rpc_rate = 1, kv_max_value_size = 1 }";
     assert_eq!(old.keys_needing_restart(&hcl(new).unwrap()), ["limits.kv_max_value_size", "pid_file", "ports.http"]);
     let all = keys::all();
@@ -239,8 +239,8 @@ fn only_changed_keys_that_no_reload_applies_need_a_restart() {
 #[test]
 fn a_key_that_would_change_consul_and_does_nothing_here_is_not_in_effect() {
     for (text, is_reported) in [
-        ("ui_config { enabled = true }", true),
-        ("ui_config { enabled = false }", false),
+        ("ui_config { metrics_provider = \"prometheus\" }", true),
+        ("ui_config { metrics_provider = \"\" }", false),
         ("cloud { resource_id = \"a\" }", true),
         ("telemetry { circonus_api_token = \"a\" }", true),
         ("audit { enabled = true }", true),
@@ -270,4 +270,27 @@ fn every_key_has_an_effect_or_a_reason_for_none() {
     let mut found = Vec::new();
     undecided(&TOP, &mut found);
     assert_eq!(found, [""; 0]);
+}
+
+#[test]
+fn the_keys_of_the_web_ui_take_effect() {
+    for (text, is_enabled, path) in [
+        ("", true, "/ui/"),
+        ("ui = false", false, "/ui/"),
+        ("ui = false\nui_config { enabled = true, content_path = \"a//b\" }", true, "/a/b/"),
+        ("ui_content_path = \"/\"", true, "/"),
+        ("ui_config { content_path = \"/vault/v1\" }", true, "/vault/v1/"),
+    ] {
+        let http = hcl(text).unwrap().http;
+        assert_eq!((http.ui_enabled, &*http.ui_content_path), (is_enabled, path), "{text}");
+    }
+    for invalid in [
+        "content_path = \"/v1\"",
+        "content_path = \"/a b/\"",
+        "dashboard_url_templates { service = \"javascript:alert(1)\" }",
+    ] {
+        let loaded = hcl(&format!("ui_config {{ {invalid} }}")).unwrap();
+        assert!(loaded.warnings.iter().any(|warning| warning.harmful), "{invalid}");
+        assert!(loaded.http.ui_content_path == "/ui/" && loaded.http.ui_dashboard_url_templates.is_empty());
+    }
 }

@@ -105,11 +105,11 @@ fn what_is_wrong_with_a_flag_is_told_with_its_name() {
 
 #[test]
 fn a_flag_whose_key_has_no_effect_gives_the_warning_of_the_key() {
-    let loaded = with_flags(&[], &["bootstrap-expect 3", "ui false", "segment x", "server"]).unwrap();
+    let loaded = with_flags(&[], &["bootstrap-expect 3", "protocol 2", "segment x", "server"]).unwrap();
     let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
     let words = "--bootstrap-expect: bootstrap_expect is NOT IN EFFECT: this server waits for no others";
     assert!(told[0].starts_with(words), "{told:?}");
-    assert_eq!(told[1], "--ui: ui_config.enabled is known, but has no effect");
+    assert_eq!(told[1], "--protocol: protocol is known, but has no effect");
     assert!(told[2].starts_with("--segment: segment is NOT IN EFFECT: it is Consul Enterprise's"), "{told:?}");
     assert_eq!(told.len(), 3, "{told:?}");
 }

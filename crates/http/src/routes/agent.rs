@@ -69,7 +69,7 @@ pub(super) static ROUTES: &[Route] = &[
 ];
 
 /// Rejects a caller that lacks this access.
-async fn require(request: &Request, access: Access<'_>) -> Result<()> {
+pub(super) async fn require(request: &Request, access: Access<'_>) -> Result<()> {
     request.rights().await?.demand(access).map_err(|fault| Error::other(fault.text))
 }
 

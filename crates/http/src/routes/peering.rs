@@ -108,14 +108,14 @@ async fn delete(request: &Request) -> Result<Response> {
     Ok(Response::empty())
 }
 
-fn name_in_path(request: &Request) -> Result<String> {
+pub(super) fn name_in_path(request: &Request) -> Result<String> {
     let name = request.required_argument("Must specify a name to fetch.")?;
     request.reject_partition()?;
     Ok(name.to_string())
 }
 
 /// The options of a read, without `?stale`: only the leader knows the status of the streams.
-fn leader_options(request: &Request) -> Result<HeaderMap> {
+pub(super) fn leader_options(request: &Request) -> Result<HeaderMap> {
     let mut options = request.query_options()?;
     options.allow_stale = false;
     Ok(grpc_options(&options))

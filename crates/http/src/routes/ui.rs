@@ -189,7 +189,7 @@ fn topology(request: &Request) -> Result<Read> {
 }
 
 async fn metrics_proxy(request: &Request) -> Result<Response> {
-    Err(Error::not_found(if request.settings().ui_enabled {
+    Err(Error::not_found(if request.settings().serves_ui() {
         "Metrics proxy is not enabled"
     } else {
         "UI is not enabled"

@@ -48,7 +48,8 @@ fn the_reference_is_that_of_the_route_table() {
 
 #[test]
 fn the_table_has_the_127_paths_of_consul_and_each_row_once() {
-    let patterns: HashSet<_> = routes().map(Route::pattern).filter(|pattern| pattern.starts_with("/v1/")).collect();
+    let is_consuls = |pattern: &&str| pattern.starts_with("/v1/") && !pattern.starts_with("/v1/proconsul/");
+    let patterns: HashSet<_> = routes().map(Route::pattern).filter(is_consuls).collect();
     assert_eq!(patterns.len(), 127);
     let mut seen = HashSet::new();
     for route in routes() {

@@ -1,7 +1,7 @@
 //! The gossip pools, as the HTTP API uses them.
 use std::sync::Arc;
 
-use proconsul_agent::host::{GossipPool, Host, HostError, Member, MemberStatus};
+use proconsul_agent::host::{GossipPool, Host, HostError, Member, MemberDiagnosis, MemberStatus};
 use proconsul_gossip::{JoinError, Pool, Status};
 use proconsul_server::{CONSUL_VERSION, client::point};
 use proconsul_structs::coordinate::Point;
@@ -85,6 +85,11 @@ fn multierror(JoinError(failures): &JoinError) -> String {
     let lines: Vec<_> =
         failures.iter().map(|(address, cause)| format!("\t* Failed to join {address}: {cause}")).collect();
     format!("{} error{} occurred:\n{}\n\n", lines.len(), if lines.len() == 1 { "" } else { "s" }, lines.join("\n"))
+}
+
+pub(crate) fn diagnose(pool: &Pool, name: &str) -> Option<MemberDiagnosis> {
+    let member = pool.member(name)?;
+    Some(MemberDiagnosis::new(convert(&member), member.since.elapsed(), pool.why(name)))
 }
 
 pub(super) fn convert(from: &proconsul_gossip::Member) -> Member {

@@ -1,0 +1,212 @@
+// The frame around the pages: navigation, search, datacenter, login, and the state of the connection.
+import { agent, go, here, href, readAddress } from "./address.js";
+import { get, hasToken, setToken } from "./api.js";
+import { h, patch } from "./dom.js";
+import { announce, button } from "./forms.js";
+import { Page, sleep } from "./live.js";
+import { askForToken } from "./login.js";
+import { blank, explain, icon, loginButton, named, notice } from "./widgets.js";
+
+/** @import { ApiError } from "./api.js" */
+
+/** @type {[section: import("./widgets.js").IconName, label: string][]} */
+const SECTIONS = [
+  ["overview", "Overview"], ["services", "Services"], ["nodes", "Nodes"], ["kv", "Keys"], ["intentions", "Intentions"],
+  ["acls", "Access"], ["peers", "Peers"], ["rpc", "RPC"],
+];
+
+/** Interval of the probes for the agent, the leader and the token, and the time that a probe may take. */
+const PROBE_MS = 3000;
+const PROBE_TIMEOUT_MS = 12_000;
+
+/** Returns the name of the module in `pages` that draws the open address. */
+function moduleName() {
+  const { section, parts } = here;
+  switch (section) {
+    case "services": return !parts[0] ? "services" : parts[1] === "instances" && parts[3] ? "instance" : "service";
+    case "nodes": return parts[0] ? "node" : "nodes";
+    case "kv": return parts.at(-1) === "create" || (parts.length > 1 && parts.at(-1) === "edit") ? "key" : "keys";
+    case "intentions": return parts[0] === "create" || parts[0] === "edit" ? "intention" : "intentions";
+    case "acls": return parts[1] ? "access-record" : "access";
+    default: return ["overview", "peers", "rpc", "search"].find((name) => name === section);
+  }
+}
+
+const main = h("main", { tabindex: -1 });
+const menu = h("nav.menu", { "aria-label": "Sections" });
+const banners = h("div.banners");
+const account = h("div.account");
+const linkState = h("p", { id: "link", role: "status" });
+const brand = h("a.brand", h("img", { src: `${agent.contentPath}assets/icon.svg`, alt: "" }), h("span", "proconsul"));
+const datacenters = h("select", { "aria-label": "Datacenter" });
+const search = h("input", { type: "search", placeholder: "Search services, nodes and keys", "aria-label": "Search" });
+
+/** What the latest probe has found. */
+const probed = {
+  /** @type {ApiError | undefined} */ error: undefined,
+  /** @type {Api.AclRecord | undefined} */ token: undefined,
+  hasLeader: true,
+  isRevoked: false,
+  datacenters: [agent.datacenter],
+};
+let page = new Page(main, drawFrame);
+let probing = new AbortController();
+/** The address of the open page, to which a cancelled step in the history returns. */
+let openAddress = location.href;
+
+function drawFrame() {
+  brand.href = href(["overview"]);
+  patch(menu, SECTIONS.map(([section, label]) =>
+    h("a", { href: href([section]), "aria-current": section === here.section && "page" }, icon(section), label)));
+  patch(datacenters, [...new Set([...probed.datacenters, here.dc])].map((value) => h("option", { value }, value)));
+  datacenters.value = here.dc;
+  const name = probed.token && (probed.token.Description || probed.token.AccessorID);
+  patch(account, hasToken() ? [name && h("span.note", named(name)), button("Log out", logOut)] : agent.hasAcls && loginButton());
+
+  const outage = probed.error ?? page.outage;
+  linkState.className = outage ? "lost" : probed.hasLeader ? "live" : "";
+  patch(linkState, h("span.dot"), outage ? "Cut off" : probed.hasLeader ? "Live" : "No leader");
+  patch(banners,
+    probed.isRevoked && notice("critical", h("b", "Your token was revoked or has expired. "), loginButton()),
+    !probed.hasLeader && notice("warning", h("b", "This datacenter has no leader. "),
+      "Writes fail until the servers elect one, and the data on this page may be out of date."),
+    outage && (probed.hasLeader || probed.error) && notice("critical", h("b", "This page is cut off from updates. "),
+      "It shows the last data that it received, and keeps trying. ", h("span.cause", explain(outage))));
+}
+
+/**
+ * Checks the agent, the leader and the token. A blocking query reveals none of their failures: it goes on waiting.
+ * @param {AbortSignal} stop
+ */
+async function probe(stop) {
+  const options = { params: { stale: true }, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) };
+  const found = { ...probed, error: /** @type {ApiError | undefined} */ (undefined) };
+  try {
+    found.hasLeader = Boolean(await get("status/leader", options));
+    if (agent.hasAcls && hasToken()) found.token = await get("acl/token/self", options);
+    found.isRevoked = false;
+  } catch (thrown) {
+    const error = /** @type {ApiError} */ (thrown);
+    if (error.isUnknownToken) found.isRevoked = true;
+    else if (error.isTemporary && (found.hasLeader || error.status === 0)) found.error = error;
+  }
+  if (stop.aborted) return;
+  // A timeout may mean that the blocking queries of other windows hold all connections; a restart frees this page's.
+  const mustRestart = found.isRevoked !== probed.isRevoked || (probed.error && !found.error) || options.signal.aborted;
+  Object.assign(probed, found, { datacenters: probed.datacenters });
+  if (mustRestart) page.restart();
+  drawFrame();
+}
+
+async function startProbing() {
+  probing.abort();
+  const { signal } = (probing = new AbortController());
+  get("catalog/datacenters", { params: { dc: undefined } }).then((names) => {
+    probed.datacenters = [.../** @type {string[]} */ (names)].sort();
+    drawFrame();
+  }, () => { /* The probe reports an agent that fails. */ });
+  while (!signal.aborted) {
+    await probe(signal);
+    await sleep(PROBE_MS, signal);
+  }
+}
+
+async function openPage() {
+  const formerDc = here.dc;
+  page.close();
+  for (const modal of document.querySelectorAll("dialog")) modal.close();
+  readAddress();
+  openAddress = location.href;
+  const opened = (page = new Page(h("div.page"), drawFrame));
+  if (here.dc !== formerDc) {
+    Object.assign(probed, { error: undefined, hasLeader: true });
+    void startProbing();
+  }
+  drawFrame();
+  const name = moduleName();
+  try {
+    /** @type {{default: (page: Page) => void | Promise<void>} | undefined} */
+    const module = name ? await import(`./pages/${name}.js`) : undefined;
+    if (opened !== page) return;
+    main.replaceChildren(opened.element);
+    if (!module) patch(opened.element, blank("No such page", "The UI has no page at this address."));
+    await module?.default(opened);
+    opened.draw();
+  } catch (error) {
+    if (opened !== page) return;
+    const again = button("Reload", () => location.reload());
+    main.replaceChildren(blank("This page cannot be opened", explain(error), again));
+  }
+}
+
+const mayLeave = () => !page.isDirty || confirm("Discard your unsaved changes?");
+
+function onTokenChange() {
+  Object.assign(probed, { token: undefined, isRevoked: false });
+  void startProbing();
+  // A form keeps its changes, so that they can be saved with the new token.
+  if (page.isDirty) page.restart();
+  else void openPage();
+  drawFrame();
+}
+
+function logOut() {
+  if (!mayLeave()) return;
+  page.isDirty = false;
+  setToken("");
+  announce("You are logged out.");
+  onTokenChange();
+}
+
+/** Opens links within the UI without loading the document again. @param {MouseEvent} event */
+function onClick(event) {
+  const anchor = event.target instanceof Element && event.target.closest("a");
+  if (!anchor || anchor.target || event.button || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  if (!anchor.href.startsWith(location.origin + agent.contentPath)) return;
+  event.preventDefault();
+  if (mayLeave()) go(anchor.href);
+}
+
+/** @param {Event} event */
+function onSearch(event) {
+  event.preventDefault();
+  if (search.value.trim() && mayLeave()) go(href(["search"], { filter: search.value.trim() }));
+  search.value = "";
+}
+
+datacenters.onchange = () => {
+  if (mayLeave()) go(href([here.section], { dc: datacenters.value }));
+  else datacenters.value = here.dc;
+};
+addEventListener("click", onClick);
+addEventListener("login", () => askForToken(onTokenChange));
+addEventListener("navigated", () => {
+  scrollTo(0, 0);
+  main.focus({ preventScroll: true });
+  void openPage();
+});
+addEventListener("popstate", () => (mayLeave() ? openPage() : history.pushState(null, "", openAddress)));
+addEventListener("beforeunload", (event) => page.isDirty && event.preventDefault());
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || document.activeElement?.matches("input, textarea, select")) return;
+  event.preventDefault();
+  search.focus();
+});
+document.addEventListener("visibilitychange", () => {
+  if (document.hidden) {
+    probing.abort();
+    page.pause();
+  } else {
+    void startProbing();
+    page.restart();
+  }
+});
+
+document.body.replaceChildren(
+  button("Skip to content", () => main.focus(), "skip"),
+  h("header", brand, datacenters, h("form", { role: "search", onsubmit: onSearch }, search), linkState, account),
+  menu,
+  h("div.content", banners, main),
+  h("div", { id: "toasts", role: "status" }),
+);
+void openPage();

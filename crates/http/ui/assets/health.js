@@ -1,0 +1,85 @@
+// Health checks: their order, the failing checks of a datacenter, and how checks are shown.
+import { h, printable } from "./dom.js";
+import { badge, compare, named } from "./widgets.js";
+
+const RANKS = { critical: 0, warning: 1, passing: 2 };
+
+/** @param {Api.Check} check @returns {Health} */
+export const healthOf = ({ Status }) => (Status === "passing" || Status === "warning" ? Status : "critical");
+
+/** Orders the worst first. @param {Health} a @param {Health} b */
+export const byHealth = (a, b) => RANKS[a] - RANKS[b];
+
+/** @param {Maybe<Api.Check[]>} checks */
+export const worstFirst = (checks) =>
+  [...(checks ?? [])].sort((a, b) => byHealth(healthOf(a), healthOf(b)) || compare(a.CheckID, b.CheckID));
+
+/** Returns the health of the worst check, and that check if it fails. @param {Maybe<Api.Check[]>} checks */
+export function assess(checks) {
+  const failing = worstFirst(checks?.filter((check) => check.Status !== "passing")).at(0);
+  return { health: failing ? healthOf(failing) : /** @type {Health} */ ("passing"), failing };
+}
+
+/** Filters of a list whose rows have a health. @type {[string, string, (row: {health: Health}) => boolean][]} */
+export const HEALTH_FILTERS = [
+  ["", "All", () => true],
+  ["critical", "Critical", (row) => row.health === "critical"],
+  ["warning", "Warning", (row) => row.health === "warning"],
+  ["passing", "Passing", (row) => row.health === "passing"],
+];
+
+/**
+ * Follows the failing checks of the datacenter. Servers index checks by status, so these two queries cost little in a
+ * large catalog. Lists take their health from here, and never from a dump of all instances.
+ * @param {import("./live.js").Page} page
+ */
+export function followFailing(page) {
+  /** @type {import("./live.js").Feed<Api.Check[]>[]} */
+  const [critical, warning] = [page.follow("health/state/critical"), page.follow("health/state/warning")];
+  return {
+    feed: critical,
+    isSettled: () => critical.isSettled && warning.isSettled,
+    /** Critical checks come first. Undefined until both lists are known. */
+    checks: () => (warning.data && critical.data?.concat(warning.data)),
+  };
+}
+
+/** Groups items by a key. @template T @param {T[]} items @param {(item: T) => string} keyOf */
+export function groupBy(items, keyOf) {
+  /** @type {Map<string, T[]>} */
+  const groups = new Map();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (!groups.get(key)?.push(item)) groups.set(key, [item]);
+  }
+  return groups;
+}
+
+/** The name of a check and the start of its output, for one line. @param {Api.Check | undefined} check */
+export function summary(check) {
+  const detail = check && (check.Output || check.Notes);
+  return check && [named(check.Name), detail && [": ", h("bdi", { title: printable(detail, 1000) }, printable(detail, 300))]];
+}
+
+/** Most checks that a page shows with their output. */
+const CHECKS_SHOWN_MAX = 200;
+
+/** Checks with their whole output, the worst first. @param {Api.Check[]} checks */
+export function checkList(checks) {
+  if (checks.length === 0) return h("p.note", "No check is registered, so this counts as passing.");
+  const item = (/** @type {Api.Check} */ check) => h("li", { "data-key": check.CheckID },
+    h("div.row", badge(healthOf(check)), h("b", named(check.Name)),
+      h("span.note", named([check.ServiceID || "node", check.Type].filter(Boolean).join(" · ")))),
+    check.Notes && h("p.note.theirs", check.Notes),
+    check.Output && h("pre.output", { tabindex: check.Output.length > 400 && 0 }, check.Output));
+  return [
+    h("ul.checks", worstFirst(checks).slice(0, CHECKS_SHOWN_MAX).map(item)),
+    checks.length > CHECKS_SHOWN_MAX && h("p.note", `These are the worst ${CHECKS_SHOWN_MAX} of ${checks.length} checks.`),
+  ];
+}
+
+/** Where an instance listens. @param {Api.Node} node @param {Api.Service} service */
+export function addressOf(node, { Address, Port, SocketPath }) {
+  const host = Address || node.Address;
+  return SocketPath || (Port ? `${host.includes(":") ? `[${host}]` : host}:${Port}` : host);
+}

@@ -1,0 +1,49 @@
+// One instance of a service: its checks with their output, its sidecar's upstreams, and its metadata.
+import { here, href } from "../address.js";
+import { segment } from "../api.js";
+import { h, patch } from "../dom.js";
+import { addressOf, assess, checkList } from "../health.js";
+import { badge, blank, card, facts, heading, instanceLink, named, nodeLink, pending, table, tags } from "../widgets.js";
+import { upstreamText } from "../words.js";
+
+/** @param {import("../live.js").Page} page */
+export default function open(page) {
+  const [name, , nodeName, id] = here.parts;
+  const params = { peer: here.peer };
+  /** @type {import("../live.js").Feed<Api.NodeInfo | null>} */
+  const feed = page.follow(`internal/ui/node/${segment(nodeName)}`, { params, accept: [404] });
+  /** @type {[string, string][]} */
+  const trail = [["Services", href(["services"])], [name, href(["services", name], params)]];
+
+  page.draw = () => {
+    const node = feed.data;
+    const service = node?.Services.find((it) => it.ID === id);
+    if (!node || !service) {
+      patch(page.element, heading(id, { trail }), node === undefined ? pending(feed)
+        : blank("No such instance", "It was deregistered, or the permission service:read or node:read is missing."));
+      return;
+    }
+    const sidecars = node.Services.filter((it) => it.Proxy?.DestinationServiceID === id);
+    const ids = ["", id, ...sidecars.map((it) => it.ID)];
+    const checks = node.Checks.filter((check) => ids.includes(check.ServiceID));
+    const upstreams = [service, ...sidecars].flatMap((it) => it.Proxy?.Upstreams ?? []);
+    const { DestinationServiceName: behind, DestinationServiceID: behindId } = service.Proxy ?? {};
+    const meta = Object.entries(service.Meta ?? {});
+    patch(page.element,
+      heading(id, { trail, beside: badge(assess(checks).health) }),
+      h("section", facts([
+        ["Node", nodeLink(node.Node)],
+        ["Address", addressOf(node, service)],
+        ["Kind", service.Kind],
+        ["Proxy of", behind && behindId ? instanceLink(behind, node.Node, behindId) : behind],
+        ["Sidecar", sidecars.length > 0 && sidecars.map((it) => [instanceLink(it.Service, node.Node, it.ID), " "])],
+        ["Tags", Boolean(service.Tags?.length) && tags(service.Tags, 200)],
+      ])),
+      card("Checks", checkList(checks)),
+      upstreams.length > 0 && card("Upstreams", table("Upstreams", ["Destination", "Local address"], upstreams.map((it) => [
+        named(upstreamText(it)),
+        named(it.LocalBindSocketPath || (it.LocalBindPort ? `${it.LocalBindAddress || "127.0.0.1"}:${it.LocalBindPort}` : "–")),
+      ]))),
+      meta.length > 0 && card("Metadata", facts(meta)));
+  };
+}

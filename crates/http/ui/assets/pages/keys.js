@@ -1,0 +1,75 @@
+// One folder of the key/value store.
+import { here, keyHref, param, setParams } from "../address.js";
+import { request, segment } from "../api.js";
+import { h, patch } from "../dom.js";
+import { checkbox, deleteButton, finish } from "../forms.js";
+import { List } from "../list.js";
+import { blank, command, compare, heading, hiddenByAcls, icon, link, named, pending } from "../widgets.js";
+
+/** Returns the folder of a key or of a folder. @param {string} name */
+export const parentOf = (name) => name.slice(0, name.slice(0, -1).lastIndexOf("/") + 1);
+
+/** The links to a folder and to the folders above it. @param {string} folder @returns {[string, string][]} */
+export function trailTo(folder) {
+  const names = folder.split("/").slice(0, -1);
+  const below = names.map((name, at) => /** @type {[string, string]} */ (
+    [name || "(empty)", keyHref(`${names.slice(0, at + 1).join("/")}/`)]));
+  return [["Keys", keyHref("")], ...below];
+}
+
+/** Returns the folder that the segments of an address name. @param {string[]} parts */
+export function folderOf(parts) {
+  const path = parts.join("/");
+  return path === "" || path.endsWith("/") ? path : `${path}/`;
+}
+
+/** @param {import("../live.js").Page} page */
+export default function open(page) {
+  const folder = folderOf(here.parts.at(-1) === "" ? here.parts.slice(0, -1) : here.parts);
+  const params = { keys: true, separator: param("subfolders") ? "" : "/" };
+  /** @type {import("../live.js").Feed<string[] | null>} */
+  const feed = page.follow(`kv/${segment(folder)}`, { params, accept: [404] });
+  /** @param {Event} event */
+  const onchange = (event) => {
+    const { checked } = /** @type {HTMLInputElement} */ (event.target);
+    params.separator = checked ? "" : "/";
+    setParams({ subfolders: checked ? "yes" : "" });
+    feed.start();
+  };
+  /** A key whose name is the folder's own is listed as a key. @param {string} name */
+  const isFolder = (name) => name.endsWith("/") && name !== folder;
+  /** @type {List<string>} */
+  const list = new List(page, {
+    noun: "entry",
+    plural: "entries",
+    key: (name) => name,
+    text: (name) => name.slice(folder.length),
+    tools: checkbox("Include subfolders", { name: "subfolders", checked: !params.separator, onchange }),
+    columns: [["Name", "", (name) => (isFolder(name)
+      ? [icon("folder"), link(keyHref(name), name.slice(folder.length))]
+      : [icon("kv"), link(keyHref(name, "edit"), name.slice(folder.length) || "(the folder's own key)")])]],
+  });
+  const remove = async () => {
+    await request("DELETE", `kv/${segment(folder)}`, { params: { recurse: true } });
+    finish(page, "The folder is deleted.", keyHref(parentOf(folder)));
+  };
+  const top = h("div");
+  page.element.append(top, list.element);
+
+  page.draw = () => {
+    const warning = ["Every key that begins with ", h("b", named(folder)), " is deleted. This cannot be undone."];
+    patch(top, heading(folder ? folder.slice(parentOf(folder).length) : "Keys", {
+      trail: folder ? trailTo(parentOf(folder)) : [],
+      actions: [
+        folder && feed.data && deleteButton("folder", warning, "key:write", remove),
+        h("a.button.solid", { href: keyHref(folder, "create") }, "New key"),
+      ],
+    }));
+    const names = feed.data?.slice().sort((a, b) => Number(isFolder(b)) - Number(isFolder(a)) || compare(a, b));
+    list.show(names, () => feed.data === undefined ? pending(feed, "key:list")
+      : hiddenByAcls(feed, "No key is visible", "key:read")
+        ?? blank(folder ? "This folder is empty" : "No keys yet", "Choose New key, or write a key from a shell.",
+          command("proconsul kv put app/greeting hello")),
+    feed.isFiltered);
+  };
+}

@@ -1,0 +1,1 @@
+../../../admin/src/page/tables.js
