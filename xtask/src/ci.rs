@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{
     dist, faults, fuzz, interop, licences, package,
     run::{command, succeed},
-    tidy,
+    tidy, ui,
 };
 
 /// Help text of `cargo xtask ci`, before the list of steps.
@@ -36,6 +36,7 @@ const STEPS: &[Step] = &[
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
     // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.
     ours("faults", "cargo xtask faults --check", faults::check),
+    ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check),
     // Without the advisories: their database is on a git host, which a build machine may not reach.
     ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])),
     run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings"),

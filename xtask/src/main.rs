@@ -19,6 +19,7 @@ mod run; // child processes
 mod shapes; // records the public types of a released version
 mod sim; // simulated clusters with faults
 mod tidy; // rules that no compiler checks
+mod ui; // the linters of the web UI
 
 use std::process::ExitCode;
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use crate::interop::servers::workspace_root;
 
 /// Folders that no rule looks into where there is no git to say what is ignored.
-const NOT_OURS: &[&str] = &[".git", "target"];
+const NOT_OURS: &[&str] = &[".git", "node_modules", "target"];
 
 /// Every file that is in git or could be added to it; without git, every file that is no build output.
 pub(super) fn list() -> Result<Vec<String>> {
