@@ -36,7 +36,7 @@ pub(super) fn apply(
         return Ok(());
     }
     let (arn, mut faults) = (arguments.arn.to_string(), Faults::new());
-    for cluster in messages.clusters.iter_mut().filter(|cluster| upstream.has_cluster(&cluster.name)) {
+    for cluster in messages.clusters.iter_mut().filter(|cluster| scope.may_replace(upstream, &cluster.name)) {
         match region(&arn) {
             Ok(region) => *cluster = to_aws(cluster, region),
             Err(fault) => faults.push(format!("error patching cluster: arn: {fault}")),

@@ -44,6 +44,8 @@ pub(super) struct Upstream<'a> {
     pub(super) primary_sni: String,
     /// The SNIs of the chain's targets, or of the service and its subsets. Clusters are named after them.
     pub(super) snis: BTreeSet<String>,
+    /// The part of `snis` that belongs to other services, to which the chain redirects, splits or fails over.
+    pub(super) foreign_snis: BTreeSet<String>,
     pub(super) virtual_ip: Option<String>,
     /// The kind of proxy from which traffic to the service leaves the mesh or reaches the service.
     pub(super) last_hop: ServiceKind,
@@ -90,6 +92,7 @@ impl<'a> Scope<'a> {
                         id: service.to_string(),
                         primary_sni: sni(service, ""),
                         snis: subsets.chain([String::new()]).map(|subset| sni(service, &subset)).collect(),
+                        foreign_snis: BTreeSet::new(),
                         virtual_ip: None,
                         last_hop: ServiceKind::TerminatingGateway,
                         extensions: items(&linked.config.envoy_extensions),
@@ -130,6 +133,13 @@ impl<'a> Scope<'a> {
         using().find(|upstream| upstream.primary_sni == name).or_else(|| using().next())
     }
 
+    /// Returns true if an upstream's extension may replace a cluster. It may not if the cluster leads to another service that the proxy
+    /// also reaches by another upstream, or one service could take over the traffic to any service that it redirects to.
+    pub(super) fn may_replace(&self, upstream: &Upstream<'_>, cluster: &str) -> bool {
+        let is_shared = || self.upstreams.iter().any(|it| it.service != upstream.service && it.snis.contains(cluster));
+        upstream.has_cluster(cluster) && !(upstream.foreign_snis.contains(cluster) && is_shared())
+    }
+
     /// Returns the cluster through which the proxy reaches a service; `None`: the service is not an upstream.
     pub(super) fn cluster_of(&self, service: &Service) -> Option<&str> {
         let upstream = self.upstreams.iter().find(|upstream| upstream.is(service))?;
@@ -162,7 +172,7 @@ pub(super) fn listener_id(listener: &Listener) -> &str {
 
 fn of_chain<'a>(id: &'a UpstreamId, upstream: &'a UpstreamChain, primary_sni: String) -> Upstream<'a> {
     let chain = &upstream.chain;
-    let targets = chain.targets.iter().flat_map(BTreeMap::values);
+    let targets = chain.targets.iter().flat_map(BTreeMap::values).filter(|target| !target.sni.is_empty());
     // One instance stands for each target, and the chain's own service comes first.
     let instances = upstream.endpoints.get(&chain_id(chain)).into_iter().chain(upstream.endpoints.values());
     let samples: Vec<_> = instances.filter_map(|instances| instances.first()?.service.as_ref()).collect();
@@ -172,7 +182,8 @@ fn of_chain<'a>(id: &'a UpstreamId, upstream: &'a UpstreamChain, primary_sni: St
         service: &id.name,
         id: id.to_string(),
         primary_sni,
-        snis: targets.filter(|target| !target.sni.is_empty()).map(|target| target.sni.to_string()).collect(),
+        snis: targets.clone().map(|target| target.sni.to_string()).collect(),
+        foreign_snis: targets.filter(|it| it.service != id.name).map(|target| target.sni.to_string()).collect(),
         virtual_ip: virtual_ip.map(|tagged| tagged.address.to_string()),
         last_hop: last_hop.cloned().unwrap_or(ServiceKind::ConnectProxy),
         extensions: items(&chain.envoy_extensions),

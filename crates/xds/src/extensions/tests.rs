@@ -52,25 +52,34 @@ fn messages() -> Messages {
     }
 }
 
-/// Returns the numbers of HTTP filters in `own` and `cart`, of clusters, and of warnings.
-fn applied(own: &[EnvoyExtension], of_cart: &[EnvoyExtension]) -> Result<[usize; 4], TranslateError> {
-    let cart = Upstream {
-        service: &CART,
-        id: "cart".into(),
-        primary_sni: String::new(),
-        snis: Default::default(),
+fn upstream<'a>(service: &'a GoStr, snis: &[&str], extensions: &'a [EnvoyExtension]) -> Upstream<'a> {
+    let snis = || snis.iter().map(|sni| sni.to_string());
+    Upstream {
+        service,
+        id: service.to_string(),
+        primary_sni: service.to_string(),
+        snis: snis().collect(),
+        foreign_snis: snis().filter(|sni| *service != **sni).collect(),
         virtual_ip: None,
         last_hop: ServiceKind::ConnectProxy,
-        extensions: of_cart,
-    };
-    let scope = Scope {
+        extensions,
+    }
+}
+
+fn sidecar(upstreams: Vec<Upstream<'_>>) -> Scope<'_> {
+    Scope {
         kind: ServiceKind::ConnectProxy,
         protocol: Protocol::named(b"http"),
         protocol_name: "http",
         envoy_version: Some([1, 33, 2]),
         custom_public_listener: Some("own".into()),
-        upstreams: vec![cart],
-    };
+        upstreams,
+    }
+}
+
+/// Returns the numbers of HTTP filters in `own` and `cart`, of clusters, and of warnings.
+fn applied(own: &[EnvoyExtension], of_cart: &[EnvoyExtension]) -> Result<[usize; 4], TranslateError> {
+    let scope = sidecar(vec![upstream(&CART, &[], of_cart)]);
     let (mut messages, warnings) = (messages(), Warnings::default());
     scope.apply_all(&"shop".into(), own, &mut messages, &warnings)?;
     let filters = |at: usize| {
@@ -115,4 +124,12 @@ fn an_upstream_can_only_make_itself_a_lambda_function() {
 fn an_unknown_extension_fails_only_if_it_is_required() {
     assert_eq!(applied(&[extension("other", false, &[])], &[]), Ok([1, 1, 0, 1]));
     assert!(applied(&[extension("other", true, &[])], &[]).is_err());
+}
+
+#[test]
+fn a_lambda_function_does_not_take_the_cluster_of_another_upstream() {
+    let db = GoStr::from("db");
+    let scope = sidecar(vec![upstream(&CART, &["cart", "db", "spare"], &[]), upstream(&db, &["db", "cart"], &[])]);
+    let replaced = ["cart", "spare", "db", "other"].map(|cluster| scope.may_replace(&scope.upstreams[0], cluster));
+    assert_eq!(replaced, [true, true, false, false]);
 }
