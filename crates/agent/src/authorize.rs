@@ -87,8 +87,8 @@ impl Agent {
                 entries: Some(vec![entry]),
                 with_sameness_groups: false,
             }),
-            // As with Consul's cache, connections are still authorized while there is no leader.
-            query_options: QueryOptions { token, allow_stale: true, ..Default::default() },
+            // As with Consul's cache, connections are still authorized while there is no leader, or on a client agent no server.
+            query_options: QueryOptions { token, allow_stale: true, use_cache: true, ..Default::default() },
             ..Default::default()
         };
         let reply = self.backend().call::<Match>(origin, request).await.map_err(AuthorizeError::Intentions)?;

@@ -22,6 +22,8 @@ pub enum ErrorKind {
     BootstrapClosed,
     /// There is no leader.
     NoLeader,
+    /// The request names a datacenter of which no server is known.
+    UnknownDatacenter,
     /// The rate limit of this agent or of one server is reached. Another server may have room.
     RateLimited,
     /// The rate limit of the leader is reached, and no other server may answer.
@@ -49,6 +51,7 @@ impl ErrorKind {
             (WireText::RATE_LIMITED, Self::RateLimited),
             (WireText::RATE_LIMITED_AT_LEADER, Self::RateLimitedAtLeader),
             (WireText::NO_LEADER, Self::NoLeader),
+            (WireText::NO_PATH_TO_DATACENTER, Self::UnknownDatacenter),
         ];
         let known = rows.iter().map(|(phrase, kind)| (phrase.as_str(), *kind));
         known.chain(PHRASES).find(|(phrase, _)| has(phrase)).map_or(Self::Other, |(_, kind)| kind)
@@ -84,6 +87,7 @@ mod tests {
             ("ACL not found", ErrorKind::UnknownToken),
             ("ACL bootstrap no longer allowed (reset index: 7)", ErrorKind::BootstrapClosed),
             ("No cluster leader", ErrorKind::NoLeader),
+            ("No path to datacenter", ErrorKind::UnknownDatacenter),
             ("RPC rate limit exceeded", ErrorKind::RateLimited),
             ("Rate limit reached, try again later", ErrorKind::SigningRateLimited),
             ("Query not found", ErrorKind::NotFound),

@@ -108,7 +108,7 @@ impl CallError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NoLeader => ErrorKind::NoLeader,
-            Self::UnknownDatacenter => ErrorKind::Other,
+            Self::UnknownDatacenter => ErrorKind::UnknownDatacenter,
             Self::Failed(text) => ErrorKind::of(text),
         }
     }

@@ -93,7 +93,7 @@ impl Agent {
             let trigger = match result {
                 Ok(()) if is_full => Trigger::Interval,
                 Ok(()) => continue,
-                Err(CallError::NoLeader) => {
+                Err(error) if error.kind() == ErrorKind::NoLeader => {
                     tracing::debug!("anti-entropy waits for a leader");
                     Trigger::Request
                 }
@@ -123,7 +123,7 @@ impl Agent {
         if is_full || !has_compared {
             result = self.compare_with_catalog(&tokens.agent, has_compared).await;
             match &result {
-                Err(CallError::NoLeader) => return result,
+                Err(error) if error.kind() == ErrorKind::NoLeader => return result,
                 Err(error) => tracing::warn!(error = ?error.to_string(), "failed to read this node's catalog entries"),
                 Ok(()) => {}
             }
@@ -131,7 +131,7 @@ impl Agent {
         let pending = self.0.state.lock().local.pending();
         for record in pending {
             match self.sync_record(&record, &tokens).await {
-                Err(CallError::NoLeader) => return Err(CallError::NoLeader),
+                Err(error) if error.kind() == ErrorKind::NoLeader => return Err(error),
                 written => result = written.and(result),
             }
         }
@@ -178,7 +178,7 @@ impl Agent {
         match (outcome, result) {
             (Outcome::Denied, Err(error)) => self.report_denial(record, is_removal, &error, tokens),
             (Outcome::Failed, Err(error)) => {
-                if error != CallError::NoLeader {
+                if error.kind() != ErrorKind::NoLeader {
                     tracing::warn!(?record, error = ?error.to_string(), "failed to sync a record to the catalog");
                 }
                 return Err(error);

@@ -264,5 +264,5 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
 }
 
 fn lookup_error(error: &CallError) -> LookupError {
-    if *error == CallError::UnknownDatacenter { LookupError::NoDatacenter } else { LookupError::Failed }
+    if error.kind() == ErrorKind::UnknownDatacenter { LookupError::NoDatacenter } else { LookupError::Failed }
 }
