@@ -1,7 +1,7 @@
 //! Calls servers of any datacenter.
 mod attempts; // retry policy of a call
 mod calling; // attempts of a call, one after the other
-mod errand; // a call or a connection, as the retries see it
+mod exchange; // a call or a connection, as the retries see it
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod options; // settings
@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use proconsul_gossip::{Coordinate, Member, MemberChange, consul::ServerMeta};
 use proconsul_mux::Route;
 
-use self::{errand::OpenRoute, metrics::Metrics};
+use self::{exchange::OpenRoute, metrics::Metrics};
 pub use self::{
-    errand::{Destination, Outgoing},
+    exchange::{Destination, Outgoing},
     metrics::LABELLED_SERVERS_MAX,
     options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions},
     route_error::RouteError,

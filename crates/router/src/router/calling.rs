@@ -9,26 +9,26 @@ use tokio::time::sleep;
 use super::{
     Inner, Persistence, RouteError,
     attempts::{Attempts, Next, Rules, outcome_of},
-    errand::{Destination, Errand, Plan},
+    exchange::{Destination, Exchange, Plan},
     now,
 };
 use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick};
 
 impl Inner {
     /// Makes a call or a connection, with as many attempts as it may have.
-    pub(super) async fn make<E: Errand>(
+    pub(super) async fn make<E: Exchange>(
         &self,
         to: Destination<'_>,
-        errand: &E,
+        exchange: &E,
         persistence: Persistence,
     ) -> Result<E::Output, RouteError> {
-        let (plan, began) = (errand.plan(), now());
+        let (plan, began) = (exchange.plan(), now());
         let (mut attempts, mut made) = (Attempts::new(began), 0);
         loop {
             made += 1;
             let attempt = self.begin(to, &attempts, plan)?;
             let (id, server) = (attempt.pick.id, Arc::clone(&attempt.pick.server));
-            let cause = match attempt.run(errand, plan.time_left(began, now())).await {
+            let cause = match attempt.run(exchange, plan.time_left(began, now())).await {
                 Ok(output) => return Ok(output),
                 Err(cause) => cause,
             };
@@ -97,8 +97,12 @@ impl<'r> Attempt<'r> {
         Self { inner, pick, began: now(), has_ended: false }
     }
 
-    pub(super) async fn run<E: Errand>(mut self, errand: &E, timeout: Option<Duration>) -> Result<E::Output, Cause> {
-        let result = errand.run(&self.inner.pool, &self.pick.server, timeout).await;
+    pub(super) async fn run<E: Exchange>(
+        mut self,
+        exchange: &E,
+        timeout: Option<Duration>,
+    ) -> Result<E::Output, Cause> {
+        let result = exchange.run(&self.inner.pool, &self.pick.server, timeout).await;
         let latency = now().saturating_duration_since(self.began);
         let outcome = match &result {
             Ok(_) => Outcome::Answered(latency),

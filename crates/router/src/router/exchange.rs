@@ -1,4 +1,4 @@
-//! Errands: calls and connections, as the retries see them.
+//! Exchanges: calls and connections, as the retries see them.
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -45,7 +45,7 @@ pub struct Outgoing<'a> {
 /// Opens a connection on a route.
 pub(super) struct OpenRoute(pub(super) Route);
 
-/// Facts of an errand that decide on its servers and attempts.
+/// Facts of an exchange that decide on its servers and attempts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) any_server: bool,
@@ -55,7 +55,7 @@ pub(super) struct Plan {
 }
 
 /// Something to do with a server.
-pub(super) trait Errand: Sync {
+pub(super) trait Exchange: Sync {
     type Output: Send;
 
     fn plan(&self) -> Plan;
@@ -82,7 +82,7 @@ impl Plan {
     }
 }
 
-impl Errand for Outgoing<'_> {
+impl Exchange for Outgoing<'_> {
     type Output = Bytes;
 
     fn plan(&self) -> Plan {
@@ -96,7 +96,7 @@ impl Errand for Outgoing<'_> {
     }
 }
 
-impl Errand for OpenRoute {
+impl Exchange for OpenRoute {
     type Output = Opened;
 
     fn plan(&self) -> Plan {
