@@ -16,6 +16,7 @@ pub(super) fn alt_domain(to: &mut Settings, value: &Value) -> Result<(), String>
         return Err("cannot start with {service,connect,node,query,addr}: names would have two meanings".to_owned());
     }
     to.server.alt_domain = domain.to_owned();
+    to.node.written_alt_domain = if domain.is_empty() { "" } else { text(value).trim() }.to_owned();
     Ok(())
 }
 

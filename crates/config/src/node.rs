@@ -33,6 +33,10 @@ pub struct NodeSettings {
     pub enable_agent_tls_for_checks: bool,
     /// `server_name`, which is only shown.
     pub server_name: String,
+    /// `domain` as it is written, with or without a final dot. The leaves of ingress gateways have it in this form, as in Consul.
+    pub written_domain: String,
+    /// `alt_domain` as it is written.
+    pub written_alt_domain: String,
     /// `acl.tokens.config_file_service_registration`.
     pub registration_token: Token,
     /// `limits.rpc_rate`, in calls per second; `None`: no limit.
@@ -54,6 +58,8 @@ impl Default for NodeSettings {
             disable_host_node_id: true,
             enable_agent_tls_for_checks: false,
             server_name: String::new(),
+            written_domain: "consul.".to_owned(),
+            written_alt_domain: String::new(),
             registration_token: Token::default(),
             rpc_rate: None,
             rpc_max_burst: 1000,

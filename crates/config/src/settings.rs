@@ -291,6 +291,7 @@ pub(super) fn domain(to: &mut Settings, value: &Value) -> Result<(), String> {
         return Ok(()); // the same as no key
     }
     to.server.domain = domain.to_owned();
+    to.node.written_domain = text(value).trim().to_owned();
     Ok(())
 }
 

@@ -12,7 +12,8 @@ use proconsul_xds::{Load, Settings, Xds};
 /// Creates the service. Only a server limits its streams, because the proxies of a client agent cannot go elsewhere.
 pub(crate) fn start(agent: &Agent, server: Option<&Server>, config: &Loaded) -> Arc<Xds> {
     let mut settings = Settings::default();
-    (settings.domain, settings.alt_domain) = (config.server.domain.clone(), config.server.alt_domain.clone());
+    settings.domain.clone_from(&config.node.written_domain);
+    settings.alt_domain.clone_from(&config.node.written_alt_domain);
     if let Some(server) = server.filter(|_| config.node.xds_load_balancing).map(Server::local) {
         settings.load = Some(Box::new(move || load(&server)));
     }
