@@ -92,7 +92,9 @@ impl State {
                     return Err(error.clone());
                 }
                 let age = current.lost_contact.map(|since| since.elapsed());
-                if age.is_some() && !cached {
+                // A view can have a lower index than the server's reply that the caller holds, and only that server may reset it.
+                let is_behind = is_late && current.reply.as_ref().is_some_and(|(_, index)| *index < after);
+                if (age.is_some() || is_behind) && !cached {
                     return Ok(None);
                 }
                 if let Some((reply, index)) = &current.reply
