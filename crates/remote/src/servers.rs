@@ -277,9 +277,6 @@ impl Failure {
     pub(crate) fn of(error: &RouteError) -> Self {
         match error {
             RouteError::NoRoute(_) => Self::transient(WireText::NO_SERVERS),
-            RouteError::Call { cause: Cause::Answered(text), .. } if *text == WireText::NO_PATH_TO_DATACENTER => {
-                Self { error: CallError::UnknownDatacenter, is_transient: false }
-            }
             RouteError::Call { cause: cause @ Cause::Answered(text), .. } => {
                 let is_transient = cause.advice(Operation::Read).may_retry()
                     || NOT_FORWARDED.iter().any(|phrase| text.as_str().contains(phrase));
