@@ -1,7 +1,7 @@
 //! Gathers the snapshot of any kind of proxy.
 use std::sync::Arc;
 
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{GoStr, Value};
 use proconsul_structs::{
     catalog::ServiceName,
     config_entry::{ConfigEntry, ConfigEntryKind},
@@ -82,8 +82,22 @@ fn merged(reader: &mut Reader<'_>, registration: &Registration) -> Option<Arc<Co
     let mut proxy = ConnectProxyConfig::clone(own);
     if !registration.is_local {
         proconsul_services::central::into_proxy(&mut proxy, &central);
+        restore_own_blocks(&mut proxy, own);
     }
     // The merge drops the version constraints of extensions, because Consul's API shows a merged registration without them.
     proxy.envoy_extensions.clone_from(&central.envoy_extensions);
     Some(Arc::new(proxy))
+}
+
+/// Undoes the merge inside an upstream's `limits` and `passive_health_check`. On a server of Consul, such a block in the registration
+/// replaces the central block as a whole.
+fn restore_own_blocks(merged: &mut ConnectProxyConfig, own: &ConnectProxyConfig) {
+    for (merged, own) in merged.upstreams.iter_mut().flatten().zip(own.upstreams.iter().flatten()) {
+        for (key, value) in own.config.iter().flatten() {
+            let is_block = key == "limits" || key == "passive_health_check";
+            if is_block && matches!(value, Value::Map(pairs) if !pairs.is_empty()) {
+                merged.config.get_or_insert_default().insert(key.clone(), value.clone());
+            }
+        }
+    }
 }

@@ -41,8 +41,8 @@ pub(super) fn gather(reader: &mut Reader<'_>, registration: &Registration) -> Op
     let inbound_bundles = reader.trust_bundles(service, false).unwrap_or_default();
     let mut sidecar = Sidecar { exposed_checks: registration.exposed_checks.clone(), ..Sidecar::default() };
 
-    let configured =
-        collector(proxy, &registration.collector_id).into_iter().chain(proxy.upstreams.iter().flatten().cloned());
+    let collector = collector(proxy, &registration.collector_id).map(qualified);
+    let configured = collector.clone().into_iter().chain(proxy.upstreams.iter().flatten().cloned());
     sidecar.upstreams.config = configured.map(|upstream| (UpstreamId::of(&upstream), qualified(upstream))).collect();
     if proxy.mode == ProxyMode::Transparent {
         add_implicit(reader, proxy, &mut sidecar);
@@ -56,6 +56,9 @@ pub(super) fn gather(reader: &mut Reader<'_>, registration: &Registration) -> Op
             sidecar.prepared_queries.extend(execute(reader, &id).map(|instances| (id, instances)));
         } else if !id.peer.is_empty() {
             sidecar.upstreams.add_peered(reader, &id, true);
+        } else if collector.as_ref() == Some(&upstream) {
+            // The collector's protocol is not an override, which would give its cluster another name.
+            sidecar.upstreams.add_chain(reader, &id, chain_request(&id, &Upstream::default()));
         } else if sidecar.upstreams.is_dialled(&id) {
             sidecar.upstreams.add_chain(reader, &id, chain_request(&id, &upstream));
         }

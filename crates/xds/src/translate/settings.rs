@@ -121,7 +121,7 @@ impl<'a> Keys<'a> {
 
     fn checked<T>(&self, names: &[&str], converted: Option<T>) -> Option<T> {
         if converted.is_none() {
-            let key = names.last().copied().unwrap_or_default();
+            let key = names.first().copied().unwrap_or_default();
             self.warnings
                 .add(format!("the key {key} of a proxy's or upstream's Config has the wrong type and is ignored"));
         }
@@ -192,7 +192,7 @@ impl ProxySettings {
             max_inbound_connections: positive("max_inbound_connections"),
             balances_inbound_exactly: is_exact_balance(
                 &keys,
-                &["balanceinboundconnections", "balance_inbound_connections"],
+                &["balance_inbound_connections", "balanceinboundconnections"],
             ),
             fetch_timeout_ms: keys.integer(&["xds_fetch_timeout_ms"]).filter(|timeout| *timeout >= 0),
         }
@@ -225,20 +225,20 @@ impl UpstreamSettings {
     pub(crate) fn read(config: &Opaque, warnings: &Warnings) -> Self {
         let keys = Keys::of(config, warnings);
         let protocol = keys.text(&["protocol"]).to_lowercase();
-        let mode = keys.map(&["meshgateway", "mesh_gateway"]).map(|gateway| gateway.text(&["mode"]));
+        let mode = keys.map(&["mesh_gateway", "meshgateway"]).map(|gateway| gateway.text(&["mode"]));
         Self {
             protocol: (!protocol.is_empty()).then(|| Protocol::named(protocol.as_bytes())),
-            listener_json: keys.text(&["envoylistenerjson", "envoy_listener_json"]),
-            cluster_json: keys.text(&["envoyclusterjson", "envoy_cluster_json"]),
+            listener_json: keys.text(&["envoy_listener_json", "envoylistenerjson"]),
+            cluster_json: keys.text(&["envoy_cluster_json", "envoyclusterjson"]),
             connect_timeout_ms: keys
-                .integer(&["connecttimeoutms", "connect_timeout_ms"])
+                .integer(&["connect_timeout_ms", "connecttimeoutms"])
                 .filter(|timeout| *timeout > 0),
             limits: keys.map(&["limits"]).as_ref().map(limits),
-            passive_health_check: keys.map(&["passivehealthcheck", "passive_health_check"]).as_ref().map(health_check),
+            passive_health_check: keys.map(&["passive_health_check", "passivehealthcheck"]).as_ref().map(health_check),
             mesh_gateway_mode: GoStr::from(mode.unwrap_or_default()).into(),
             balances_outbound_exactly: is_exact_balance(
                 &keys,
-                &["balanceoutboundconnections", "balance_outbound_connections"],
+                &["balance_outbound_connections", "balanceoutboundconnections"],
             ),
         }
     }
@@ -246,9 +246,9 @@ impl UpstreamSettings {
 
 fn limits(keys: &Keys<'_>) -> UpstreamLimits {
     UpstreamLimits {
-        max_connections: keys.integer(&["maxconnections", "max_connections"]),
-        max_pending_requests: keys.integer(&["maxpendingrequests", "max_pending_requests"]),
-        max_concurrent_requests: keys.integer(&["maxconcurrentrequests", "max_concurrent_requests"]),
+        max_connections: keys.integer(&["max_connections", "maxconnections"]),
+        max_pending_requests: keys.integer(&["max_pending_requests", "maxpendingrequests"]),
+        max_concurrent_requests: keys.integer(&["max_concurrent_requests", "maxconcurrentrequests"]),
         ..Default::default()
     }
 }
@@ -257,10 +257,10 @@ fn health_check(keys: &Keys<'_>) -> PassiveHealthCheck {
     let count = |names: &[&str]| keys.integer(names).map(|number| number as u32);
     PassiveHealthCheck {
         interval: keys.duration(&["interval"]).unwrap_or_default(),
-        max_failures: count(&["maxfailures", "max_failures"]).unwrap_or(0),
-        enforcing_consecutive_5xx: count(&["enforcingconsecutive5xx", "enforcing_consecutive_5xx"]),
-        max_ejection_percent: count(&["maxejectionpercent", "max_ejection_percent"]),
-        base_ejection_time: keys.duration(&["baseejectiontime", "base_ejection_time"]),
+        max_failures: count(&["max_failures", "maxfailures"]).unwrap_or(0),
+        enforcing_consecutive_5xx: count(&["enforcing_consecutive_5xx", "enforcingconsecutive5xx"]),
+        max_ejection_percent: count(&["max_ejection_percent", "maxejectionpercent"]),
+        base_ejection_time: keys.duration(&["base_ejection_time", "baseejectiontime"]),
         ..Default::default()
     }
 }
