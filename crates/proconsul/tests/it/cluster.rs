@@ -16,5 +16,5 @@ mod metrics; // metrics of clusters
 mod operator; // operator commands and doctor
 mod peering; // peering commands
 mod rights; // explanations, the dry run, and the log
-mod servers; // servers that are started, stopped and started again
+pub(crate) mod servers; // servers that are started, stopped and started again
 mod start; // a cluster of one, and refusals to start

@@ -34,3 +34,4 @@ mod tls; // TLS commands and options
 mod validate; // proconsul validate
 mod visibility; // metrics and traces
 mod watches; // watches of the configuration
+mod xds; // Envoy's configuration service

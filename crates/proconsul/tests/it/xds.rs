@@ -1,0 +1,8 @@
+//! Envoy's configuration service, with simulated proxies.
+mod bad_input; // faulty proxies, registrations and entries
+mod balancing; // the limit of streams, and draining
+mod normal; // replaces values that differ from run to run
+mod proxy; // a proxy that behaves as Envoy does
+mod recordings; // the scenarios that were recorded from Consul
+mod server; // a server with a gRPC port
+mod streams; // late ACKs, tokens, and `proconsul proxies`

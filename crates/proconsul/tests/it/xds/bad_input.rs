@@ -1,0 +1,134 @@
+//! Faulty proxies, registrations and entries. Each harms only its own proxy, which keeps its last good configuration.
+use proconsul_envoy::discovery::DeltaDiscoveryRequest;
+use proconsul_xds::ResourceType::{self, Cluster, Endpoints, Listener};
+use prost_reflect::prost::Message;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::{
+    proxy::{Connection, Proxy, node, request},
+    server::{NODE, Server},
+};
+use crate::cluster::servers::until;
+
+const DELTA: &str = "DeltaAggregatedResources";
+
+#[test]
+fn faulty_proxies_do_not_disturb_another_proxy_of_their_service() {
+    let server = Server::start(&Value::Null);
+    let [mut good, silent, mut refusing, mut unknown, mut storming, mut garbled] =
+        ["good", "silent", "refusing", "unknown", "storming", "garbled"].map(|id| {
+            server.register(id, "web", json!({}));
+            Proxy::configured(&server, id)
+        });
+    refusing.rejects.extend(ResourceType::ALL);
+
+    let type_url = "type.googleapis.com/envoy.service.runtime.v3.Runtime".into();
+    unknown.stream().send(&DeltaDiscoveryRequest { type_url, ..Default::default() }.encode_to_vec());
+    garbled.stream().send(b"\x0a\xff\xff\xff");
+    assert_eq!(garbled.run_to_end().code(), Code::Internal);
+    for round in 0..50 {
+        let resource_names_subscribe = (0..100).map(|name| format!("{round}-{name:01000}")).collect();
+        storming
+            .stream()
+            .send(&DeltaDiscoveryRequest { resource_names_subscribe, ..request(Endpoints) }.encode_to_vec());
+    }
+    let status = storming.run_to_end();
+    assert!(status.code() == Code::InvalidArgument && status.message().contains("names of endpoints"), "{status}");
+
+    for source in ["first", "second", "third"] {
+        server.deny(source, "web");
+        good.run_until_held(Listener, source);
+        unknown.run_until_held(Listener, source);
+    }
+    refusing
+        .run_until("a NACK", |_| server.proxies().open.iter().any(|it| it.id == "refusing" && it.state == "rejected"));
+    assert!(!refusing.held(Listener).to_string().contains("first"));
+
+    // The silent proxy was sent one response. Its ACK is followed by the latest version.
+    server.stream_in_state("silent", "sending");
+    let (mut silent, has) = (silent, |proxy: &Proxy, text| proxy.held(Listener).to_string().contains(text));
+    for source in ["first", "third"] {
+        let response = silent.stream().receive().unwrap();
+        silent.take(&response);
+        assert!(has(&silent, source), "{source}");
+    }
+}
+
+#[test]
+fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_translated() {
+    let server = Server::start(&Value::Null);
+    let [mut faulty, mut other] = ["web", "db"].map(|service| {
+        server.register(service, service, json!({}));
+        Proxy::configured(&server, service)
+    });
+    let failing = json!([{"Name": "builtin/lua", "Required": true, "Arguments": {"Listener": "nowhere"}}]);
+    let faults = [
+        (None, "no service with this ID"),
+        (Some(json!({"Config": {"envoy_public_listener_json": "{\"@type\": 1"}})), "envoy_public_listener_json"),
+        (Some(json!({"EnvoyExtensions": failing})), "builtin/lua"),
+    ];
+    for (round, (proxy, cause)) in faults.into_iter().enumerate() {
+        faulty.touched.clear();
+        match proxy {
+            Some(proxy) => server.register("web", "web", proxy),
+            None => drop(server.call("Catalog.Deregister", &json!({"Node": NODE, "ServiceID": "web"}))),
+        }
+        until(cause, || server.stream_in_state("web", "stale"), |stream| stream.cause.contains(cause));
+        let source = format!("source-{round}");
+        ["web", "db"].into_iter().for_each(|service| server.deny(&source, service));
+        other.run_until_held(Listener, &source);
+        faulty.run_until("nothing", |_| true);
+        assert!(faulty.touched.is_empty() && faulty.end.is_none(), "{cause}: {:?}", faulty.end);
+
+        server.register("web", "web", json!({}));
+        faulty.run_until_held(Listener, &source);
+    }
+}
+
+/// Resident memory of a process in KiB; `None`: the system has no `/proc`.
+fn resident_kib(process: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?.parse().ok()
+}
+
+#[test]
+fn nothing_is_held_after_ten_thousand_closed_streams() {
+    const BATCH: usize = 100;
+    let server = Server::start(&Value::Null);
+    server.register("web", "web", json!({}));
+    let first = |id: &str, envoy: &str| [request(Cluster).encode_to_vec(), node(id, NODE, envoy)].concat();
+    let served = first("web", "1.34.1");
+    let mut warm = None;
+    for batch in 0..10_000 / BATCH {
+        let connection = Connection::open(server.address("grpc"));
+        let streams: Vec<_> = (0..BATCH).map(|_| connection.stream(DELTA, "")).collect();
+        for (at, stream) in streams.iter().enumerate() {
+            match at % 10 {
+                0 => stream.send(&first(&format!("unregistered-{batch}-{at}"), "1.34.1")),
+                1..=3 => stream.send(&first(&format!("old-{batch}-{at}"), "1.30.9")),
+                _ => stream.send(&served),
+            }
+        }
+        for (at, stream) in streams.iter().enumerate().filter(|(at, _)| at % 10 > 0) {
+            assert_eq!(stream.receive().is_ok(), at % 10 > 3);
+        }
+        // Half of the batches lose their connection, and the others close their streams first.
+        if batch % 2 == 0 {
+            drop(streams);
+            until("the streams are closed", || server.proxies().open.len(), |open| *open == 0);
+        }
+        if batch == 20 {
+            warm = resident_kib(server.running.id());
+        }
+    }
+    let view = until("no stream is open", || server.proxies(), |view| view.open.is_empty());
+    assert_eq!((view.counted, view.closed.len()), (0, proconsul_xds::stream::CLOSED_STREAMS_KEPT));
+    for metric in ["xds_server_streams", "proxycfg_watches"] {
+        until(metric, || server.metric(metric), |value| *value == 0.0);
+    }
+    if let Some((warm, end)) = warm.zip(resident_kib(server.running.id())) {
+        // A leak of one stream's state is several KiB.
+        assert!(end < warm + 8000 * 2, "memory grew from {warm} KiB to {end} KiB");
+    }
+}

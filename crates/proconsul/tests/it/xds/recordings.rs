@@ -1,0 +1,192 @@
+//! Replays the scenarios of tests/golden/xds, which its README describes.
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::Path,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    thread,
+};
+
+use proconsul_xds::ResourceType;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{
+    normal::{Labels, compare},
+    proxy::Proxy,
+    server::Server,
+};
+
+/// Scenarios that run at one time. They mostly wait.
+const PARALLEL: usize = 4;
+
+#[test]
+fn replay() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds/xds.jsonl");
+    let text = fs::read_to_string(file).unwrap();
+    let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
+        scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
+    }
+    assert!(!scenarios.is_empty(), "no scenario is selected");
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let failure = |scenario: &Value| {
+            let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
+            let faults = played.unwrap_or_else(|_| Err(vec!["it panicked".into()])).err()?;
+            Some(format!("{}\n    {}", scenario["name"], faults[..faults.len().min(8)].join("\n    ")))
+        };
+        std::iter::from_fn(|| scenarios.get(next.fetch_add(1, Relaxed))).filter_map(failure).collect::<Vec<_>>()
+    };
+    let failures: Vec<String> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..PARALLEL).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    assert!(
+        failures.is_empty(),
+        "{} of {} scenarios differ:\n{}",
+        failures.len(),
+        scenarios.len(),
+        failures.join("\n")
+    );
+}
+
+fn string(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn types(names: &Value) -> impl Iterator<Item = ResourceType> {
+    ResourceType::ALL.into_iter().filter(|kind| items(names).any(|name| name == kind.as_str()))
+}
+
+fn play(scenario: &Value) -> Result<(), Vec<String>> {
+    let (mut world, mut proxy) = (World::start(scenario), Proxy::new(scenario["proxy"].clone()));
+    for (at, stage) in [scenario].into_iter().chain(items(&scenario["then"])).enumerate() {
+        proxy.touched.clear();
+        proxy.rejects = types(&stage["reject"]).collect();
+        items(&stage["setup"]).for_each(|step| world.step(step));
+        if at == 0 || stage["reconnect"] == true {
+            proxy.connect(&world.servers["main"]);
+        }
+        let in_stage =
+            |faults: Vec<String>| faults.iter().map(|fault| format!("stage {at}: {fault}")).collect::<Vec<_>>();
+        proxy.try_run(|proxy| world.differences(stage, proxy)).map_err(in_stage)?;
+    }
+    Ok(())
+}
+
+/// The servers of one scenario.
+struct World {
+    servers: BTreeMap<String, Server>,
+    /// Values for `${NAME}` in the bodies of steps.
+    variables: BTreeMap<String, String>,
+    labels: Labels,
+    _certificates: TempDir,
+}
+
+impl World {
+    fn start(scenario: &Value) -> Self {
+        let (folder, pair) =
+            (TempDir::new().unwrap(), rcgen::generate_simple_self_signed(["shop.example.test".to_owned()]).unwrap());
+        let variables: BTreeMap<String, String> =
+            [("CERT".into(), pair.cert.pem()), ("KEY".into(), pair.signing_key.serialize_pem())].into();
+        let (mut labels, mut servers) = (Labels::default(), BTreeMap::<String, Server>::new());
+        for (name, pem) in &variables {
+            fs::write(folder.path().join(name), pem).unwrap();
+            labels.blocks.insert(pem.trim().to_owned(), format!("<{name}>"));
+        }
+        for name in ["main"].into_iter().chain(items(&scenario["others"]).map(string)) {
+            let (datacenter, primary, cluster_id) = match name {
+                "main" => ("dc1", "dc1", "aaaaaaaa-0000-4000-8000-000000000001"),
+                "dc2" => ("dc2", "dc1", "aaaaaaaa-0000-4000-8000-000000000001"),
+                _ => ("dc9", "dc9", "bbbbbbbb-0000-4000-8000-000000000002"),
+            };
+            let mut keys = json!({
+                "node_name": format!("srv-{name}"),
+                "datacenter": datacenter,
+                "primary_datacenter": primary,
+                "tls": {"grpc": {"cert_file": folder.path().join("CERT"), "key_file": folder.path().join("KEY")}},
+                "connect": {"enabled": true, "ca_config": {"cluster_id": cluster_id}},
+            });
+            match name {
+                "main" => {
+                    keys.as_object_mut().unwrap().extend(scenario["server"].as_object().cloned().unwrap_or_default())
+                }
+                "dc2" => keys["retry_join_wan"] = json!([servers["main"].address("serf_wan")]),
+                _ => {}
+            }
+            let server = Server::start(&keys);
+            for root in items(&server.call("ConnectCA.Roots", &json!({}))["Roots"]) {
+                let pem = string(&root["RootCert"]).trim();
+                labels.blocks.entry(pem.to_owned()).or_insert_with(|| format!("<root of {name}>"));
+                labels.roots.push((pem.to_owned(), name.to_owned()));
+            }
+            for (port, listener) in [("server", "rpc"), ("grpc", "grpc"), ("grpc_tls", "grpc_tls")] {
+                labels.ports.insert(server.address(listener).port().into(), format!("<port {port} of {name}>"));
+            }
+            servers.insert(name.to_owned(), server);
+        }
+        Self { servers, variables, labels, _certificates: folder }
+    }
+
+    fn step(&mut self, step: &Value) {
+        let mut body = step["body"].to_string();
+        for (name, value) in &self.variables {
+            let quoted = Value::from(value.as_str()).to_string();
+            body = body.replace(&format!("${{{name}}}"), &quoted[1..quoted.len() - 1]);
+        }
+        let (server, body) =
+            (&self.servers[step["on"].as_str().unwrap_or("main")], serde_json::from_str(&body).unwrap());
+        let reply = match step["until"].as_str() {
+            Some(text) => server.call_until(string(&step["rpc"]), &body, text),
+            None => server.call(string(&step["rpc"]), &body),
+        };
+        for (name, field) in step["save"].as_object().into_iter().flatten() {
+            let found = reply.as_object().unwrap().iter().find(|(key, _)| key.eq_ignore_ascii_case(string(field)));
+            self.variables.insert(name.clone(), string(found.expect("the field to save").1).to_owned());
+        }
+    }
+
+    /// Lists what keeps a stage from being complete.
+    fn differences(&self, stage: &Value, proxy: &Proxy) -> Vec<String> {
+        let mut faults = Vec::new();
+        let is_code = |name: &Value, code| string(name).replace('_', "").eq_ignore_ascii_case(&format!("{code:?}"));
+        let (error, may_end) = (&stage["error"], &stage["may_end"]);
+        // Where a server may end the stream, proconsul does.
+        let has_right_end = match &proxy.end {
+            Some(end) if error.is_object() => is_code(&error["code"], end.code()) && error["message"] == end.message(),
+            Some(end) => items(may_end).any(|name| is_code(name, end.code())),
+            None => error.is_null() && may_end.is_null(),
+        };
+        if !has_right_end {
+            faults.push(format!("wanted the status {error} or {may_end}, got {:?}", proxy.end));
+        }
+        for kind in ResourceType::ALL.into_iter().filter(|_| error.is_null()) {
+            let [wanted, got] =
+                [&stage["resources"][kind.as_str()], &proxy.held(kind)].map(|json| self.labels.normal(json, "", ""));
+            compare(kind.as_str(), &wanted, &got, &mut faults);
+        }
+        let touched = types(&stage["untouched"]).filter(|kind| proxy.touched.contains(kind));
+        faults.extend(touched.map(|kind| format!("{} were sent, though they have not changed", kind.as_str())));
+        if faults.is_empty() && proxy.end.is_none() && !self.is_at_rest(stage, proxy) {
+            faults.push("the exchange does not come to rest".into());
+        }
+        faults
+    }
+
+    /// Returns whether the server has done its part of a stage, so that nothing more is to come.
+    fn is_at_rest(&self, stage: &Value, proxy: &Proxy) -> bool {
+        let open = self.servers["main"].proxies().open;
+        match open.last().map(|stream| stream.state.as_str()) {
+            Some("waiting") => !open[0].cause.is_empty(),
+            Some("rejected") => !proxy.rejects.is_empty(),
+            Some("synced") => proxy.rejects.is_empty() && (stage["reconnect"].is_null() || proxy.is_initialized()),
+            _ => false,
+        }
+    }
+}
