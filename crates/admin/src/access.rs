@@ -11,7 +11,7 @@ use hyper::{
 use crate::{
     guard::TOKEN,
     request::Endpoint,
-    view::{GossipRequest, KeyringOperation, MemberView, ProxiesView},
+    view::{AgentView, GossipRequest, KeyringOperation, MemberView, ProxiesView},
 };
 
 static CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
@@ -86,6 +86,12 @@ impl Caller {
         members
     }
 
+    /// Removes the services that the caller may not read.
+    pub(crate) fn filter_agent(&self, mut agent: AgentView) -> AgentView {
+        agent.services.retain(|service| self.allows(Permission::ServiceRead(&service.name)));
+        agent
+    }
+
     /// Removes the streams of services that the caller may not read.
     pub(crate) fn filter_proxies(&self, mut proxies: ProxiesView) -> ProxiesView {
         for list in [&mut proxies.open, &mut proxies.closed] {
@@ -129,6 +135,7 @@ impl Endpoint {
             | Self::Routes
             | Self::Methods
             | Self::Server
+            | Self::Agent
             | Self::Proxies
             | Self::Snapshot => Some(Permission::AgentRead),
             Self::Servers | Self::Raft => Some(Permission::OperatorRead),

@@ -129,6 +129,10 @@ impl<S: Source> Handler<S> {
                 Some(raft) => json(&raft),
                 None => plain(StatusCode::NOT_FOUND, "this server replicates nothing\n"),
             },
+            Endpoint::Agent => match source.agent().await {
+                Some(agent) => json(&caller.filter_agent(agent)),
+                None => plain(StatusCode::NOT_FOUND, "this process has no agent\n"),
+            },
             Endpoint::Proxies => {
                 let caller = caller.clone();
                 self.about_proxies(move |proxies| json(&caller.filter_proxies(proxies.list()))).await

@@ -41,6 +41,7 @@ pub(crate) enum Endpoint {
     },
     Servers,
     Raft,
+    Agent,
     Proxies,
     /// Explains the configuration of an xDS stream.
     Proxy(u64),
@@ -88,6 +89,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     ("/v1/members/wan", Endpoint::Members { wan: true }),
     ("/v1/servers", Endpoint::Servers),
     ("/v1/raft", Endpoint::Raft),
+    ("/v1/agent", Endpoint::Agent),
     ("/v1/proxies", Endpoint::Proxies),
 ];
 

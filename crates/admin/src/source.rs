@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use crate::Authorizer;
 use crate::view::{
-    AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
+    AgentTokenRequest, AgentTokenSet, AgentView, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
     MethodView, ProxiesView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
 };
 
@@ -66,6 +66,11 @@ pub trait Source: Send + Sync + 'static {
     /// Role, log positions and peers. The default is for a source that replicates nothing.
     fn raft(&self) -> Option<RaftView> {
         None
+    }
+
+    /// The state of the node's own services in the catalog. The default is for a source without an agent.
+    fn agent(&self) -> impl Future<Output = Option<AgentView>> + Send {
+        async { None }
     }
 
     /// The xDS streams of the process. The default is for a source that serves none.

@@ -1,6 +1,7 @@
 //! Types of the JSON answers. Fields have the names that they have here, times are milliseconds, absent facts are `null`.
 //!
 //! A peer chooses the names in its certificate: a program that shows them must escape markup and control characters.
+mod agent; // a node's own services in the catalog
 mod agent_token; // change of a server's own ACL tokens
 mod gossip; // members of the gossip pools, requests to them
 mod proxies; // Envoy's xDS streams
@@ -9,6 +10,7 @@ mod routed; // servers that calls are forwarded to
 
 use serde::{Deserialize, Serialize};
 
+pub use agent::{AgentView, RecordView, SyncError, SyncErrorKind};
 pub use agent_token::{AgentTokenRequest, AgentTokenSet};
 pub use gossip::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, MemberStatus, MemberView, StatusPattern};
 pub use proxies::{LeafView, NackView, ProxiesView, ProxyView};

@@ -33,6 +33,7 @@ use crate::{
 mod anti_entropy; // the task that syncs the local state to the catalog
 mod central; // follows the central settings of proxies
 mod commit; // saves and applies a change, and runs its checks
+pub(crate) mod report; // how far the services have reached the catalog
 mod requests; // the changes that clients request
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ struct Inner {
 
 struct State {
     local: LocalState,
+    sync_log: report::SyncLog,
     /// By check ID.
     runners: BTreeMap<GoStr, Runner>,
     /// By service ID. Dropping a guard stops its watch.
@@ -80,7 +82,12 @@ impl Agent {
             runners: Runners::new(backend.clone(), Arc::clone(&host)),
             storage: settings.data_dir.clone().map(Storage::new),
             registrations: Arc::new(tokio::sync::Mutex::new(registrations)),
-            state: Mutex::new(State { local, runners: BTreeMap::new(), central_watches: BTreeMap::new() }),
+            state: Mutex::new(State {
+                local,
+                sync_log: report::SyncLog::default(),
+                runners: BTreeMap::new(),
+                central_watches: BTreeMap::new(),
+            }),
             changes: watch::Sender::new(()),
             sync: anti_entropy::Signals::default(),
             tasks: Mutex::default(),

@@ -1,4 +1,4 @@
-//! What the process supplies to its agent and its HTTP API. A server implements [`Host`] now, and a client agent can later.
+//! What the process supplies to its agent and its HTTP API. Both a server and a client agent implement [`Host`].
 mod gossip; // members and user events
 mod grpc; // unary gRPC calls within the process
 mod identity; // the node, its ACL settings and its tokens
@@ -98,6 +98,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the number of members of the LAN pool, at least one. Anti-entropy scales its pauses by it.
     fn cluster_size(&self) -> usize;
+
+    /// Returns false while a client agent knows no server that it could call. Anti-entropy waits then.
+    fn knows_server(&self) -> bool {
+        true
+    }
 
     /// Joins a pool through members at these addresses (`HOST` or `HOST:PORT`), and returns how many were reached.
     ///

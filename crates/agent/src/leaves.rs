@@ -4,7 +4,8 @@
 //! for it: by one that finds it due, or by a blocking query that waits until it is due. There is no background task.
 mod cache; // leaves by token, datacenter and service
 mod key; // the PEM form of a private key
-mod renewal; // decides when a leaf is replaced
+#[doc(hidden)]
+pub mod renewal; // decides when a leaf is replaced
 #[cfg(test)]
 mod tests;
 

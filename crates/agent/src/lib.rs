@@ -17,7 +17,10 @@ pub mod events; // user events
 pub mod leaves; // leaf certificates and their renewal
 pub mod watches; // the `watches` of the configuration
 
-pub use agent::Agent;
+pub use agent::{
+    Agent,
+    report::{ServiceSync, SyncReport, SyncState},
+};
 pub use definition::CheckDefinition;
 pub use error::{LoadError, RegistrationError};
 pub use host::Host;

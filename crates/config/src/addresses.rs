@@ -21,6 +21,9 @@ use super::{
     tree::{Node, Value},
 };
 
+/// Key of the servers that `auto_config` asks.
+pub(super) const AUTO_CONFIG_SERVERS: &str = "auto_config.server_addresses";
+
 /// Unexpanded values of the keys that hold addresses, by the keys' paths.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
@@ -99,6 +102,7 @@ impl Addresses {
         server.advertise = Advertise { tagged: self.tagged.clone(), ..here.advertise(server.bind_addr) };
         let mut client = here.client_ports(server);
         here.pools(server, gossip);
+        client.auto_config_servers = here.members(AUTO_CONFIG_SERVERS, &mut gossip.cloud_joins);
         for placed in self.lists.get("recursors").into_iter().flatten() {
             match recursors(&placed.value, machine) {
                 Ok(addresses) => client.recursors.extend(addresses),
@@ -295,7 +299,7 @@ impl Expansion<'_> {
         }
         place(plain, &mut server.grpc, &mut server.grpc_addr, &mut server.grpc_listen);
         place(tls, &mut server.grpc_tls, &mut server.grpc_tls_addr, &mut server.grpc_tls_listen);
-        ClientAddresses { client, http, https, dns, recursors: Vec::new() }
+        ClientAddresses { client, http, https, dns, ..ClientAddresses::default() }
     }
 }
 

@@ -98,13 +98,7 @@ impl Settings {
     }
 
     /// Applies the rules of the command `agent` to the final values.
-    pub(super) fn finish_agent_command(&mut self, problems: &mut Vec<PlacedProblem>) {
-        if !self.is_server && self.cluster.mode != Mode::Validate {
-            let place = Place { file: Path::new("the configuration").into(), line: 0 };
-            let text = "is not true, which asks for a client agent, and proconsul runs servers only: add -server or -dev, \
-                        or run Consul's client agent on this machine, which works with proconsul servers";
-            problems.push(PlacedProblem::new(&place, "server", text.to_owned()));
-        }
+    pub(super) fn finish_agent_command(&mut self) {
         if !self.has_ephemeral_ports() {
             // For Consul, 0 turns a port off in a flag too.
             for port in [&mut self.server.grpc, &mut self.server.grpc_tls, &mut self.gossip.wan.port] {
@@ -117,9 +111,10 @@ impl Settings {
 
     /// Copies the values that the agent shares with the server, and checks those that depend on several keys.
     pub(super) fn finish_agent(&mut self, problems: &mut Vec<PlacedProblem>, warnings: &mut Vec<Warning>) {
+        let data_dir = self.admin.data_dir.clone().filter(|_| self.cluster.mode != Mode::Dev || self.is_client());
         let agent = &mut self.agent;
         agent.enable_local_script_checks = self.local_script_checks.unwrap_or(agent.enable_script_checks);
-        agent.data_dir = self.admin.data_dir.clone().filter(|_| self.cluster.mode != Mode::Dev);
+        agent.data_dir = data_dir;
         agent.locality.clone_from(&self.features.locality);
         for (name, range) in [("sidecar", &self.agent.sidecar_ports), ("expose", &self.agent.expose_ports)] {
             if range.end() < range.start() {

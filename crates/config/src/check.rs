@@ -192,10 +192,6 @@ impl<'a> Checker<'a> {
         if let Effect::Refused(text) = key.effect {
             return self.problem(node.line, path, text.to_owned());
         }
-        if matches!(key.effect, Effect::ClientOnly) && is_on {
-            let text = "can only be used on a client. Remove it from a server's files".to_owned();
-            return self.problems.push(Problem { line: node.line, key: path.to_owned(), text, fits_client: true });
-        }
         let asked = if key.default.is_empty() { is_on } else { !is_default(key, &node.value) };
         self.warn(key, path, node, asked);
     }

@@ -97,6 +97,10 @@ impl Settings {
         problems: &mut Vec<PlacedProblem>,
         warnings: &mut Vec<Warning>,
     ) -> Option<Clustered> {
+        if self.is_client() {
+            problems.extend(self.cluster.invalid.values().chain(self.cluster.dev_only.values()).cloned());
+            return None;
+        }
         if self.cluster.mode == Mode::Dev {
             return None;
         }
@@ -171,6 +175,11 @@ impl Settings {
 }
 
 impl Cluster {
+    /// Tells whether `bootstrap` is true, and whether `bootstrap_expect` is above zero.
+    pub(super) fn bootstrap_keys(&self) -> (bool, bool) {
+        (self.bootstrap.as_ref().is_some_and(|key| key.value), self.expect.as_ref().is_some_and(|key| key.value > 0))
+    }
+
     fn bootstrap(&self) -> Bootstrap {
         match self.expect.as_ref().map_or(0, |expect| expect.value) {
             0 if self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.value) => Bootstrap::Alone,

@@ -3,6 +3,8 @@
 //! Source: Consul 1.21.4, names and kinds of `agent/config/flags.go`.
 use std::{ffi::OsString, path::Path, sync::Arc};
 
+use proconsul_structs::Token;
+
 use super::{
     Format, Mode, Settings, apply,
     check::Checker,
@@ -57,11 +59,11 @@ pub static FLAGS: &[Flag] = &[
         "ID of this node. Default: a random ID, which is persisted in the data directory",
     ),
     flag("node-meta", "node_meta", "NAME:VALUE", "Metadata of this node; may be given more than once"),
-    flag("datacenter", "datacenter", "NAME", "Datacenter of this server"),
+    flag("datacenter", "datacenter", "NAME", "Datacenter of this node"),
     flag("domain", "domain", "DOMAIN", "Domain of DNS names and of the names in certificates"),
     flag("alt-domain", "alt_domain", "DOMAIN", "Second DNS domain"),
     flag("bind", "bind_addr", "IP", "Address to listen on, or a template such as {{ GetPrivateIP }}"),
-    flag("advertise", "advertise_addr", "IP", "Address at which others reach this server"),
+    flag("advertise", "advertise_addr", "IP", "Address at which others reach this node"),
     flag("advertise-wan", "advertise_addr_wan", "IP", "Address at which other datacenters reach it"),
     flag("client", "client_addr", "IP", "Address of the HTTP, HTTPS, DNS and gRPC ports"),
     flag("http-port", "ports.http", "PORT", "HTTP API port; -1: none. Default: 8500, if free"),
@@ -80,7 +82,7 @@ pub static FLAGS: &[Flag] = &[
         "data-dir",
         "data_dir",
         "DIR",
-        "Directory of the server's data, and of the unix socket `admin.sock`. Required without --dev",
+        "Directory of the node's data, and of the unix socket `admin.sock`. Required without --dev",
     ),
     flag("bootstrap", "bootstrap", "BOOL", "Bootstrap a cluster of one, which others may join"),
     flag(
@@ -89,7 +91,12 @@ pub static FLAGS: &[Flag] = &[
         "NUMBER",
         "Bootstrap a cluster once this many servers know each other",
     ),
-    flag("server", "server", "BOOL", "As in Consul: bootstrap a cluster only with --bootstrap or --bootstrap-expect"),
+    flag(
+        "server",
+        "server",
+        "BOOL",
+        "Run a server, not a client agent; it bootstraps a cluster only with --bootstrap or --bootstrap-expect",
+    ),
     flag("read-replica", "read_replica", "BOOL", "Replicate the data as a permanent non-voter"),
     flag("non-voting-server", "read_replica", "BOOL", "Deprecated name of --read-replica"),
     flag(
@@ -270,11 +277,15 @@ pub struct Flags {
     pub format: Option<Format>,
     /// `--hcl`: pieces of configuration, which win over the other flags.
     pub fragments: Vec<String>,
+    /// `CONSUL_INTRO_TOKEN`, which wins over `auto_config.intro_token`.
+    pub intro_token: Token,
 }
 
 impl Flags {
     /// Takes the environment variables that are set and not empty.
     pub fn read_environment(&mut self, value_of: impl Fn(&'static str) -> Option<OsString>) {
+        self.intro_token = Token::new(value_of("CONSUL_INTRO_TOKEN").unwrap_or_default().to_string_lossy().as_ref());
+        self.variables.clear();
         self.variables.extend(VARIABLES.iter().filter_map(|&(variable, name)| {
             let value = value_of(variable).filter(|value| !value.is_empty())?;
             Some((variable, FLAGS.iter().find(|flag| flag.name == name)?, value.to_string_lossy().into_owned()))

@@ -15,6 +15,10 @@ pub(super) struct Gateways {
 }
 
 impl Gateways {
+    pub(super) fn is_enabled(&self) -> bool {
+        self.enabled.is_some()
+    }
+
     /// Returns the configuration, if the way is on.
     pub(super) fn build(self) -> Option<MeshGateways> {
         self.enabled.map(|_| self.config)

@@ -26,7 +26,7 @@ use super::{
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 
-/// Signals on which a server leaves its cluster before it stops.
+/// Signals on which a node leaves its cluster before it stops.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaveOn {

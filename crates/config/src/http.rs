@@ -84,12 +84,14 @@ pub(super) fn ui_dashboard_url_templates(to: &mut Settings, value: &Value) -> Re
 impl Settings {
     /// Copies the values that the HTTP API shares with the server.
     pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
+        let is_enrolled = self.is_enrolled();
         let http = &mut self.http;
         http.always_pretty = self.cluster.mode == Mode::Dev;
         http.ui_enabled = self.ui_enabled.unwrap_or(self.cluster.mode == Mode::Dev);
         let domains = [&self.server.domain, &self.server.alt_domain];
         http.dns_domains = domains.into_iter().filter(|domain| !domain.is_empty()).cloned().collect();
         http.tls = self.tls.https();
+        http.tls.use_auto_cert = is_enrolled;
         http.tls_watch_interval = Some(watch::EVERY);
         let is_restriction = |skipped: &&PlacedProblem| {
             RESTRICTIONS.iter().any(|block| skipped.key.to_ascii_lowercase().starts_with(block))
@@ -111,7 +113,8 @@ impl Loaded {
         if !self.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
             return Ok(());
         }
-        let alone = TlsSettings { grpc: self.http.tls.clone(), ..TlsSettings::default() };
+        let mut alone = TlsSettings { grpc: self.http.tls.clone(), ..TlsSettings::default() };
+        alone.internal_rpc.use_auto_cert = alone.grpc.use_auto_cert;
         let Err(error) = Tls::load(self.named(alone)) else { return Ok(()) };
         let problem = self.tls.problem_of("https", &error.fault, &self.http.tls, "cannot be used for HTTPS");
         let may_be_elsewhere = matches!(

@@ -19,7 +19,6 @@ use super::{settings::Set, tree::Value};
 pub(super) use agent::TOP;
 
 // Reasons that several keys without effect share.
-const NO_CLIENT_AGENT: &str = "it configures a client agent, and proconsul runs servers only";
 const NO_UPDATE_CHECK: &str = "proconsul never checks for updates";
 const ONE_LOG_STORE: &str = "it tunes Consul's Raft log stores, and proconsul has its own";
 
@@ -84,8 +83,6 @@ pub(super) enum Effect {
     Obsolete,
     /// Invalid in this object: Consul does not start with it either. The text continues a sentence that begins with the key.
     Refused(&'static str),
-    /// Key for clients only: a server of Consul's does not start with it either, if it is on.
-    ClientOnly,
 }
 
 /// Row without default, effect or aliases.
@@ -141,11 +138,6 @@ impl Key {
 
     const fn refused(mut self, why: &'static str) -> Self {
         self.effect = Effect::Refused(why);
-        self
-    }
-
-    const fn client_only(mut self) -> Self {
-        self.effect = Effect::ClientOnly;
         self
     }
 

@@ -6,6 +6,7 @@ mod admin; // listeners of the admin interface
 mod agent; // the node's own services, checks and watches; rules of the command `agent`
 mod auto_config; // auto_config.authorization
 mod check; // checks a file's content by the table of keys
+mod client; // keys, defaults and rules of a client agent
 mod cluster; // keys, defaults and rules of a server without --dev
 mod connect; // setters for the certificate authority
 mod definitions; // definitions of services, checks and watches
@@ -44,6 +45,7 @@ use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, 
 
 pub use {
     admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin, AdminPort},
+    client::{AutoConfig, ClientSettings, Enrollment},
     cluster::{Clustered, Mode},
     error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning},
     files::{FILE_BYTES_MAX, Format},
@@ -60,6 +62,7 @@ pub use {
     nearest::distance,
 };
 
+use client::Received;
 use files::Directory;
 use settings::Settings;
 
@@ -77,7 +80,9 @@ pub struct Loaded {
     pub gossip: GossipConfig,
     /// Settings of the cluster, in [`Mode::Clustered`].
     pub cluster: Option<Clustered>,
-    /// Signals on which the server leaves its cluster.
+    /// Settings of a client agent: the command is `agent`, and `server` is not true. [`Loaded::server`] then has the keys that both have.
+    pub client: Option<ClientSettings>,
+    /// Signals on which the node leaves its cluster.
     pub leave: LeaveOn,
     /// `log_level` as a level of `tracing`: trace, debug, info, warn or error. The flag may also give a filter.
     pub log_level: String,
@@ -109,6 +114,32 @@ pub struct Loaded {
     /// Cloud auto-join strings.
     cloud_joins: Vec<PlacedProblem>,
     fingerprints: reload::Fingerprints,
+    source: Source,
+}
+
+/// The files and flags that a configuration was read from.
+#[derive(Clone)]
+#[doc(hidden)]
+pub struct Source {
+    paths: Vec<PathBuf>,
+    flags: Flags,
+}
+
+impl Source {
+    /// Reads the files again.
+    ///
+    /// # Errors
+    /// The same as for [`read`].
+    pub fn read(&self) -> Result<Loaded, ConfigError> {
+        read_with(&self.paths, self.flags.clone())
+    }
+}
+
+impl std::fmt::Debug for Source {
+    /// Leaves out the flags, which may have secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Source").field("paths", &self.paths).finish_non_exhaustive()
+    }
 }
 
 /// Reads a server's configuration as `proconsul server` does, and checks that a server can start with it.
@@ -122,6 +153,14 @@ pub fn read(paths: &[PathBuf], mode: Mode) -> Result<Loaded, ConfigError> {
     read_with(paths, Flags { mode, ..Flags::default() })
 }
 
+/// Reads a configuration as `proconsul agent` does. Unless it has `server = true`, it is a client agent's.
+///
+/// # Errors
+/// The same as for [`read`].
+pub fn read_agent(paths: &[PathBuf]) -> Result<Loaded, ConfigError> {
+    read_with(paths, Flags { mode: Mode::Clustered, is_agent: true, ..Flags::default() })
+}
+
 /// Does the same as [`read`], with flags, which win over every file.
 #[doc(hidden)]
 pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigError> {
@@ -129,6 +168,10 @@ pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigEr
         flags.read_environment(std::env::var_os);
     }
     let mut loaded = load_with(paths, &flags, Config::dev())?;
+    let auto_config = loaded.client.as_ref().and_then(|client| client.enrollment.as_ref()?.auto_config.as_ref());
+    if let Some(received) = auto_config.map(|it| Received::read(&it.file)).transpose()?.flatten() {
+        loaded = valid(examine_over(Some(&received), paths, &flags, Config::dev()))?;
+    }
     loaded.check_certificates()?;
     loaded.check_https(flags.mode)?;
     Ok(loaded)
@@ -150,7 +193,10 @@ pub fn load(paths: &[PathBuf], base: Config) -> Result<Loaded, ConfigError> {
 /// The same as for [`load`]. A problem with a flag names the flag.
 #[doc(hidden)]
 pub fn load_with(paths: &[PathBuf], flags: &Flags, base: Config) -> Result<Loaded, ConfigError> {
-    let (loaded, mut errors) = examine(paths, flags, base);
+    valid(examine(paths, flags, base))
+}
+
+fn valid((loaded, mut errors): (Loaded, Vec<ConfigError>)) -> Result<Loaded, ConfigError> {
     match errors.len() {
         0 => Ok(loaded),
         1 => Err(errors.remove(0)),
@@ -161,11 +207,24 @@ pub fn load_with(paths: &[PathBuf], flags: &Flags, base: Config) -> Result<Loade
 /// Does the same as [`load_with`], but continues after errors: returns the configuration as far as it is valid, and all errors.
 #[doc(hidden)]
 pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<ConfigError>) {
+    examine_over(None, paths, flags, base)
+}
+
+fn examine_over(
+    received: Option<&Received>,
+    paths: &[PathBuf],
+    flags: &Flags,
+    base: Config,
+) -> (Loaded, Vec<ConfigError>) {
     let mut settings = Settings::new(base);
     settings.is_agent = flags.is_agent;
     settings.enter(flags.mode);
     let mut warnings = Vec::new();
     let mut errors = Vec::new();
+    if let Some(Received { file, json }) = received {
+        errors.extend(apply(file, Format::Json, json, &mut settings, &mut warnings).err());
+        settings.tls.take(&mut settings.current_file);
+    }
     for path in paths {
         let listed = if path.is_dir() { Directory::list(path, flags.format) } else { Ok(Directory::of_one(path)) };
         let directory = listed.unwrap_or_else(|error| {
@@ -182,11 +241,13 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
     let mut problems = Vec::new();
     settings.server.tls = settings.tls.build(&mut problems);
     if settings.is_agent {
-        settings.finish_agent_command(&mut problems);
+        settings.finish_agent_command();
     }
+    settings.default_client();
     settings.default_bind();
     settings.expand_addresses(&mut problems, &mut warnings);
     settings.gossip.check_ports(&settings.server, &mut problems);
+    let client = settings.finish_client(&flags.intro_token, &mut problems, &mut warnings);
     auto_config::check(&settings, &mut problems);
     connect::finish(&mut settings, &mut problems, &mut warnings);
     gateways::check(&settings, &mut problems);
@@ -202,7 +263,7 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
     let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
         settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
-    let gossip = gossip.build(cluster.as_ref().map(|cluster| cluster.config.data_dir.clone()), &mut warnings);
+    let gossip = gossip.build(admin.data_dir.clone().filter(|_| cluster.is_some() || client.is_some()), &mut warnings);
     (
         Loaded {
             server,
@@ -210,6 +271,7 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
             grpc_max_conns_per_client,
             gossip,
             cluster,
+            client,
             leave,
             log_level,
             admin,
@@ -226,12 +288,19 @@ pub fn examine(paths: &[PathBuf], flags: &Flags, base: Config) -> (Loaded, Vec<C
             tls,
             cloud_joins,
             fingerprints: settings.fingerprints,
+            source: Source { paths: paths.to_vec(), flags: flags.clone() },
         },
         errors,
     )
 }
 
 impl Loaded {
+    /// The files and flags that this configuration was read from.
+    #[doc(hidden)]
+    pub fn source(&self) -> &Source {
+        &self.source
+    }
+
     /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] and
     /// [`read`] only warn of them, and a server joins the other entries.
     ///
@@ -274,6 +343,7 @@ impl Loaded {
         let mut alone = self.named(tls.clone());
         let other = if listener == Listener::Grpc { &mut alone.internal_rpc } else { &mut alone.grpc };
         *other = Policy::default();
+        alone.internal_rpc.use_auto_cert = tls.internal_rpc.use_auto_cert;
         alone
     }
 

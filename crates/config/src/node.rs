@@ -8,7 +8,7 @@ use proconsul_structs::Token;
 use proconsul_types::is_uuid;
 
 use super::{
-    settings::{Settings, entries, float, text},
+    settings::{Settings, entries, float, int, text},
     tree::Value,
 };
 
@@ -47,6 +47,10 @@ pub struct NodeSettings {
     pub xds_load_balancing: bool,
     /// `xds.update_max_per_second`; `None`: no limit.
     pub xds_update_rate: Option<f64>,
+    /// `cache.entry_fetch_rate`, in refreshes of one entry per second; `None`: no limit.
+    pub entry_fetch_rate: Option<f64>,
+    /// `cache.entry_fetch_max_burst`.
+    pub entry_fetch_max_burst: u32,
 }
 
 impl Default for NodeSettings {
@@ -65,6 +69,8 @@ impl Default for NodeSettings {
             rpc_max_burst: 1000,
             xds_load_balancing: true,
             xds_update_rate: None,
+            entry_fetch_rate: None,
+            entry_fetch_max_burst: 2,
         }
     }
 }
@@ -76,6 +82,23 @@ pub(super) fn rpc_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
 
 pub(super) fn xds_update_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.node.xds_update_rate = Some(float(value)?).filter(|rate| *rate > 0.0);
+    Ok(())
+}
+
+pub(super) fn entry_fetch_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let rate = float(value)?;
+    if rate <= 0.0 {
+        return Err(format!("is {rate}, and must be positive: leave it out for no limit"));
+    }
+    to.node.entry_fetch_rate = Some(rate);
+    Ok(())
+}
+
+pub(super) fn entry_fetch_max_burst(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let burst = int(value)?;
+    let fitting = u32::try_from(burst).ok().filter(|burst| *burst > 0);
+    to.node.entry_fetch_max_burst =
+        fitting.ok_or_else(|| format!("is {burst}, and must be a positive 32-bit number"))?;
     Ok(())
 }
 

@@ -33,6 +33,8 @@ pub(super) struct ClientAddresses {
     pub(super) dns: Vec<ListenAt>,
     /// `recursors`, each as `host:port`.
     pub(super) recursors: Vec<String>,
+    /// `auto_config.server_addresses`.
+    pub(super) auto_config_servers: Vec<String>,
 }
 
 /// Value of a port's key. The meaning of 0 depends on other keys.
@@ -65,10 +67,10 @@ pub(super) fn set(
 }
 
 impl Settings {
-    /// True if the operating system chooses the server port. Consul refuses that, so no deployment of Consul relies on the other
-    /// ports of such a server. It is one of several in a test, and must not take a well-known port by default.
+    /// True if the operating system chooses the server port, or a client agent's gossip port. No deployment of Consul relies on the other
+    /// ports of such a node. It is one of several in a test, and must not take a well-known port by default.
     pub(super) fn has_ephemeral_ports(&self) -> bool {
-        self.server.server_port == 0
+        self.server.server_port == 0 || self.is_client() && self.gossip.lan.port == PortAt::At(0)
     }
 
     fn resolve(&self, requested: Requested, default: Option<u16>) -> PortAt {

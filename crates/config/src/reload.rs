@@ -18,6 +18,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "acl.tokens.default",
     "acl.tokens.dns",
     "acl.tokens.replication",
+    "cache",
     "check",
     "checks",
     "config_entries",

@@ -9,6 +9,7 @@ use proconsul_telemetry::{LogSettings, MetricsSettings};
 use super::{
     addresses::Addresses,
     admin::{Admin, AdminPort},
+    client::ClientKeys,
     cluster::{Cluster, Mode},
     duration::{self, DurationError},
     error::{Place, PlacedProblem, Warning},
@@ -33,6 +34,7 @@ pub(super) struct Settings {
     pub(super) grpc_max_conns_per_client: Option<usize>,
     pub(super) gossip: Gossip,
     pub(super) cluster: Cluster,
+    pub(super) client: ClientKeys,
     pub(super) log_level: String,
     pub(super) admin: Admin,
     pub(super) agent: proconsul_agent::Settings,
@@ -91,6 +93,7 @@ impl Settings {
             grpc_max_conns_per_client: None,
             gossip: Gossip::dev(),
             cluster: Cluster::default(),
+            client: ClientKeys::default(),
             log_level: LOG_LEVEL_DEFAULT.to_owned(),
             admin: Admin::default(),
             agent: proconsul_agent::Settings::default(),
@@ -264,9 +267,9 @@ impl Settings {
 
 pub(super) fn server_mode(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.is_server = matches!(value, Value::Bool(true));
-    let reason = "is false, as in a client's files, and this is always a server, which would get a vote: set it to true if you want that";
+    let reason = "is false, as in a client's files, and this is always a server, which would get a vote: set it to true if you want that, or run a client agent with `proconsul agent`";
     if to.is_agent {
-        return Ok(()); // it has its own error for a client agent
+        return Ok(()); // false asks for a client agent
     }
     to.dev_only((!to.is_server).then_some(reason));
     if !to.is_server {

@@ -19,7 +19,7 @@ mod table; // the types of the route table
 #[doc(hidden)]
 pub use {connection::check_head, dispatch::check_url};
 
-pub use listener::{Http, HttpPorts, ListenError};
+pub use listener::{Http, HttpPorts, IssuedCertificate, ListenError};
 pub use routes::routes;
 pub use settings::{Address, Endpoint, Network, Settings, UnixSocketPermissions};
 pub use table::{Param, Permission, Route, Verb};

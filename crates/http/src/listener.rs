@@ -12,6 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+pub use self::certificates::IssuedCertificate;
 use self::{accept::Acceptor, certificates::Certificates, socket::BoundSocket};
 use crate::{Address, Endpoint, Settings, clients::Clients, in_process::InProcess, state::State};
 
@@ -76,6 +77,12 @@ impl HttpPorts {
     /// The bound endpoints, with the ports that the operating system chose.
     pub fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints
+    }
+
+    /// Returns the handle by which a client agent sets the certificate that its servers issue.
+    #[doc(hidden)]
+    pub fn issued_certificate(&self) -> IssuedCertificate {
+        IssuedCertificate(self.certificates.clone())
     }
 
     /// Serves the API on the current Tokio runtime, with the agent's backend and host.

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_config::Loaded;
+use proconsul_config::{ClientSettings, Loaded};
 use proconsul_dns::RecursorStrategy;
 use proconsul_http::{Address, Endpoint};
 use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, LocalNode, PoolConfig};
@@ -42,6 +42,7 @@ pub(crate) fn describe(config: &Loaded, listening: &Listening<'_>) -> Value {
     fields.http(config);
     fields.dns(config);
     fields.observability(config);
+    config.client.iter().for_each(|client| fields.client(client));
     for (name, policy) in [
         ("InternalRPC", &config.server.tls.internal_rpc),
         ("GRPC", &config.server.tls.grpc),
@@ -91,7 +92,7 @@ impl Fields {
         self.set("NodeMeta", json!(server.node_meta));
         self.set("PrimaryDatacenter", primary_datacenter(config));
         self.set("Version", CONSUL_VERSION);
-        self.set("DevMode", config.cluster.is_none());
+        self.set("DevMode", config.gossip.data_dir.is_none());
         for path in ["DataDir", "ACLTokens.DataDir"] {
             self.path(path, config.admin.data_dir.as_ref());
         }
@@ -155,6 +156,26 @@ impl Fields {
         self.set("ClientAddrs", texts(&config.node.client_addresses));
     }
 
+    fn client(&mut self, client: &ClientSettings) {
+        for path in ["ServerMode", "TLS.ServerMode", "RPCConfig.EnableStreaming"] {
+            self.set(path, false);
+        }
+        self.time("AdvertiseReconnectTimeout", client.advertise_reconnect_timeout);
+        let Some(enrollment) = &client.enrollment else { return };
+        self.set("TLS.AutoTLS", true);
+        let [switch, names, addresses] = match &enrollment.auto_config {
+            Some(auto_config) => {
+                self.path("AutoConfig.IntroTokenFile", auto_config.intro_token_file.as_ref());
+                self.set("AutoConfig.ServerAddresses", hosts(&auto_config.server_addresses));
+                ["AutoConfig.Enabled", "AutoConfig.DNSSANs", "AutoConfig.IPSANs"]
+            }
+            None => ["AutoEncryptTLS", "AutoEncryptDNSSAN", "AutoEncryptIPSAN"],
+        };
+        self.set(switch, true);
+        self.set(names, texts(&enrollment.dns_sans));
+        self.set(addresses, texts(&enrollment.ip_sans));
+    }
+
     fn acl(&mut self, config: &Loaded) {
         let acl = &config.features.acl;
         self.set("ACLsEnabled", acl.enabled);
@@ -200,7 +221,7 @@ impl Fields {
         self.set("AutopilotMinQuorum", autopilot.min_quorum);
         self.set("AutopilotServerStabilizationTime", autopilot.server_stabilization_time.to_string());
         let gossip = &config.gossip;
-        self.set("DisableKeyringFile", gossip.disable_keyring_file || config.cluster.is_none());
+        self.set("DisableKeyringFile", gossip.disable_keyring_file || gossip.data_dir.is_none());
         self.set("RejoinAfterLeave", gossip.rejoin_after_leave);
         self.set("PrimaryGateways", texts(gossip.mesh_gateways.iter().flat_map(|gateways| &gateways.primary_gateways)));
         self.set("StaticRuntimeConfig.EncryptVerifyIncoming", gossip.lan.verify_incoming);
@@ -217,10 +238,7 @@ impl Fields {
         self.time(&format!("ReconnectTimeout{name}"), pool.reconnect_timeout);
         self.time(&format!("RetryJoinInterval{name}"), pool.retry_join.interval);
         self.set(&format!("RetryJoinMaxAttempts{name}"), pool.retry_join.attempts_max);
-        // The arguments of a discovery tool may hold credentials.
-        let members = pool.retry_join.addresses.iter();
-        let members = members.map(|member| if member.starts_with("exec=") { "exec=hidden" } else { member.as_str() });
-        self.set(&format!("RetryJoin{name}"), texts(members));
+        self.set(&format!("RetryJoin{name}"), hosts(&pool.retry_join.addresses));
         let networks = pool.allowed.iter().map(|network| format!("{}/{}", network.address, network.prefix_bits));
         self.set(&format!("SerfAllowedCIDRs{name}"), texts(networks));
     }
@@ -238,6 +256,8 @@ impl Fields {
         if let Some(rate) = config.node.xds_update_rate {
             self.rate("XDSUpdateRateLimit", rate);
         }
+        self.rate("Cache.EntryFetchRate", config.node.entry_fetch_rate.unwrap_or(f64::MAX));
+        self.set("Cache.EntryFetchMaxBurst", config.node.entry_fetch_max_burst);
         self.set("RPCMaxBurst", config.node.rpc_max_burst);
         self.rate("RPCRateLimit", config.node.rpc_rate.unwrap_or(f64::MAX));
         self.set("RequestLimitsMode", LimitMode::ALL.iter().position(|mode| *mode == server.request_limits.mode));
@@ -378,6 +398,11 @@ fn tcp(address: SocketAddr) -> String {
 
 fn texts(items: impl IntoIterator<Item: Display>) -> Value {
     items.into_iter().map(|item| item.to_string()).collect()
+}
+
+/// Lists hosts to join or to ask. The arguments of a discovery tool may hold credentials.
+fn hosts(entries: &[String]) -> Value {
+    texts(entries.iter().map(|entry| if entry.starts_with("exec=") { "exec=hidden" } else { entry.as_str() }))
 }
 
 fn policy_name(allows: bool) -> &'static str {

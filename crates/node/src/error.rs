@@ -1,5 +1,5 @@
 //! Errors of a node's start and of a reload.
-use std::{io, path::PathBuf};
+use std::{error::Error, io, path::PathBuf};
 
 use proconsul_agent::LoadError;
 use proconsul_http::ListenError;
@@ -11,7 +11,13 @@ pub enum StartError {
     /// `data_dir` cannot be created, read or written.
     #[error(transparent)]
     DataDir(io::Error),
-    /// The server does not start.
+    /// The file of `auto_config` cannot be read or written.
+    #[error(transparent)]
+    AutoConfig(io::Error),
+    /// The configuration is invalid together with what `auto_config` has received.
+    #[error("the configuration from auto_config cannot be used")]
+    ReceivedConfig(#[source] Box<proconsul_config::ConfigError>),
+    /// The server does not start, or a part that a client agent shares with it: gossip, TLS, a gRPC port or an admin listener.
     #[error(transparent)]
     Server(#[from] proconsul_server::StartError),
     /// A listener of the HTTP API that the configuration asks for cannot be opened.
@@ -38,4 +44,10 @@ pub enum StartError {
 #[error("{}", self.failures.join("; "))]
 pub struct ReloadError {
     pub(crate) failures: Vec<String>,
+}
+
+/// Formats an error with its causes.
+pub(crate) fn text(error: impl Error) -> String {
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -1,8 +1,8 @@
 //! A server or a client agent as the [`Host`] of its agent and its HTTP API.
-mod grpc; // unary gRPC calls to the servers
+mod grpc; // unary gRPC calls over an in-memory connection
 mod members; // gossip pools
 mod settings; // settings of the host
-mod snapshot; // saves and restores of snapshots
+mod snapshot; // snapshots over an in-memory connection
 mod stats; // statistics and usage metrics
 
 use std::{net::SocketAddr, sync::Arc};
@@ -16,7 +16,7 @@ use proconsul_agent::host::{
 use proconsul_backend::CallError;
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
-use proconsul_router::Router;
+use proconsul_remote::Remote;
 use proconsul_server::{CONSUL_VERSION, LocalNode, LocalServer};
 use proconsul_structs::{
     Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,
@@ -57,7 +57,7 @@ pub(crate) enum Servers {
     /// The node is a server.
     Own(LocalServer),
     /// The node is a client agent, and calls the servers that gossip has found.
-    Remote(Router),
+    Remote(Remote),
 }
 
 /// The [`Host`] of an agent. After [`Host::leave`], the node reports [`Event::Left`](crate::Event::Left).
@@ -219,6 +219,13 @@ impl Host for NodeHost {
         self.local.lan().map_or(1, |pool| pool.member_count().max(1))
     }
 
+    fn knows_server(&self) -> bool {
+        match &self.servers {
+            Servers::Own(_) => true,
+            Servers::Remote(remote) => remote.router().view().iter().any(|it| it.address.is_some() && !it.is_left_out),
+        }
+    }
+
     fn join(&self, pool: GossipPool, addresses: Vec<String>) -> BoxFuture<'_, Result<usize, HostError>> {
         Box::pin(async move { self.join_pool(pool, &addresses).await })
     }
@@ -245,13 +252,17 @@ impl Host for NodeHost {
         request: SnapshotRequest,
         input: Option<SnapshotStream>,
     ) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>> {
-        Box::pin(async {
-            snapshot::exchange(&self.servers, &self.node().datacenter.to_str_lossy(), request, input).await
-        })
+        match &self.servers {
+            Servers::Own(server) => Box::pin(snapshot::exchange(server.clone(), request, input)),
+            Servers::Remote(remote) => Box::pin(remote.snapshot(request, input)),
+        }
     }
 
     fn grpc(&self, peer: SocketAddr, request: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
-        Box::pin(async move { grpc::call(&self.servers, &self.node().datacenter.to_str_lossy(), peer, request).await })
+        match &self.servers {
+            Servers::Own(server) => Box::pin(grpc::call(server, peer, request)),
+            Servers::Remote(remote) => Box::pin(remote.grpc(request)),
+        }
     }
 
     fn check_tls(&self) -> Option<AgentTls> {

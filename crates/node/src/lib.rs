@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 mod addresses; // the addresses of a node's ports
+mod agent_view; // the node's own services, for the admin listeners
+mod client; // a client agent
 mod debug_config; // the configuration as `/v1/agent/self` shows it
 mod dns; // the DNS ports
 mod error; // errors of a start and of a reload

@@ -119,8 +119,9 @@ impl Node {
 
     /// Stops the node. Calls on the server port and the gRPC ports that are in flight have `grace` to finish.
     pub async fn stop(self, grace: Duration) {
-        let Self { role, agent, http, dns, watches, reload_requests, .. } = self;
+        let Self { role, host, agent, http, dns, watches, reload_requests, .. } = self;
         drop(reload_requests);
+        host.local().set_agent_view(None);
         watches.stop().await;
         agent.stop().await;
         dns.stop();

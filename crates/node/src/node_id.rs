@@ -9,13 +9,13 @@ use uuid::Uuid;
 const HOST_ID_FILES: [&str; 3] =
     ["/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id"];
 
-/// Returns the ID with which the server will start. A new node gets it here, at random or from the machine's ID, and the server
+/// Returns the ID with which the node will start. A new node gets it here, at random or from the machine's ID, and its start
 /// persists it. The ID is empty if the data directory has lost it, which the server reports.
 pub fn settle_node_id(config: &mut Loaded) -> String {
     if let Some(id) = &config.server.node_id {
         return id.clone();
     }
-    if let Some(directory) = config.cluster.as_ref().map(|cluster| &cluster.config.data_dir) {
+    if let Some(directory) = &config.gossip.data_dir {
         let file = directory.join("node-id");
         // Unless both are known to be missing, the directory may belong to an ID that must not be overridden.
         if [&file, &directory.join("raft")].iter().any(|path| path.try_exists().unwrap_or(true)) {

@@ -51,7 +51,7 @@ pub(crate) enum Command {
     /// Run a server, with its data in --data-dir, or with --dev in memory.
     #[command(after_help = SIGNALS)]
     Server(ServerArguments),
-    /// Run a server with the flags and defaults of `consul agent`; needs -server or -dev.
+    /// Run a node with the flags and defaults of `consul agent`: a client agent, or with -server or -dev a server.
     #[command(after_help = SIGNALS)]
     Agent(AgentArguments),
     #[command(flatten)]

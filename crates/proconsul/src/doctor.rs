@@ -2,6 +2,7 @@
 //!
 //! Probes collect facts, and a pure function turns facts into findings: start at [`diagnose`](diagnose::diagnose). No request
 //! changes anything on the server, see [`facts::Request`].
+mod agent; // doctor agent
 mod certificate; // a certificate's fields, and the verification of its chain
 mod cluster; // doctor cluster
 mod credentials; // CA, client certificate and key of the command line
@@ -34,7 +35,7 @@ use tokio::{
 
 use crate::{
     address::{GRPC_PORT, GRPC_TLS_PORT, read},
-    config::Loaded,
+    config::{Flags, Loaded, Mode},
 };
 use credentials::{Credentials, Files};
 use dial::Dialer;
@@ -117,6 +118,8 @@ pub(crate) struct Arguments {
 enum Subject {
     /// Examine a cluster: votes, health, lag, and leader tasks in use that proconsul lacks.
     Cluster(Box<cluster::Arguments>),
+    /// Examine the agent on this machine: why one of its services is not in the catalog.
+    Agent(Box<agent::Arguments>),
 }
 
 /// Outcome with problems. The findings are printed before it is returned.
@@ -133,8 +136,9 @@ pub(crate) enum Unhealthy {
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let server = match (&arguments.subject, &arguments.server) {
         (Some(Subject::Cluster(arguments)), None) => return cluster::run(arguments, json),
+        (Some(Subject::Agent(arguments)), None) => return agent::run(arguments, json),
         (None, Some(server)) => server.clone(),
-        _ => bail!("use `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`"),
+        _ => bail!("use `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`, or `doctor agent`"),
     };
     if arguments.timeout.is_zero() {
         bail!("--timeout is 0s, which leaves no time for a response: give a longer timeout");
@@ -159,7 +163,10 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 }
 
 fn load(file: &Path) -> Result<Loaded> {
+    // The file may be a server's or a client agent's, and only a part of its configuration.
+    let flags = Flags { mode: Mode::Validate, ..Flags::default() };
     crate::config::load(&[file.to_owned()], Config::dev())
+        .or_else(|error| crate::config::load_with(&[file.to_owned()], &flags, Config::dev()).map_err(|_| error))
         .with_context(|| format!("{} cannot be used (--config-file)", file.display()))
 }
 

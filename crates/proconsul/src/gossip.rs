@@ -16,7 +16,7 @@ use crate::print;
 
 pub(crate) use self::{
     arguments::Command,
-    request::{AdminAccess, Failure},
+    request::{AdminAccess, Failure, wait},
 };
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {

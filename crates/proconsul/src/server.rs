@@ -39,6 +39,9 @@ const TURNS_PER_SOCKET_POLL: u32 = 7;
 /// Turns after which a busy thread takes a task that another thread has woken, such as a write that Raft has committed.
 const TURNS_PER_WAKEUP_POLL: u32 = 3;
 
+/// Most worker threads of a client agent. It serves one machine, and each thread costs memory.
+const CLIENT_THREADS_MAX: usize = 4;
+
 /// Time for running calls to end after SIGINT or SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -124,7 +127,11 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     raise_file_limit();
     config.server.restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
-    tokio::runtime::Builder::new_multi_thread()
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if config.client.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        runtime.worker_threads(std::thread::available_parallelism().map_or(1, usize::from).min(CLIENT_THREADS_MAX));
+    }
+    runtime
         .event_interval(TURNS_PER_SOCKET_POLL)
         .global_queue_interval(TURNS_PER_WAKEUP_POLL)
         .enable_all()
@@ -188,7 +195,14 @@ async fn serve(
     // Its default action would terminate the process. Consul ignores it, so log rotation scripts may send it.
     let mut unused = signal(SignalKind::user_defined2())?;
     let telemetry = observability.telemetry.clone();
-    let mut node = Box::pin(Node::start(config, observability)).await?;
+    // A client agent may wait for its certificate indefinitely, and has nothing to lose yet.
+    let is_client = config.client.is_some();
+    let mut node = tokio::select! {
+        biased;
+        node = Box::pin(Node::start(config, observability)) => node?,
+        _ = interrupt.recv(), if is_client => return Ok(Ended::Stopped),
+        _ = terminate.recv(), if is_client => return Ok(Ended::Stopped),
+    };
     // Written after the start, so that a second process, which fails on the ports, leaves the file of the first alone.
     let pid_file = node.config().node.pid_file.as_deref().map(|path| tolerate(node.config(), PidFile::create(path)));
     let _pid_file = match pid_file.transpose() {

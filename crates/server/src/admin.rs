@@ -16,8 +16,8 @@ use futures_util::{StreamExt, stream};
 use proconsul_admin::{
     Address, Admin, Authorizer, BindError, Listen, Page, Recorded, Source, Token,
     view::{
-        AgentTokenRequest, AgentTokenSet, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
-        MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
+        AgentTokenRequest, AgentTokenSet, AgentView, ClosedView, ConnView, GossipAnswer, GossipRequest, Health,
+        MemberView, MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
     },
 };
 use proconsul_layers::SlowCalls;
@@ -38,8 +38,8 @@ use tokio::{
 };
 
 use crate::{
-    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, grpc_routes::GrpcRoutes, rpc_port::RpcPort,
-    supervisor::Supervisor,
+    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, grpc_routes::GrpcRoutes, local::AgentViewSlot,
+    rpc_port::RpcPort, supervisor::Supervisor,
 };
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
@@ -75,6 +75,7 @@ pub(crate) struct Facts {
     /// Consensus; `None`: the server replicates nothing.
     pub(crate) raft: Option<Raft>,
     pub(crate) agent_tokens: Arc<AgentTokens>,
+    pub(crate) agent_view: AgentViewSlot,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
 }
@@ -91,6 +92,10 @@ enum Activity {
 }
 
 impl AdminSource {
+    pub(crate) fn agent_view(&self) -> &AgentViewSlot {
+        &self.0.agent_view
+    }
+
     pub(crate) fn new(facts: Facts) -> Self {
         Self(Arc::new(facts))
     }
@@ -199,6 +204,11 @@ impl Source for AdminSource {
         let raft = self.0.raft.as_ref()?;
         let known: Vec<_> = self.0.router.iter().flat_map(Router::view).map(|server| views::routed(&server)).collect();
         Some(raft::view(raft, &known))
+    }
+
+    async fn agent(&self) -> Option<AgentView> {
+        let source = self.0.agent_view.read().clone()?;
+        Some(source().await)
     }
 
     fn proxies(&self) -> Option<Arc<dyn proconsul_admin::Proxies>> {

@@ -93,7 +93,7 @@ pub struct ClientSetup {
     pub reconnect_timeout: Duration,
     /// Certificates.
     pub tls: Tls,
-    /// Router that learns of the servers in the pool.
+    /// Router that learns of the servers in the pool. The caller runs its maintenance.
     pub router: Router,
     /// Resolver of tokens.
     pub acls: Arc<dyn NodeAcls>,
@@ -157,6 +157,7 @@ impl Client {
             pools: Some(Arc::clone(&pools)),
             cluster: None,
             left: Arc::new(Notify::new()),
+            agent_view: Arc::default(),
         };
         Ok(Self {
             local,
@@ -214,6 +215,7 @@ impl Client {
             router: Some(pools.router.clone()),
             raft: None,
             agent_tokens: Arc::clone(&local.agent_tokens),
+            agent_view: Arc::clone(&local.agent_view),
             recorded,
         });
         let admins = admin.serve(Some(&self.data_dir), supervisor, &source);

@@ -11,8 +11,8 @@ use proconsul_raft::Raft;
 use proconsul_services::{Consensus, Services, autopilot::ready_servers};
 use tokio::io::DuplexStream;
 
-pub(crate) use self::client_backend::ClientBackend;
 pub use self::node::LocalNode;
+pub(crate) use self::{client_backend::ClientBackend, node::AgentViewSlot};
 use crate::{admin::AdminSource, cluster::Cluster, rpc_port::RpcPort};
 
 /// Handle of a running server that outlives a borrow of the [`Server`](crate::Server). Clones are cheap.

@@ -184,6 +184,7 @@ impl Server {
                 pools: self.pools.clone(),
                 cluster: self.cluster.clone(),
                 left: Arc::clone(&self.left),
+                agent_view: Arc::clone(self.admins.source.agent_view()),
             },
         }
     }

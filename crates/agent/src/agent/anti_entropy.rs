@@ -18,7 +18,7 @@ use proconsul_structs::{
 use proconsul_types::metric;
 use tokio::sync::{Notify, watch};
 
-use super::{Agent, catalog_node, now};
+use super::{Agent, catalog_node, now, report::SyncState};
 use crate::{
     host::TokenKind,
     local::{
@@ -83,7 +83,9 @@ impl Agent {
                 Ok(()) = token_changes.changed() => true,
             };
             if is_full_sync_wanted {
-                pacing.schedule(Trigger::Request, self.host().cluster_size(), now());
+                let is_first = !self.0.state.lock().local.has_compared();
+                let trigger = if is_first { Trigger::FirstRequest } else { Trigger::Request };
+                pacing.schedule(trigger, self.host().cluster_size(), now());
                 continue;
             }
             let ticket = signals.requested.load(Ordering::SeqCst);
@@ -103,14 +105,18 @@ impl Agent {
         }
     }
 
-    /// Returns the last failure. A record that fails does not hold up the others, unless there is no leader.
-    async fn sync(&self, is_full: bool) -> Result<(), CallError> {
+    pub(super) fn sync_tokens(&self) -> SyncTokens {
         let host = self.host();
-        let tokens = SyncTokens {
+        SyncTokens {
             agent: host.token(TokenKind::Agent),
             config_file_registration: host.token(TokenKind::ConfigFileServiceRegistration),
             default: host.token(TokenKind::Default),
-        };
+        }
+    }
+
+    /// Returns the last failure. A record that fails does not hold up the others, unless there is no leader.
+    async fn sync(&self, is_full: bool) -> Result<(), CallError> {
+        let (host, tokens) = (self.host(), self.sync_tokens());
         let node = catalog_node(&**host, self.settings());
         let has_compared = {
             let local = &mut self.0.state.lock().local;
@@ -118,6 +124,9 @@ impl Agent {
             local.release_deferred(now());
             local.has_compared()
         };
+        if !host.knows_server() {
+            return Err(CallError::NoLeader);
+        }
         let mut result = Ok(());
         // Before the first comparison everything is pending, although the catalog may have it from before a restart.
         if is_full || !has_compared {
@@ -155,7 +164,9 @@ impl Agent {
                 continue;
             }
             let checks = checks.health_checks.unwrap_or_default();
-            if self.0.state.lock().local.compare(&services.node_services, &checks) {
+            let state = &mut *self.0.state.lock();
+            state.sync_log.note_comparison();
+            if state.local.compare(&services.node_services, &checks) {
                 self.0.changes.send_replace(());
             }
             return Ok(());
@@ -164,6 +175,11 @@ impl Agent {
 
     async fn sync_record(&self, record: &Record, tokens: &SyncTokens) -> Result<(), CallError> {
         let Some(write) = self.0.state.lock().local.begin(record, tokens) else { return Ok(()) };
+        let is_removal = matches!(write, Write::Deregister(_));
+        // A removed service is not reported, so it leaves no entry behind.
+        let note =
+            |state| self.0.state.lock().sync_log.note_write(record, if is_removal { SyncState::Synced } else { state });
+        note(SyncState::Pending);
         let result = match &write {
             Write::Register(request) => {
                 self.backend().call::<catalog::Register>(Origin::local(), (**request).clone()).await
@@ -172,9 +188,13 @@ impl Agent {
                 self.backend().call::<catalog::Deregister>(Origin::local(), request.clone()).await
             }
         };
-        let is_removal = matches!(write, Write::Deregister(_));
         let outcome = result.as_ref().err().map_or(Outcome::Applied, |error| classify(error, is_removal));
         self.0.state.lock().local.finish(record, &write, outcome);
+        note(match (outcome, result.clone()) {
+            (Outcome::Denied, Err(error)) => SyncState::Denied(error),
+            (Outcome::Failed, Err(error)) => SyncState::Failed(error),
+            _ => SyncState::Synced,
+        });
         match (outcome, result) {
             (Outcome::Denied, Err(error)) => self.report_denial(record, is_removal, &error, tokens),
             (Outcome::Failed, Err(error)) => {

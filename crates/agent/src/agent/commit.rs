@@ -166,6 +166,9 @@ impl Agent {
             if expired.is_empty() {
                 continue;
             }
+            for service in expired.iter().filter_map(|id| self.service(id)) {
+                self.0.state.lock().sync_log.note_reaped(service.id.clone(), service.service.clone());
+            }
             let mut next = current.clone();
             expired.iter().for_each(|id| next.remove_service(id));
             match self.commit(current, next, Limits::Waived).await {

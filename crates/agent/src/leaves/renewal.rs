@@ -25,13 +25,17 @@ const POSTPONED_WINDOWS_MAX: u32 = 10;
 
 /// A leaf in the cache.
 #[derive(Clone, Debug)]
-pub(super) struct HeldLeaf {
-    pub(super) certificate: Arc<IssuedCert>,
-    pub(super) issued_at: Instant,
-    pub(super) renew_at: Instant,
-    pub(super) expires_at: Instant,
+pub struct HeldLeaf {
+    /// The certificate with its key.
+    pub certificate: Arc<IssuedCert>,
+    /// Time at which it was received.
+    pub issued_at: Instant,
+    /// Time at which it is due.
+    pub renew_at: Instant,
+    /// Time at which it expires.
+    pub expires_at: Instant,
     /// Index of the roots that were seen last, at least 1.
-    pub(super) roots_index: u64,
+    pub roots_index: u64,
     /// IDs of the root and of its signing key when the leaf was requested.
     issuer: Option<[GoStr; 2]>,
     /// A change of the issuer has moved `renew_at`.
@@ -41,7 +45,8 @@ pub(super) struct HeldLeaf {
 }
 
 impl HeldLeaf {
-    pub(super) fn new(certificate: IssuedCert, roots: &IndexedCaRoots, now: Instant, clock: SystemTime) -> Self {
+    /// Schedules the renewal of a certificate that was requested under these roots. `now` and `clock` are the same moment.
+    pub fn new(certificate: IssuedCert, roots: &IndexedCaRoots, now: Instant, clock: SystemTime) -> Self {
         let unix_now = clock.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64);
         let at =
             |unix: i64| now + Duration::from_secs(unix.saturating_sub(unix_now).clamp(0, USE_SECS_MAX).unsigned_abs());
@@ -61,7 +66,7 @@ impl HeldLeaf {
 
     /// Takes note of the current roots. If another key signs now, the leaf is due after `delay` at the latest. A renewal that the rate
     /// limit has postponed stays postponed.
-    pub(super) fn note_roots(&mut self, roots: &IndexedCaRoots, now: Instant, delay: Duration) {
+    pub fn note_roots(&mut self, roots: &IndexedCaRoots, now: Instant, delay: Duration) {
         self.roots_index = roots.query_meta.index.max(1);
         // Every waiting query reports the change. Only the first draw of the jitter counts, as the least of many would be near zero.
         if issuer(roots) != self.issuer && self.refusals == 0 && (delay.is_zero() || !self.is_rotating) {
@@ -71,13 +76,14 @@ impl HeldLeaf {
     }
 
     /// Moves the renewal to a random time, later with each refusal, and never beyond the expiry.
-    pub(super) fn postpone(&mut self, now: Instant) {
+    pub fn postpone(&mut self, now: Instant) {
         self.refusals = (self.refusals + 1).min(POSTPONED_WINDOWS_MAX);
         self.renew_at = self.expires_at.min(now + Duration::from_secs(1) + rotation_jitter() * self.refusals);
     }
 }
 
-pub(super) fn rotation_jitter() -> Duration {
+/// Returns a random delay for a renewal after a change of the root.
+pub fn rotation_jitter() -> Duration {
     ROTATION_WINDOW.mul_f64(fastrand::f64())
 }
 

@@ -21,10 +21,14 @@ pub(crate) enum Trigger {
     Retry,
     /// A token has changed, a server has joined, or a leader is awaited.
     Request,
+    /// As `Request`, before the first comparison. An agent that has just started syncs at once, because the starts of agents are spread
+    /// already. An agent that has waited for its first server is one of many that did.
+    FirstRequest,
 }
 
 pub(crate) struct Pacing {
     interval: Duration,
+    started: Instant,
     /// `None` while a full sync runs.
     next_full_sync: Option<Instant>,
     random: fastrand::Rng,
@@ -33,7 +37,7 @@ pub(crate) struct Pacing {
 impl Pacing {
     /// The first full sync is due at once.
     pub(crate) fn new(interval: Duration, now: Instant, random: fastrand::Rng) -> Self {
-        Self { interval, next_full_sync: Some(now), random }
+        Self { interval, started: now, next_full_sync: Some(now), random }
     }
 
     pub(crate) fn next_full_sync(&self) -> Option<Instant> {
@@ -50,7 +54,8 @@ impl Pacing {
         let (fixed, stagger) = match trigger {
             Trigger::Interval => (self.interval, self.interval),
             Trigger::Retry => (RETRY_INTERVAL, RETRY_INTERVAL),
-            Trigger::Request => (Duration::ZERO, REQUEST_STAGGER),
+            Trigger::FirstRequest if now < self.started + REQUEST_STAGGER => (Duration::ZERO, Duration::ZERO),
+            Trigger::Request | Trigger::FirstRequest => (Duration::ZERO, REQUEST_STAGGER),
         };
         let due = now + fixed + stagger.mul_f64(f64::from(scale_factor(nodes)) * self.random.f64());
         self.next_full_sync = Some(self.next_full_sync.map_or(due, |scheduled| scheduled.min(due)));
@@ -91,6 +96,17 @@ mod tests {
             };
             let delays: Vec<_> = (0..5000).map(|_| delay()).collect();
             assert_eq!((delays.iter().min(), delays.iter().max()), (Some(&shortest), Some(&longest)), "{trigger:?}");
+        }
+    }
+
+    #[test]
+    fn only_an_agent_that_has_just_started_syncs_at_once_with_its_first_server() {
+        let start = Instant::now();
+        for (waited, is_at_once) in [(Duration::from_secs(1), true), (Duration::from_secs(60), false)] {
+            let mut pacing = Pacing::new(Duration::from_secs(60), start, fastrand::Rng::with_seed(1));
+            assert!(pacing.take_due(start));
+            pacing.schedule(Trigger::FirstRequest, 1000, start + waited);
+            assert_eq!(pacing.take_due(start + waited), is_at_once);
         }
     }
 

@@ -15,7 +15,7 @@ use proconsul_structs::{
 use proconsul_types::fold::same;
 
 use super::LocalState;
-use crate::registrations::Source;
+use crate::{host::TokenKind, registrations::Source};
 
 /// The agent's tokens that anti-entropy uses. Each may be empty.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +70,21 @@ impl LocalState {
         let node = self.is_node_pending.then_some(Record::Node);
         let services = self.pending_services.iter().cloned().map(Record::Service);
         node.into_iter().chain(services).chain(self.pending_checks.iter().cloned().map(Record::Check)).collect()
+    }
+
+    pub(crate) fn is_pending(&self, record: &Record) -> bool {
+        match record {
+            Record::Node => self.is_node_pending,
+            Record::Service(id) => self.pending_services.contains(id),
+            Record::Check(id) => self.pending_checks.contains(id),
+        }
+    }
+
+    /// Returns the key of `acl.tokens` with which a service is written; `None`: it has a token of its own.
+    pub(crate) fn fallback_token(&self, id: &GoStr, tokens: &SyncTokens) -> Option<TokenKind> {
+        let local = self.services.get(id).filter(|local| local.token.is_anonymous())?;
+        let is_default = *tokens.for_registration(&local.token, local.source) == tokens.default;
+        Some(if is_default { TokenKind::Default } else { TokenKind::ConfigFileServiceRegistration })
     }
 
     /// Returns the write for a record; `None` if it needs none any more.

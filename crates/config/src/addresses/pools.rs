@@ -2,7 +2,7 @@
 use proconsul_server::Config;
 use proconsul_sockaddr::expand;
 
-use super::Expansion;
+use super::{AUTO_CONFIG_SERVERS, Expansion};
 use crate::{
     error::{PlacedProblem, Warning},
     gossip::Gossip,
@@ -45,8 +45,8 @@ impl Expansion<'_> {
 
     /// Expands the members to join, which may be host names. An `exec=` entry stays as it is, for the server runs it at each
     /// attempt. Cloud auto-join strings are put into `cloud`.
-    fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
-        let (mut members, takes_commands) = (Vec::new(), key.starts_with("retry_join"));
+    pub(super) fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
+        let (mut members, takes_commands) = (Vec::new(), key.starts_with("retry_join") || key == AUTO_CONFIG_SERVERS);
         for placed in self.lists.get(key).into_iter().flatten() {
             let problem = |text| PlacedProblem::new(&placed.place, &placed.key, text);
             // This comes first, as the arguments of a discovery tool may have `provider=` too.

@@ -2,7 +2,7 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},
-    NO_CLIENT_AGENT, NO_UPDATE_CHECK, ONE_LOG_STORE,
+    NO_UPDATE_CHECK, ONE_LOG_STORE,
     acl::{ACL, older},
     blocks::{
         ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
@@ -48,7 +48,10 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| addresses::store(to, "advertise_addr_wan_ipv6", value),
         "IPv6 address that the catalog lists in addition to `advertise_addr_wan`",
     ),
-    key("advertise_reconnect_timeout", Duration).client_only(),
+    key("advertise_reconnect_timeout", Duration).sets(
+        |to, value| fields::time(to, value, |to| &mut to.client.reconnect_timeout),
+        "client agents only: time after which the other members forget this node when it has failed",
+    ),
     key("auto_config", Table(&AUTO_CONFIG)),
     key("autopilot", Table(&AUTOPILOT)),
     key("bind_addr", Text)
@@ -62,7 +65,7 @@ pub(crate) static TOP: Keys = Keys(&[
         cluster::bootstrap_expect,
         "servers without data bootstrap a cluster once this many have joined each other",
     ),
-    key("cache", Table(&CACHE)).harmful(NO_CLIENT_AGENT),
+    key("cache", Table(&CACHE)),
     key("check", Table(&CHECK)).applies(
         agent::checks,
         "a health check of this node, with [these keys](#services-and-checks)",
@@ -311,7 +314,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(|to, value| addresses::store(to, "serf_wan", value), "address that `ports.serf_wan` listens on. Default: `bind_addr`"),
     key("server", Bool).default("true").sets(
         set::server_mode,
-        "proconsul is always a server, and `agent` requires this key or `-dev`. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
+        "`agent` without this key or `-dev` is a [client agent](agents.md); `server` is always a server. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
     ),
     key("server_name", Text).applies(
         |to, value| fields::string(to, value, |all| &mut all.node.server_name),

@@ -2,12 +2,12 @@
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Named, Table, Text, TextMap, Texts, Uint},
-    NO_CLIENT_AGENT, ONE_LOG_STORE, key,
+    ONE_LOG_STORE, key,
 };
 use crate::{
     addresses,
     agent::{self, RangeEnd},
-    auto_config, cluster, connect, dns, fields, gateways, gossip, node, peering, ports, settings as set,
+    auto_config, client, cluster, connect, dns, fields, gateways, gossip, node, peering, ports, settings as set,
 };
 
 pub(super) static ADDRESSES: Keys = Keys(&[
@@ -34,12 +34,28 @@ pub(super) static ADDRESSES: Keys = Keys(&[
 ]);
 
 pub(super) static AUTO_CONFIG: Keys = Keys(&[
-    key("enabled", Bool).harmful(NO_CLIENT_AGENT),
-    key("intro_token", Text).harmful(NO_CLIENT_AGENT),
-    key("intro_token_file", Text).harmful(NO_CLIENT_AGENT),
-    key("server_addresses", Texts).harmful(NO_CLIENT_AGENT),
-    key("dns_sans", Texts).harmful(NO_CLIENT_AGENT),
-    key("ip_sans", Texts).harmful(NO_CLIENT_AGENT),
+    key("enabled", Bool).default("false").applies(
+        |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_config),
+        "client agents only: get a certificate, a token and the gossip key [from the servers](agents.md#auto_config)",
+    ),
+    key("intro_token", Text)
+        .applies(client::intro_token, "the JWT that proves the agent's name; `CONSUL_INTRO_TOKEN` overrides it"),
+    key("intro_token_file", Text).applies(
+        |to, value| fields::path(to, value, |to| &mut to.client.intro.intro_token_file),
+        "file with that JWT, read at each attempt",
+    ),
+    key("server_addresses", Texts).applies(
+        |to, value| addresses::store_all(to, addresses::AUTO_CONFIG_SERVERS, value),
+        "servers to ask: `HOST`, `HOST:PORT` or `exec=COMMAND`; the default port is `ports.server`",
+    ),
+    key("dns_sans", Texts).applies(
+        |to, value| fields::list(to, value, |to| &mut to.client.auto_config.dns_sans),
+        "further host names in the agent's certificate",
+    ),
+    key("ip_sans", Texts).applies(
+        |to, value| client::ip_sans(to, value, |keys| &mut keys.auto_config),
+        "further addresses in the agent's certificate",
+    ),
     key("authorization", Table(&AUTHORIZATION)),
 ]);
 
@@ -70,7 +86,16 @@ pub(super) static AUTOPILOT: Keys = Keys(&[
     key("upgrade_version_tag", Text).enterprise(),
 ]);
 
-pub(super) static CACHE: Keys = Keys(&[key("entry_fetch_max_burst", Int), key("entry_fetch_rate", Float)]);
+pub(super) static CACHE: Keys = Keys(&[
+    key("entry_fetch_max_burst", Int).default("2").applies(
+        node::entry_fetch_max_burst,
+        "refreshes of one entry that may exceed `cache.entry_fetch_rate` in a burst",
+    ),
+    key("entry_fetch_rate", Float).applies(
+        node::entry_fetch_rate,
+        "refreshes a second of one entry of a client agent's cache; a server has no cache",
+    ),
+]);
 
 pub(super) static CLOUD: Keys = Keys(&[
     key("resource_id", Text),
@@ -85,9 +110,18 @@ pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)
     .sets(crate::entries::bootstrap, "config entries that each new leader creates if they are missing")]);
 
 pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
-    key("tls", Bool).client_only(),
-    key("dns_san", Texts).harmful(NO_CLIENT_AGENT),
-    key("ip_san", Texts).harmful(NO_CLIENT_AGENT),
+    key("tls", Bool).default("false").sets(
+        |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_encrypt),
+        "client agents only: get a certificate [from the servers](agents.md#auto_encrypt)",
+    ),
+    key("dns_san", Texts).applies(
+        |to, value| fields::list(to, value, |to| &mut to.client.auto_encrypt.dns_sans),
+        "further host names in the agent's certificate",
+    ),
+    key("ip_san", Texts).applies(
+        |to, value| client::ip_sans(to, value, |keys| &mut keys.auto_encrypt),
+        "further addresses in the agent's certificate",
+    ),
     key("allow_tls", Bool)
         .default("false")
         .sets(connect::allow_tls, "issue TLS certificates to agents from the mesh's CA; implies `connect.enabled`"),

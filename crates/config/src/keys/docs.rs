@@ -120,7 +120,6 @@ fn rows(
             Effect::Enterprise => "**Consul Enterprise only**".to_owned(),
             Effect::Obsolete => "Consul ignores it too".to_owned(),
             Effect::Refused(why) => format!("an error: {why}"),
-            Effect::ClientOnly => "an error: for client agents only".to_owned(),
         };
         let moved = (!key.moved.is_empty()).then(|| format!("now `{}`", key.moved));
         let aliases = key.aliases.iter().map(|alias| format!("also `{alias}`"));

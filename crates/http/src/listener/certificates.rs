@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use proconsul_tls::{
-    Incoming, LoadError, Policy, Tls,
+    Automatic, Incoming, LoadError, Policy, Tls,
     watch::{EVERY_MIN, Look, Watch},
 };
 use rustls::ServerConfig;
@@ -17,6 +17,8 @@ use super::ListenError;
 /// certificate only with `verify_incoming`.
 pub(super) struct Certificates {
     files: Mutex<(Tls, Watch)>,
+    /// A client agent's certificate from its servers, and the mesh's roots. Its lock is taken before `files`.
+    issued: Mutex<(Automatic, Vec<String>)>,
     /// `None` if the policy names no certificate.
     current: ArcSwapOption<ServerConfig>,
 }
@@ -24,12 +26,17 @@ pub(super) struct Certificates {
 impl Certificates {
     pub(super) fn load(policy: &Policy) -> Result<Self, ListenError> {
         let tls = read(policy)?;
-        Ok(Self { current: server_config(&tls).into(), files: Mutex::new((tls.clone(), Watch::new(tls))) })
+        Ok(Self {
+            current: server_config(&tls).into(),
+            issued: Mutex::default(),
+            files: Mutex::new((tls.clone(), Watch::new(tls))),
+        })
     }
 
     /// Applies a policy to new connections. No earlier TLS session is resumed.
     pub(super) fn reload(&self, policy: &Policy) -> Result<(), ListenError> {
-        let tls = read(policy)?;
+        let (tls, issued) = (read(policy)?, self.issued.lock());
+        apply_issued(&tls, &issued)?;
         let mut files = self.files.lock();
         self.current.store(server_config(&tls));
         *files = (tls.clone(), Watch::new(tls));
@@ -67,10 +74,46 @@ impl Certificates {
     }
 }
 
+/// Sets the certificate that HTTPS presents if `tls.https` names none, on a client agent with `auto_encrypt` or `auto_config`.
+#[derive(Clone)]
+#[doc(hidden)]
+pub struct IssuedCertificate(pub(super) Option<Arc<Certificates>>);
+
+impl IssuedCertificate {
+    /// Replaces the certificate and the CAs, and the mesh's `roots`, which verify clients. It reads files, so it may block.
+    ///
+    /// # Errors
+    /// The certificate is invalid, or a file of `tls.https` is.
+    pub fn set(&self, automatic: Automatic, roots: Vec<String>) -> Result<(), ListenError> {
+        let Some(certificates) = &self.0 else { return Ok(()) };
+        let mut issued = certificates.issued.lock();
+        *issued = (automatic, roots);
+        let (tls, _) = &*certificates.files.lock();
+        apply_issued(tls, &issued)?;
+        certificates.current.store(server_config(tls));
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for IssuedCertificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("IssuedCertificate").finish_non_exhaustive()
+    }
+}
+
+fn apply_issued(tls: &Tls, (automatic, roots): &(Automatic, Vec<String>)) -> Result<(), ListenError> {
+    if automatic.pair.is_none() {
+        return Ok(());
+    }
+    let applied = tls.set_automatic(automatic.clone()).and_then(|()| tls.set_mesh_roots(roots.clone()));
+    applied.map_err(|error| ListenError::Settings(in_words(&error)))
+}
+
 fn read(policy: &Policy) -> Result<Tls, ListenError> {
-    let settings = proconsul_tls::Settings { grpc: policy.clone(), ..Default::default() };
+    let mut settings = proconsul_tls::Settings { grpc: policy.clone(), ..Default::default() };
+    settings.internal_rpc.use_auto_cert = policy.use_auto_cert;
     let tls = Tls::load(settings).map_err(|error| ListenError::Settings(in_words(&error)))?;
-    if tls.incoming(Incoming::Grpc).is_none() {
+    if tls.incoming(Incoming::Grpc).is_none() && !policy.use_auto_cert {
         tracing::warn!("HTTPS has no certificate, so every handshake fails: set cert_file and key_file in tls.https");
     }
     Ok(tls)

@@ -1,16 +1,12 @@
-//! Unary gRPC calls to the servers, each on an HTTP/2 connection of its own. On a server the connection is in memory, so that the call
-//! passes the same layers as a call on a port.
+//! Unary gRPC calls over an in-memory HTTP/2 connection, so that they pass the same layers as a call on a port.
 use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Request, header};
 use percent_encoding::percent_decode;
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
-use proconsul_mux::Route;
-use proconsul_router::{Destination, Io};
-use tokio::io::duplex;
-
-use super::Servers;
+use proconsul_server::LocalServer;
+use tokio::io::{DuplexStream, duplex};
 
 /// Bytes that the connection buffers in each direction.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -24,21 +20,12 @@ const INTERNAL: &str = "/hashicorp.consul.internal.";
 const UNKNOWN: u8 = 2;
 const UNAVAILABLE: u8 = 14;
 
-/// Makes one call. Dropping the future closes its connection.
+/// Makes one call on a connection of its own. Both ends run in this future, so dropping it closes the connection.
 pub(super) async fn call(
-    servers: &Servers,
-    datacenter: &str,
+    server: &LocalServer,
     peer: SocketAddr,
     request: GrpcRequest,
 ) -> Result<GrpcReply, GrpcStatus> {
-    let server = match servers {
-        Servers::Own(server) => server,
-        Servers::Remote(router) => {
-            let opened = Box::pin(router.open(Destination::Datacenter(datacenter), Route::InternalGrpc)).await;
-            let opened = opened.map_err(|error| unavailable(error.wire_text()))?;
-            return Box::pin(exchange(Box::new(opened), &request)).await;
-        }
-    };
     let (near, far) = duplex(BUFFER_BYTES);
     let serving = async {
         server.serve_grpc(far, peer, request.path.starts_with(INTERNAL)).await;
@@ -46,12 +33,12 @@ pub(super) async fn call(
         std::future::pending().await
     };
     tokio::select! {
-        outcome = Box::pin(exchange(Box::new(near), &request)) => outcome,
+        outcome = Box::pin(exchange(near, &request)) => outcome,
         never = Box::pin(serving) => never,
     }
 }
 
-async fn exchange(io: Box<dyn Io>, call: &GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
+async fn exchange(io: DuplexStream, call: &GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
     let (client, connection) = h2::client::handshake(io).await.map_err(unavailable)?;
     let mut request = Request::post(format!("http://localhost{}", call.path)).body(()).map_err(unavailable)?;
     *request.headers_mut() = call.metadata.clone();

@@ -1,12 +1,12 @@
 //! Changes of the configuration at run time.
-use std::{error::Error, sync::Arc};
+use std::sync::Arc;
 
 use proconsul_config::Loaded;
 use proconsul_tls::Policy;
 use tokio::task::spawn_blocking;
 
 use super::Node;
-use crate::{ReloadError, debug_config::Listening, dns, host::HostSettings};
+use crate::{ReloadError, debug_config::Listening, dns, error::text, host::HostSettings};
 
 impl Node {
     /// Applies the keys of `config` that may change at run time. Returns the changed keys that need a restart, and logs them.
@@ -18,6 +18,7 @@ impl Node {
         if !config.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
             config.http.tls = self.config().http.tls.clone();
         }
+        config.http.tls.use_auto_cert = self.started.http.tls.use_auto_cert;
         let mut failures = Vec::new();
         let mut record = |part: &str, outcome: Result<(), String>| {
             failures.extend(outcome.err().map(|cause| format!("Failed reloading {part}: {cause}")));
@@ -79,10 +80,4 @@ impl Node {
         let (http, settings) = (Arc::clone(&self.http), config.http.clone());
         spawn_blocking(move || http.reload(&settings)).await.map_err(text)?.map_err(text)
     }
-}
-
-/// Formats an error with its causes.
-pub(super) fn text(error: impl Error) -> String {
-    let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

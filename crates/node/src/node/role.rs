@@ -7,23 +7,34 @@ use proconsul_config::Loaded;
 use proconsul_server::{LocalNode, Server, StopReason};
 use proconsul_xds::Xds;
 
-use super::{Event, Observability, reload::text};
+use super::{Event, Observability};
 use crate::{
     Addresses, StartError,
+    client::{ClientRole, Prepared},
     dns::{Dns, DnsPorts},
+    error::text,
     host::Servers,
 };
 
 /// A running server or client agent, without the node's own services, HTTP and DNS.
 pub(super) enum Role {
     Server(Box<Server>),
+    Client(Box<ClientRole>),
 }
 
 impl Role {
-    /// Starts the role that the configuration asks for.
-    pub(super) async fn start(config: &mut Loaded, observability: &Observability) -> Result<Self, StartError> {
+    /// Starts a client agent if one is `prepared`, or else a server.
+    pub(super) async fn start(
+        config: &mut Loaded,
+        prepared: Option<Prepared>,
+        observability: &Observability,
+    ) -> Result<Self, StartError> {
+        let recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
+        if let Some(prepared) = prepared {
+            return Ok(Self::Client(Box::new(Box::pin(ClientRole::start(config, prepared, recorded)).await?)));
+        }
         let mut setup = config.setup();
-        setup.recorded = observability.telemetry.as_ref().map(|telemetry| Arc::new(telemetry.recorder().clone()) as _);
+        setup.recorded = recorded;
         let server = Server::start_with_setup(config.server_config(), setup).await?;
         config.server.restore = None;
         server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
@@ -33,18 +44,21 @@ impl Role {
     pub(super) fn server(&self) -> Option<&Server> {
         match self {
             Self::Server(server) => Some(server),
+            Self::Client(_) => None,
         }
     }
 
     pub(super) fn local(&self) -> LocalNode {
         match self {
             Self::Server(server) => server.local().node().clone(),
+            Self::Client(role) => role.client.local().clone(),
         }
     }
 
     pub(super) fn servers(&self) -> Servers {
         match self {
             Self::Server(server) => Servers::Own(server.local()),
+            Self::Client(role) => Servers::Remote(role.remote.clone()),
         }
     }
 
@@ -53,12 +67,14 @@ impl Role {
     pub(super) fn backend(&self) -> SharedBackend {
         match self {
             Self::Server(server) => server.local().backend(),
+            Self::Client(role) => role.remote.backend(),
         }
     }
 
     pub(super) fn addresses(&self) -> Addresses {
         match self {
             Self::Server(server) => Addresses::of_server(server),
+            Self::Client(role) => role.addresses,
         }
     }
 
@@ -66,6 +82,7 @@ impl Role {
     pub(super) fn admin(&self) -> (&[Address], Option<&Path>) {
         match self {
             Self::Server(server) => (server.admin_addresses(), server.admin_token_file()),
+            Self::Client(role) => (role.client.admin_addresses(), role.client.admin_token_file()),
         }
     }
 
@@ -73,12 +90,14 @@ impl Role {
         let (acls, settings) = (Arc::clone(self.local().acls()), config.dns.clone());
         match self {
             Self::Server(server) => ports.serve(Arc::clone(server.dns()), acls, settings),
+            Self::Client(role) => ports.serve(Arc::clone(&role.answerer), acls, settings),
         }
     }
 
     pub(super) fn serve_xds(&self, xds: &Arc<Xds>) {
         match self {
             Self::Server(server) => server.local().serve_xds(xds),
+            Self::Client(role) => role.client.serve_xds(xds),
         }
     }
 
@@ -98,6 +117,7 @@ impl Role {
                 }
                 server.reconfigure(settings).await.map_err(text)
             }
+            Self::Client(role) => role.reload(settings, config).await,
         }
     }
 
@@ -108,6 +128,11 @@ impl Role {
                 biased;
                 cause = server.failed() => Err(format!("the server cannot continue: {cause}")),
                 reason = server.must_stop() => Ok(reason),
+            },
+            Self::Client(role) => tokio::select! {
+                biased;
+                cause = role.client.failed() => Err(format!("the client agent cannot continue: {cause}")),
+                reason = role.client.must_stop() => Ok(reason),
             },
         };
         match stopped {
@@ -122,12 +147,14 @@ impl Role {
     pub(super) async fn leave(&self) {
         match self {
             Self::Server(server) => server.leave().await,
+            Self::Client(role) => role.client.leave().await,
         }
     }
 
     pub(super) async fn stop(self, grace: Duration) {
         match self {
             Self::Server(server) => Box::pin(server.stop(grace)).await,
+            Self::Client(role) => Box::pin(role.stop(grace)).await,
         }
     }
 }

@@ -11,7 +11,8 @@ use super::{
     listeners::{bind_dns, bind_http, restrict_grpc_sockets},
 };
 use crate::{
-    StartError,
+    StartError, agent_view,
+    client::Prepared,
     debug_config::Listening,
     host::{HostSettings, NodeHost},
     settle_node_id,
@@ -22,13 +23,15 @@ const ABORT_GRACE: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Starts a node on the current Tokio runtime. All its listeners accept connections when this returns; a server with a data
-    /// directory may still lack a leader.
+    /// directory may still lack a leader, and a client agent may not know a server yet. With `auto_encrypt`, and at the first start with
+    /// `auto_config`, it waits for as long as no server issues a certificate.
     ///
     /// # Errors
     /// See [`StartError`]. A default HTTP or DNS port that cannot be opened is only logged.
     pub async fn start(mut config: Loaded, observability: Observability) -> Result<Self, StartError> {
         config.create_data_dir().map_err(StartError::DataDir)?;
         settle_node_id(&mut config);
+        let prepared = Box::pin(Prepared::load(&mut config)).await?;
         // A port that was asked for fails the start before the data directory is opened. A default port is bound after the server's
         // ports, so that it gives way if the configuration has its number for one of them. So is a unix socket: binding replaces its file,
         // and a second process, which fails on the server port, must not take the socket from the first.
@@ -43,12 +46,15 @@ impl Node {
             None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),
         };
 
-        let role = Role::start(&mut config, &observability).await?;
+        let mut role = Role::start(&mut config, prepared, &observability).await?;
 
         let rest = async {
             restrict_grpc_sockets(&config)?;
             let http_ports = http_ports.map_or_else(|| bind_http(&config), Ok)?;
             let dns_ports = dns_ports.map_or_else(|| bind_dns(&config), Ok)?;
+            if let Role::Client(client) = &mut role {
+                client.start_renewal(http_ports.issued_certificate(), &config)?;
+            }
             let dns_addresses = dns_ports.addresses().to_vec();
             let (local, addresses) = (role.local(), role.addresses());
             let listening =
@@ -73,6 +79,11 @@ impl Node {
                 return Err(error);
             }
         };
+        if let Role::Client(client) = &mut role {
+            client.start_reports(&agent);
+        }
+        let described = agent.clone();
+        host.local().set_agent_view(Some(Arc::new(move || Box::pin(agent_view::describe(described.clone())))));
         let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
         let dns = role.serve_dns(dns_ports, &config);
         let xds = crate::xds::start(&agent, role.server(), &config);

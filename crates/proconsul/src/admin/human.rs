@@ -4,7 +4,7 @@
 pub(super) const WORDS_CHARS_MAX: usize = 60;
 
 /// Formats a time in at most two units: `7ms`, `3.4s`, `2m05s`, `1h02m`, `3d04h`.
-pub(super) fn duration(ms: u64) -> String {
+pub(crate) fn duration(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {
         0 => format!("{ms}ms"),

@@ -74,7 +74,8 @@ pub(super) fn servers(listener: &AdminListener) -> Result<Vec<RoutedServerView>>
     wait(listener.client()?.servers())
 }
 
-fn wait<T>(answer: impl Future<Output = Result<T, ClientError>>) -> Result<T> {
+/// Waits for the response of an admin listener.
+pub(crate) fn wait<T>(answer: impl Future<Output = Result<T, ClientError>>) -> Result<T> {
     block_on(async { Ok(answer.await.map_err(|cause| Failure::Client { cause })?) })
 }
 

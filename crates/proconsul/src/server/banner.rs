@@ -30,14 +30,17 @@ fn text(config: &Loaded, node_id: &str) -> String {
     let clients: Vec<String> = config.node.client_addresses.iter().map(ToString::to_string).collect();
     let bootstrap = config.cluster.as_ref().is_some_and(|cluster| cluster.config.bootstrap == Bootstrap::Alone);
     let (https_tls, grpc_policy, rpc) = (&config.http.tls, &server.tls.grpc, &server.tls.internal_rpc);
+    let is_server = config.client.is_none();
+    let has_auto_encrypt =
+        config.client.iter().flat_map(|client| &client.enrollment).any(|it| it.auto_config.is_none());
     let rows = [
         ("Version", format!("'{CONSUL_VERSION}'")),
         ("Revision", format!("'proconsul-{}'", env!("CARGO_PKG_VERSION"))),
         ("Build Date", format!("'{}'", BUILD_DATE.replace('T', " ").replace('Z', " +0000 UTC"))),
         ("Node ID", format!("'{node_id}'")),
         ("Node name", format!("'{}'", server.node_name)),
-        ("Datacenter", format!("'{}' (Segment: '<all>')", server.datacenter)),
-        ("Server", format!("true (Bootstrap: {bootstrap})")),
+        ("Datacenter", format!("'{}' (Segment: '{}')", server.datacenter, if is_server { "<all>" } else { "" })),
+        ("Server", format!("{is_server} (Bootstrap: {bootstrap})")),
         (
             "Client Addr",
             format!(
@@ -47,7 +50,7 @@ fn text(config: &Loaded, node_id: &str) -> String {
         ),
         ("Cluster Addr", format!("{} (LAN: {lan}, WAN: {wan})", server.advertise.lan.unwrap_or(server.bind_addr))),
         ("Gossip Encryption", gossip.encrypt.is_some().to_string()),
-        ("Auto-Encrypt-TLS", features.connect.auto_encrypt.to_string()),
+        ("Auto-Encrypt-TLS", (has_auto_encrypt || features.connect.auto_encrypt).to_string()),
         ("ACL Enabled", features.acl.enabled.to_string()),
         ("Reporting Enabled", "false".to_owned()),
         ("ACL Default Policy", if features.acl.default_allow { "allow" } else { "deny" }.to_owned()),

@@ -148,6 +148,8 @@ impl Pools {
         let router = routing::router(own, tls, locator.as_ref(), hold);
         let (mut pools, for_leader) = Self::around_lan(config, lan, events, router, supervisor);
         let Self { lan, router, tasks, gave_up, .. } = &mut pools;
+        let maintained = router.clone();
+        tasks.push(supervisor.spawn("router", async move { maintained.run().await }));
         let wan = wan.map(|(pool, events)| {
             tasks.push(supervisor.spawn_endless(
                 "WAN gossip",
@@ -186,9 +188,7 @@ impl Pools {
         let gave_up = Arc::new(tokio::sync::Notify::new());
         let (next, passed_on) = channel(LEADER_EVENTS_MAX);
         let user_events = routing::UserEventListener::default();
-        let maintained = router.clone();
         let tasks = vec![
-            supervisor.spawn("router", async move { maintained.run().await }),
             // A pool closes its events when its own tasks die.
             supervisor.spawn_endless(
                 "LAN gossip",

@@ -2,9 +2,11 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use proconsul_admin::view::AgentTokenRequest;
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+use proconsul_admin::view::{AgentTokenRequest, AgentView};
 use proconsul_gossip::Pool;
-use proconsul_services::acl::{AclSettings, AclTokens};
+use proconsul_services::acl::AclTokens;
 use proconsul_structs::{Token, catalog::RegisterRequest};
 use proconsul_tls::Tls;
 use tokio::{
@@ -18,6 +20,12 @@ use crate::{
     gossip::Pools,
 };
 
+/// Source of the admin listeners' view of the agent, which starts after them.
+pub(crate) type AgentViewSlot = Arc<RwLock<Option<AgentViewSource>>>;
+
+/// Function that describes the node's agent.
+type AgentViewSource = Arc<dyn Fn() -> BoxFuture<'static, AgentView> + Send + Sync>;
+
 /// Handle of a running server or client agent, for the agent and the listeners of its process. Clones are cheap.
 #[doc(hidden)]
 #[derive(Clone)]
@@ -28,6 +36,7 @@ pub struct LocalNode {
     pub(crate) pools: Option<Arc<Pools>>,
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) left: Arc<Notify>,
+    pub(crate) agent_view: AgentViewSlot,
 }
 
 impl LocalNode {
@@ -36,9 +45,9 @@ impl LocalNode {
         &self.agent_tokens.acls
     }
 
-    /// The `acl` block as it was at the start.
-    pub fn acl_settings(&self) -> &AclSettings {
-        &self.agent_tokens.settings
+    /// Sets the source of `/v1/agent` on the admin listeners. The source refers to this node, so it must be removed before the node stops.
+    pub fn set_agent_view(&self, source: Option<AgentViewSource>) {
+        *self.agent_view.write() = source;
     }
 
     /// The node's registration in the catalog: id, addresses and metadata. It changes with a reload.

@@ -111,6 +111,7 @@ impl Listeners {
                 router: membership.router(),
                 raft: cluster.as_ref().map(|cluster| cluster.raft().clone()),
                 agent_tokens: Arc::clone(&agent_tokens),
+                agent_view: Arc::default(),
                 recorded: setup.recorded.clone(),
             }),
         );

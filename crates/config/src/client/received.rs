@@ -1,0 +1,77 @@
+//! The configuration that `auto_config` has received, as a file that every other file and flag overrides.
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+use serde_json::{Map, Value};
+
+use crate::{ConfigError, files};
+
+/// The key that each field of the servers' reply sets, by the field's JSON pointer below `Config`.
+const KEYS: &[(&str, &str)] = &[
+    ("/Datacenter", "datacenter"),
+    ("/PrimaryDatacenter", "primary_datacenter"),
+    ("/NodeName", "node_name"),
+    ("/ACL/Enabled", "acl.enabled"),
+    ("/ACL/PolicyTTL", "acl.policy_ttl"),
+    ("/ACL/RoleTTL", "acl.role_ttl"),
+    ("/ACL/TokenTTL", "acl.token_ttl"),
+    ("/ACL/DownPolicy", "acl.down_policy"),
+    ("/ACL/DefaultPolicy", "acl.default_policy"),
+    ("/ACL/EnableKeyListPolicy", "acl.enable_key_list_policy"),
+    ("/ACL/EnableTokenPersistence", "acl.enable_token_persistence"),
+    ("/ACL/Tokens/AgentRecovery", "acl.tokens.agent_recovery"),
+    ("/ACL/Tokens/Default", "acl.tokens.default"),
+    ("/ACL/Tokens/Agent", "acl.tokens.agent"),
+    ("/Gossip/RetryJoinLAN", "retry_join"),
+    ("/Gossip/Encryption/Key", "encrypt"),
+    ("/Gossip/Encryption/VerifyIncoming", "encrypt_verify_incoming"),
+    ("/Gossip/Encryption/VerifyOutgoing", "encrypt_verify_outgoing"),
+    ("/TLS/VerifyOutgoing", "tls.defaults.verify_outgoing"),
+    ("/TLS/VerifyServerHostname", "tls.internal_rpc.verify_server_hostname"),
+    ("/TLS/CipherSuites", "tls.defaults.tls_cipher_suites"),
+    ("/TLS/MinVersion", "tls.defaults.tls_min_version"),
+];
+
+/// A configuration file in JSON that is derived from `auto-config.json`. It has secrets.
+pub(crate) struct Received {
+    pub(crate) file: PathBuf,
+    pub(crate) json: String,
+}
+
+impl Received {
+    /// Reads the file; `None`: the agent has not received anything yet.
+    pub(crate) fn read(file: &Path) -> Result<Option<Self>, ConfigError> {
+        let text = match files::read(file) {
+            Err(ConfigError::Read { cause, .. }) if cause.kind() == ErrorKind::NotFound => return Ok(None),
+            text => text?,
+        };
+        let reply = serde_json::from_str(&text).map_err(|error| ConfigError::NotText {
+            file: file.to_owned(),
+            line: error.line(),
+            text: "this is no JSON: remove the file, and the agent asks the servers again with its intro token",
+        })?;
+        Ok(Some(Self { file: file.to_owned(), json: translate(&reply).to_string() }))
+    }
+}
+
+fn translate(reply: &Value) -> Value {
+    let mut file = Value::Object(Map::new());
+    for (pointer, key) in KEYS {
+        let value = match reply.get("Config").and_then(|config| config.pointer(pointer)) {
+            None | Some(Value::Null) => continue,
+            Some(Value::String(text)) => match (*pointer, text.as_str()) {
+                // Versions of TLS before 1.2 are not spoken, so the default applies.
+                (_, "") | ("/TLS/MinVersion", "tls10" | "tls11" | "TLSv1_0" | "TLSv1_1") => continue,
+                ("/TLS/MinVersion", "tls12") => "TLSv1_2".into(),
+                ("/TLS/MinVersion", "tls13") => "TLSv1_3".into(),
+                (_, text) => text.into(),
+            },
+            Some(value) => value.clone(),
+        };
+        // Indexing makes an object of a missing value, and no key of the table is below another.
+        *key.split('.').fold(&mut file, |block, name| &mut block[name]) = value;
+    }
+    file
+}
