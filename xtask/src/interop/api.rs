@@ -12,10 +12,10 @@ pub(super) const NAME: &str = "api";
 const PACKAGES: [&str; 2] = ["github.com/hashicorp/consul/api", "github.com/hashicorp/consul/api/watch"];
 
 /// Tests that cannot pass, each with the reason.
-const LEFT_OUT: &[(&str, &str)] = &[
-    ("TestAPI_AgentLeave", "it starts a client agent"),
-    ("TestAPI_ConnectCAConfig_get_set", "it needs `test_state`, a hook in Consul's CA provider for Consul's own tests"),
-];
+const LEFT_OUT: &[(&str, &str)] = &[(
+    "TestAPI_ConnectCAConfig_get_set",
+    "it needs `test_state`, a hook in Consul's CA provider for Consul's own tests",
+)];
 
 /// Tests that run at one time. Each mostly waits for its own server.
 const PARALLEL: &str = "4";

@@ -1,8 +1,9 @@
 // Command agentbench measures the CPU time and memory that the HTTP API, DNS and HTTP checks cost in proconsul and in Consul.
 //
-//	go run ./cmd/agentbench -proconsul PATH -consul PATH
+//	go run ./cmd/agentbench -proconsul PATH -consul PATH [-only server|client]
 //
-// Each is one server with a data directory, on free ports of 127.0.0.1. The figures come from /proc, so it needs Linux.
+// The first table compares one server of each with a data directory, and the second a client agent of each in front of one Consul
+// server. All run on free ports of 127.0.0.1. The figures come from /proc, so it needs Linux.
 package main
 
 import (
@@ -34,29 +35,44 @@ type measurement struct {
 	run    func(*server) float64
 }
 
-var measurements = []measurement{
+// requests are measured on servers and on client agents.
+var requests = []measurement{
 	{"key read, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/kv/a")) }},
 	{"health of 100 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/health/service/web")) }},
 	{"DNS answer for 3 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.resolver) }},
+}
+
+var ofServers = []measurement{
 	{"waiting query, bytes", 1, waitingQuery},
 	{"1,000 HTTP checks at 10 s, CPU ms a second", 1, httpChecks},
 }
 
 func main() {
 	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary")
+	only := flag.String("only", "", "one table: server or client")
 	flag.Parse()
 	if *ours == "" || *theirs == "" {
 		log.Fatal("give -proconsul and -consul")
 	}
-	fmt.Println("| figure | proconsul | Consul | ratio |\n|---|--:|--:|--:|")
-	for _, m := range measurements {
-		figures := compare(m, *ours, *theirs)
-		fmt.Printf("| %s | %.1f | %.1f | 1/%.1f |\n", m.name, figures[0], figures[1], figures[1]/figures[0])
+	const header = " | proconsul | Consul | ratio |\n|---|--:|--:|--:|"
+	if *only != "client" {
+		fmt.Println("| server" + header)
+		for _, m := range slices.Concat(requests, ofServers) {
+			row(m.name, compare(m, *ours, *theirs))
+		}
+	}
+	if *only != "server" {
+		fmt.Println("\n| client agent" + header)
+		compareClients(*theirs, *ours, *theirs)
 	}
 }
 
-// compare measures new servers in alternating rounds, and returns the median of each.
-func compare(m measurement, binaries ...string) (medians []float64) {
+func row(name string, figures []float64) {
+	fmt.Printf("| %s | %.1f | %.1f | 1/%.1f |\n", name, figures[0], figures[1], figures[1]/figures[0])
+}
+
+// compare measures a new server of each binary.
+func compare(m measurement, binaries ...string) []float64 {
 	var servers []*server
 	for _, binary := range binaries {
 		s := start(binary)
@@ -64,17 +80,23 @@ func compare(m measurement, binaries ...string) (medians []float64) {
 		s.fill()
 		servers = append(servers, s)
 	}
+	return alternate(m, servers)
+}
+
+// alternate measures processes in alternating rounds, and returns the median of each.
+func alternate(m measurement, servers []*server) []float64 {
 	figures := make([][]float64, len(servers))
 	for range m.rounds {
 		for i, s := range servers {
 			figures[i] = append(figures[i], m.run(s))
 		}
 	}
-	for _, own := range figures {
-		slices.Sort(own)
-		medians = append(medians, own[len(own)/2])
-	}
-	return medians
+	return each(figures, median)
+}
+
+func median(figures []float64) float64 {
+	slices.Sort(figures)
+	return figures[len(figures)/2]
 }
 
 func (s *server) fill() {

@@ -12,14 +12,23 @@ import (
 	"time"
 )
 
-// server is a process of proconsul or Consul.
+// server is a process of proconsul or Consul: a server, or a client agent.
 type server struct {
-	process   *exec.Cmd
-	dir       string
-	http, dns string
+	process           *exec.Cmd
+	dir               string
+	http, dns, gossip string
+	started           time.Time
 }
 
+// start returns a server that is in its own catalog.
 func start(binary string) *server {
+	s := launch(binary, "", "-server", "-bootstrap")
+	s.await("/v1/catalog/service/consul", "ServiceID", 1)
+	return s
+}
+
+// launch starts an agent on free ports, with more configuration in HCL and more flags.
+func launch(binary, more string, flags ...string) *server {
 	var ports []any
 	for range 5 {
 		listener := must(net.Listen("tcp", "127.0.0.1:0"))
@@ -29,22 +38,29 @@ func start(binary string) *server {
 	config := fmt.Sprintf(`ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = %d, grpc_tls = -1 }
 		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
 	s := &server{dir: must(os.MkdirTemp("", "agentbench"))}
-	s.http, s.dns = fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1])
-	s.process = exec.Command(binary, "agent", "-server", "-bootstrap", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config)
+	s.http, s.dns, s.gossip = fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1]), fmt.Sprint("127.0.0.1:", ports[3])
+	flags = append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
+	s.process = exec.Command(binary, flags...)
 	s.process.Stderr = os.Stderr
+	s.started = time.Now()
 	must(0, s.process.Start())
-	for range 600 {
-		if response, err := http.Get("http://" + s.http + "/v1/catalog/service/consul"); err == nil {
+	return s
+}
+
+// await polls a path until its response has a text `count` times, and returns the time since the process started.
+func (s *server) await(path, text string, count int) time.Duration {
+	for time.Since(s.started) < time.Minute {
+		if response, err := http.Get("http://" + s.http + path); err == nil {
 			body, _ := io.ReadAll(response.Body)
 			response.Body.Close()
-			if strings.Contains(string(body), "ServiceID") {
-				return s
+			if response.StatusCode == http.StatusOK && strings.Count(string(body), text) >= count {
+				return time.Since(s.started)
 			}
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(2 * time.Millisecond)
 	}
 	s.stop()
-	panic(binary + " does not become ready")
+	panic(s.process.Path + " does not become ready: " + path)
 }
 
 // stop may be called again.
