@@ -25,6 +25,7 @@ pub(crate) mod tls; // TLS contexts
 pub(crate) mod values; // durations, addresses and matchers
 
 pub(crate) use context::{Context, Warnings};
+pub(crate) use instance::bind_names;
 pub(crate) use rbac::connection_manager_of;
 use proconsul_envoy::{
     TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proconsul_agent::host::{Access, Rights};
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{connect_ca::IssuedCert, service::ServiceKind};
+use proconsul_structs::{
+    connect_ca::IssuedCert,
+    service::{NodeService, ServiceKind},
+};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -18,7 +21,10 @@ use super::{
     table::{Listener, Read},
     watcher::Inner,
 };
-use crate::{Resources, translate::TranslateError};
+use crate::{
+    Resources,
+    translate::{TranslateError, bind_names},
+};
 
 /// What reports and the check of tokens know of a proxy.
 pub(super) struct Proxy {
@@ -266,7 +272,10 @@ impl ProxyWatch {
         let Some(joined) = &mut self.joined else { return Ok(None) };
         let Some(published) = output.published else {
             let is_first = self.proxy.seen.lock().delivered.is_none();
-            return output.failure.filter(|_| is_first).map_or(Ok(None), |failure| Err(status_of(failure)));
+            return output
+                .failure
+                .filter(|_| is_first)
+                .map_or(Ok(None), |failure| Err(status_of(failure, &joined.found.service)));
         };
         self.leaving = None;
         if joined.taken.as_ref().is_some_and(|taken| Arc::ptr_eq(taken, &published)) {
@@ -305,9 +314,11 @@ fn demand(rights: &Rights, access: Access<'_>) -> Result<(), Status> {
     rights.demand(access).map_err(|fault| Status::permission_denied(fault.to_string()))
 }
 
-fn status_of(failure: TranslateError) -> Status {
+fn status_of(failure: TranslateError, proxy: &NodeService) -> Status {
     match failure {
-        TranslateError::Extension(text) => Status::invalid_argument(text),
+        TranslateError::Extension(text) => {
+            Status::invalid_argument(bind_names(&text, &proxy.address.to_str_lossy(), proxy.port))
+        }
         TranslateError::Invalid(text) => {
             Status::unavailable(format!("failed to generate all xDS resources from the snapshot: {text}"))
         }

@@ -46,6 +46,15 @@ pub(super) fn is_unbound(listener: &Listener) -> bool {
     in_address || listener.name.contains(REGISTERED_HOST) || listener.name.ends_with(PORT_IN_NAME)
 }
 
+/// Replaces the placeholders in a listener's name, or in a text that contains such names.
+pub(crate) fn bind_names(text: &str, host: &str, port: i64) -> String {
+    text.replace(PORT_IN_NAME, &format!(":{port}")).replace(REGISTERED_HOST, or_any(host))
+}
+
+fn or_any(host: &str) -> &str {
+    if host.is_empty() { "0.0.0.0" } else { host }
+}
+
 impl UnboundListener {
     pub(super) fn new(mut listener: Listener) -> Self {
         let (name, address) = (std::mem::take(&mut listener.name), listener.address.take());
@@ -54,8 +63,7 @@ impl UnboundListener {
 
     /// Returns the listener of the sidecar that is registered with this address and port. Without an address it binds to 0.0.0.0.
     pub(super) fn bind(&self, host: &str, port: i64) -> Resource {
-        let host = if host.is_empty() { "0.0.0.0" } else { host };
-        let name = self.name.replace(PORT_IN_NAME, &format!(":{port}")).replace(REGISTERED_HOST, host);
+        let (name, host) = (bind_names(&self.name, host, port), or_any(host));
         let mut address = self.address.clone();
         if let Some(socket) = socket_mut(&mut address) {
             if socket.address == REGISTERED_HOST {
