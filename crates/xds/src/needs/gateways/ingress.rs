@@ -69,6 +69,8 @@ fn dns_names(entry: &config_entry::IngressGateway, ports: &[IngressPort], enviro
         }
     }
     let hosts = ports.iter().flat_map(|port| &port.services).flat_map(|link| link.hosts.iter().flatten());
-    names.extend(hosts.map(GoStr::to_string));
+    // A host may have a port, which is no part of a DNS name.
+    let hosts = hosts.filter_map(|host| host.to_str()?.split(':').next()).filter(|host| !host.is_empty());
+    names.extend(hosts.map(str::to_owned));
     names
 }

@@ -180,7 +180,7 @@ fn a_terminating_gateway_normalizes_paths_where_an_intention_matches_them() {
         let http = Some(IntentionHttpPermission { path_prefix: path_prefix.into(), methods, ..Default::default() });
         let permission = IntentionPermission { action: IntentionAction::Deny, http, ..Default::default() };
         let intention =
-            Intention { source_name: "web".into(), permissions: Some(vec![permission.into()]), ..Default::default() };
+            Intention { source_name: "web".into(), permissions: Some(vec![permission]), ..Default::default() };
         let intentions = Arc::new(vec![Shared::from(intention)]);
         let chains = terminating_chains(LinkedService { intentions, ..linked_db("http") });
         let Some(ConfigType::TypedConfig(config)) = &chains[0].filters[0].config_type else { panic!("no filter") };
