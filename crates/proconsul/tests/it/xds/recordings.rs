@@ -23,8 +23,8 @@ const PARALLEL: usize = 4;
 
 #[test]
 fn replay() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds/xds.jsonl");
-    let text = fs::read_to_string(file).unwrap();
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds");
+    let text = ["xds.jsonl", "gateways.jsonl"].map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
