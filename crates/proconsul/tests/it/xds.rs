@@ -6,3 +6,4 @@ mod proxy; // a proxy that behaves as Envoy does
 mod recordings; // the scenarios that were recorded from Consul
 mod server; // a server with a gRPC port
 mod streams; // late ACKs, tokens, and `proconsul proxies`
+mod watching; // proxies of the agent, shared leaves, and `proconsul explain proxy`
