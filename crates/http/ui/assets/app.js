@@ -105,10 +105,10 @@ async function startProbing() {
     probed.datacenters = [.../** @type {string[]} */ (names)].sort();
     drawFrame();
   }, () => { /* The probe reports an agent that fails. */ });
-  while (!signal.aborted) {
+  do {
     await probe(signal);
     await sleep(PROBE_MS, signal);
-  }
+  } while (!signal.aborted && !document.hidden);
 }
 
 async function openPage() {

@@ -1,6 +1,6 @@
 // Health checks: their order, the failing checks of a datacenter, and how checks are shown.
 import { h, printable } from "./dom.js";
-import { badge, compare, named } from "./widgets.js";
+import { badge, compare, mayBeFiltered, named } from "./widgets.js";
 
 const RANKS = { critical: 0, warning: 1, passing: 2 };
 
@@ -37,8 +37,12 @@ export function followFailing(page) {
   /** @type {import("./live.js").Feed<Api.Check[]>[]} */
   const [critical, warning] = [page.follow("health/state/critical"), page.follow("health/state/warning")];
   return {
-    feed: critical,
-    isSettled: () => critical.isSettled && warning.isSettled,
+    /** The feed that explains why checks are missing. */
+    get feed() {
+      return warning.error || warning.isFiltered ? warning : critical;
+    },
+    /** ACLs may hide every failing check, so that their absence proves nothing. */
+    isHidden: () => [critical, warning].every((feed) => !feed.data?.length) && [critical, warning].some(mayBeFiltered),
     /** Critical checks come first. Undefined until both lists are known. */
     checks: () => (warning.data && critical.data?.concat(warning.data)),
   };
@@ -55,11 +59,13 @@ export function groupBy(items, keyOf) {
   return groups;
 }
 
-/** The name of a check and the start of its output, for one line. @param {Api.Check | undefined} check */
-export function summary(check) {
-  const detail = check && (check.Output || check.Notes);
-  return check && [named(check.Name), detail && [": ", h("bdi", { title: printable(detail, 1000) }, printable(detail, 300))]];
+/** The start of a check's output, for one line. @param {Api.Check} check */
+export function outputLine({ Output, Notes }) {
+  return (Output || Notes) && h("bdi", { title: printable(Output || Notes, 1000) }, printable(Output || Notes, 300));
 }
+
+/** The name of a check and the start of its output. @param {Api.Check | undefined} check */
+export const summary = (check) => check && [named(check.Name), (check.Output || check.Notes) && ": ", outputLine(check)];
 
 /** Most checks that a page shows with their output. */
 const CHECKS_SHOWN_MAX = 200;

@@ -6,14 +6,17 @@ import { request } from "./api.js";
 
 /** @import { ApiError } from "./api.js" */
 
-/** After a response, a feed pauses for this multiple of the time that the query takes when it does not block. */
-const PAUSE_PER_COST = 20;
-/** It also pauses long enough to receive no more than this many characters a millisecond. */
-const CHARS_PER_MS = 400;
-const PAUSE_MS_MIN = 250;
-const PAUSE_MS_MAX = 15_000;
 /** Interval of retries, and of queries whose response has no index to block on. */
 const RETRY_MS = 2000;
+/** Interval of retries after a refusal. */
+const REFUSED_RETRY_MS = 15_000;
+
+/**
+ * Returns the least time between the starts of two requests of a feed, so that a catalog that changes all the time
+ * keeps neither a server nor the browser busy.
+ * @param {number} costMs The time that the query takes when it does not block. @param {number} chars Size of its response.
+ */
+const spacing = (costMs, chars) => Math.max(250, Math.min(10 * costMs, 5000), Math.min(chars / 400, 15_000));
 
 /**
  * @typedef {object} FeedOptions
@@ -45,7 +48,7 @@ export class Feed {
   error;
   /** The response as it was sent. */
   text = "";
-  /** ACLs have removed results, or may have: the agent does not tell an anonymous caller. */
+  /** ACLs have removed results. */
   isFiltered = false;
   deniesByDefault = false;
   #running = new AbortController();
@@ -75,7 +78,7 @@ export class Feed {
     this.#waiting.abort();
   }
 
-  /** Makes a polling feed read again as soon as its pause allows. */
+  /** Makes a polling feed read again as soon as its spacing allows. */
   refresh() {
     this.#waiting.abort();
   }
@@ -86,6 +89,7 @@ export class Feed {
     let [index, cost] = [0, 0];
     while (!signal.aborted) {
       const [began, before, waiting] = [performance.now(), this.data, (this.#waiting = new AbortController())];
+      const wasFiltered = this.isFiltered;
       let [pause, error] = [RETRY_MS, /** @type {ApiError | undefined} */ (undefined)];
       try {
         const params = { stale: true, ...this.options.params, index };
@@ -96,21 +100,21 @@ export class Feed {
         this.isFiltered = headers.has("X-Consul-Results-Filtered-By-ACLs");
         this.deniesByDefault = headers.get("X-Consul-Default-ACL-Policy") === "deny";
         index = every ? 0 : Number(headers.get("X-Consul-Index"));
-        const least = every || index ? PAUSE_MS_MIN : RETRY_MS;
-        pause = Math.min(PAUSE_MS_MAX, Math.max(least, cost * PAUSE_PER_COST, text.length / CHARS_PER_MS));
+        pause = Math.max(every || index ? 0 : RETRY_MS, spacing(cost, text.length)) - (performance.now() - began);
       } catch (thrown) {
         if (signal.aborted) return;
         error = /** @type {ApiError} */ (thrown);
         index = 0;
-        if (!error.isTemporary) [this.data, pause] = [undefined, PAUSE_MS_MAX];
+        if (!error.isTemporary) [this.data, pause] = [undefined, REFUSED_RETRY_MS];
       }
-      const hasChanged = this.data !== before || error?.message !== this.error?.message;
+      const hasChanged = this.data !== before || this.isFiltered !== wasFiltered || error?.message !== this.error?.message;
       this.error = error;
       // A page that fails to draw must not end its feed.
       if (hasChanged) queueMicrotask(this.onChange);
-      if (once && !error) return;
+      // A tab that was opened in the background loads its data once. The frame restarts its feeds when it is shown.
+      if ((once && !error) || document.hidden) return;
       await sleep(pause, signal);
-      if (every && !error) await sleep(every - pause, waiting.signal);
+      if (every && !error) await sleep(began + every - performance.now(), waiting.signal);
     }
   }
 }

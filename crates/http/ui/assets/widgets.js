@@ -108,9 +108,6 @@ export const notice = (tone, ...content) =>
 export const loginButton = () =>
   h("button", { type: "button", onclick: () => dispatchEvent(new Event("login")) }, hasToken() ? "Change token" : "Log in");
 
-/** The subject of a sentence about the caller's permissions. */
-const caller = () => (hasToken() ? "Your token" : "Without a token, the UI");
-
 /**
  * Explains an error. A refusal names the missing permission.
  * @param {unknown} error @param {string} [needs] The permission, for refusals in which the agent names none.
@@ -122,7 +119,8 @@ export function explain(error, needs) {
   if (error.status !== 403) return error.message;
   const [, permission = needs, subject] = /lacks permission '([^']+)'(?: on (".*"))?/s.exec(error.message) ?? [];
   if (!permission || !error.message.includes("Permission denied")) return error.message;
-  return [`${caller()} lacks the permission `, h("code", permission), subject && [" on ", h("code", named(subject))], "."];
+  const lack = hasToken() ? "Your token lacks" : "Without a token, you lack";
+  return [`${lack} the permission `, h("code", permission), subject && [" on ", h("code", named(subject))], "."];
 }
 
 /**
@@ -135,11 +133,14 @@ export function pending({ error }, needs) {
   return blank(error.isTemporary ? "Not available right now" : "This cannot be shown", explain(error));
 }
 
+/** The agent does not tell an anonymous caller that it has filtered a result. @param {import("./live.js").Feed<unknown>} feed */
+export const mayBeFiltered = (feed) => agent.hasAcls && (feed.isFiltered || (feed.deniesByDefault && !hasToken()));
+
 /**
  * Returns a message for an empty result that ACLs may have caused, and otherwise nothing.
  * @param {import("./live.js").Feed<unknown>} feed @param {string} title @param {string} needs
  */
 export function hiddenByAcls(feed, title, needs) {
-  if (!agent.hasAcls || !(feed.isFiltered || (feed.deniesByDefault && !hasToken()))) return undefined;
-  return blank(title, ["ACLs hide the results for which the permission ", h("code", needs), " is missing."], loginButton());
+  if (!mayBeFiltered(feed)) return undefined;
+  return blank(title, ["ACLs show only the results for which you have ", h("code", needs), "."], loginButton());
 }

@@ -67,7 +67,7 @@ function editor(page, noun, plural, record, parts) {
     await request("DELETE", path);
     finish(page, `The ${noun} is deleted.`, list);
   };
-  const warning = record && ["Everyone who relies on ", h("b", named(nameOf(record))), " loses its permissions at once."];
+  const warning = record && ["Everyone who relies on ", h("b", named(nameOf(record))), " will lose its permissions at once."];
   return form({
     page,
     save,

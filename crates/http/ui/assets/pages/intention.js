@@ -103,7 +103,7 @@ function editor(page, target, source, stored) {
     finish(page, "The intention is deleted.", list);
   };
   const warning = ["Calls from ", h("b", named(source.Name)), " to ", h("b", named(target)),
-    " are then decided by a wider intention, or by the default policy."];
+    " will be decided by a wider intention, or by the default policy."];
   return form({
     page,
     needs,

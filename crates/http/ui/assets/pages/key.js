@@ -190,7 +190,7 @@ function edit(page, key) {
     fields: [conflict, value.element],
     submit: "Save",
     save: () => write(base),
-    buttons: deleteButton("key", [h("b", named(key)), " is deleted. This cannot be undone."], "key:write", remove),
+    buttons: deleteButton("key", [h("b", named(key)), " will be deleted. This cannot be undone."], "key:write", remove),
   }));
   page.element.append(top, editor);
 

@@ -57,7 +57,7 @@ export default function open(page) {
   page.element.append(top, list.element);
 
   page.draw = () => {
-    const warning = ["Every key that begins with ", h("b", named(folder)), " is deleted. This cannot be undone."];
+    const warning = ["Every key that begins with ", h("b", named(folder)), " will be deleted. This cannot be undone."];
     patch(top, heading(folder ? folder.slice(parentOf(folder).length) : "Keys", {
       trail: folder ? trailTo(parentOf(folder)) : [],
       actions: [

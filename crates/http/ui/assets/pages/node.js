@@ -63,7 +63,7 @@ export default function open(page) {
       diagnosis(member?.data),
       h("section", facts([
         ["Address", node.Address],
-        ["Agent", member?.data && (member.data.Tags.role === "consul" ? "server" : "client")],
+        ["Agent", member?.data ? (member.data.Tags.role === "consul" ? "server" : "client") : member?.data === null && "none"],
         ["Gossip", member?.data && MEMBER_STATES[member.data.Status]],
         ["Version", node.Meta?.["consul-version"] ?? member?.data?.Tags.build?.split(":")[0]],
         ["ID", node.ID && h("span.mono", node.ID)],
@@ -125,7 +125,7 @@ function sessionsView(page, node) {
     TTL || "none",
     Behavior,
     tags([...(NodeChecks ?? []), ...(ServiceChecks ?? []).map((check) => check.ID)]),
-    deleteButton("session", Behavior === "delete" ? "The keys that it locks are deleted too." : "Its locks are released.",
+    deleteButton("session", Behavior === "delete" ? "The keys that it locks will be deleted too." : "Its locks will be released.",
       "session:write", async () => {
         await request("PUT", `session/destroy/${segment(ID)}`);
         announce("The session is destroyed.");

@@ -15,6 +15,7 @@ export default function open(page) {
   /** @type {import("../live.js").Feed<Api.Node[]>} */
   const nodes = page.follow("catalog/nodes");
   const failing = followFailing(page);
+  let isHealthKnown = false;
   /** @type {List<Row>} */
   const list = new List(page, {
     noun: "node",
@@ -24,7 +25,7 @@ export default function open(page) {
     columns: [
       ["Node", "", (row) => lines(nodeLink(row.node.Node),
         summary(row.failing) ?? (row.services > 0 && `${count(row.services, "service")} failing`))],
-      ["Health", "s", (row) => (failing.checks() ? badge(row.health) : h("span.note", "…"))],
+      ["Health", "s", (row) => (isHealthKnown ? badge(row.health) : h("span.note", "…"))],
       ["Address", "m minor", (row) => named(row.node.Address)],
       ["Metadata", "l wide-only", (row) => tags(ownMeta(row.node))],
     ],
@@ -32,6 +33,7 @@ export default function open(page) {
   page.element.append(heading("Nodes"), list.element);
 
   page.draw = () => {
+    isHealthKnown = failing.checks() !== undefined;
     const checks = groupBy(failing.checks() ?? [], (check) => check.Node);
     const rows = nodes.data?.map((node) => {
       const own = checks.get(node.Node) ?? [];

@@ -1,7 +1,7 @@
 // The overview: whether the cluster is healthy, its servers, and what is failing now.
 import { href } from "../address.js";
 import { h, patch } from "../dom.js";
-import { followFailing, healthOf, summary } from "../health.js";
+import { followFailing, healthOf, outputLine } from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
@@ -33,7 +33,7 @@ export default function open(page) {
       ["Affects", "l", ({ Node, ServiceName, ServiceID }) => ServiceID
         ? lines(instanceLink(ServiceName, Node, ServiceID), ["on ", nodeLink(Node)])
         : lines(nodeLink(Node), "the whole node")],
-      ["Check", "minor", summary],
+      ["Check", "minor", (check) => lines(named(check.Name), outputLine(check))],
     ],
   });
   const top = h("div.stack");
@@ -42,14 +42,14 @@ export default function open(page) {
   page.draw = () => {
     const checks = failing.checks();
     // Only the leader reports on the servers, so its last report says nothing once it is gone.
-    const report = leader.data === "" || autopilot.error ? undefined : autopilot.data;
+    const report = leader.data === "" || autopilot.error?.status ? undefined : autopilot.data;
     const servers = report?.Servers
       ? serverTable(report.Servers)
       : [peerTable(peers.data ?? [], leader.data), autopilot.error?.status === 403
         && h("p.note", "Names, health and lag are hidden. ", explain(autopilot.error, "operator:read"))];
     patch(top,
-      leader.data && verdict(report, checks),
-      tiles(report, peers.data, totals.data, checks),
+      report && clusterHealth(report),
+      tiles(report, peers.data, totals.data, failing.isHidden() ? undefined : checks),
       card("Servers", report || peers.data ? servers : pending(peers)));
     list.show(checks, () => !checks ? pending(failing.feed)
       : hiddenByAcls(failing.feed, "No failing check is visible", "node:read")
@@ -58,24 +58,23 @@ export default function open(page) {
   };
 }
 
-/** @param {Api.Autopilot | undefined} report @param {Api.Check[] | undefined} checks */
-function verdict(report, checks) {
-  if (!report) return undefined;
+/** @param {Api.Autopilot} report */
+function clusterHealth(report) {
   const unhealthy = report.Servers?.filter((server) => !server.Healthy).length ?? 0;
   const tolerance = report.FailureTolerance > 0
     ? `It can lose ${count(report.FailureTolerance, "server")} and keep its quorum.`
-    : "It has no voter to spare: losing one would stop all writes.";
-  const rest = checks?.length ? ` ${count(checks.length, "check is", "checks are")} failing.` : "";
+    : "It has no voter to spare.";
   return report.Healthy
-    ? notice("passing", h("b", "The cluster is healthy. "), tolerance, rest)
-    : notice("warning", h("b", `The cluster has ${count(unhealthy, "unhealthy server")}. `), tolerance, rest);
+    ? notice("passing", h("b", "The cluster of servers is healthy. "), tolerance)
+    : notice("warning", h("b", `The cluster has ${count(unhealthy, "unhealthy server")}. `), tolerance);
 }
 
 /**
  * @param {Api.Autopilot | undefined} report @param {string[] | undefined} peers
- * @param {Api.Overview | undefined} totals @param {Api.Check[] | undefined} checks
+ * @param {Api.Overview | undefined} totals @param {Api.Check[] | undefined} known
  */
-function tiles(report, peers, totals, checks = []) {
+function tiles(report, peers, totals, known) {
+  const checks = known ?? [];
   /** @param {string} label @param {number | undefined} value @param {Child} [note] @param {string} [section] */
   const tile = (label, value, note, section) => value !== undefined && h("div",
     h("dt", label),
@@ -83,15 +82,15 @@ function tiles(report, peers, totals, checks = []) {
   /** @param {Maybe<Api.Counts[]>} rows */
   const sum = (rows) => totals && (rows ?? []).reduce((all, row) => all + row.Total, 0);
   /** @param {string[]} names */
-  const trouble = (names) => (names.length ? `${whole.format(new Set(names).size)} with failing checks` : "all passing");
+  const trouble = (names) => known && (names.length ? `${whole.format(new Set(names).size)} with failing checks` : "all passing");
   const critical = checks.filter((check) => healthOf(check) === "critical").length;
   const voters = report?.Servers?.filter((server) => server.Voter).length ?? peers?.length;
-  return h("dl.tiles",
+  return (totals || known) && h("dl.tiles",
     tile("Servers", report?.Servers?.length ?? peers?.length, count(voters ?? 0, "voter")),
     tile("Nodes", sum(totals?.Nodes), trouble(checks.filter((it) => !it.ServiceID).map((it) => it.Node)), "nodes"),
     tile("Service instances", sum(totals?.Services),
       trouble(checks.filter((it) => it.ServiceID).map((it) => `${it.Node} ${it.ServiceID}`)), "services"),
-    tile("Failing checks", checks.length,
+    tile("Failing checks", known?.length,
       `${whole.format(critical)} critical, ${whole.format(checks.length - critical)} warning`));
 }
 
@@ -101,7 +100,7 @@ const role = (isLeader) => (isLeader ? h("span.badge.info", "leader") : "followe
 /** @param {Api.Server[]} servers */
 function serverTable(servers) {
   const newest = Math.max(...servers.map((server) => server.LastIndex));
-  const heads = ["Server", "Health", "Role", "Votes", "Address.minor", "Version.minor", "Lag.number", "Last contact.number"];
+  const heads = ["Server", "Health", "Role", "Votes", "Address.minor", "Version.minor", "Lag.number", "Last contact.number minor"];
   return table("Servers", heads, [...servers].sort((a, b) => compare(a.Name, b.Name)).map((server) => [
     nodeLink(server.Name),
     server.Healthy

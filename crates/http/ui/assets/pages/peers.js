@@ -17,7 +17,7 @@ const SERVICES_MAX = 100;
 /** @type {Record<string, [Health, string]>} */
 const STATES = {
   ACTIVE: ["passing", ""],
-  PENDING: ["warning", "The peer has not connected yet. It needs the peering token for proconsul peering establish."],
+  PENDING: ["warning", "The peer has not connected yet. It must establish the peering with its token."],
   ESTABLISHING: ["warning", "The leader has not reached the peer yet."],
   FAILING: ["critical", "The stream has broken, or the peer is more than two minutes behind."],
   DELETING: ["warning", "The leader is removing the imported data."],

@@ -23,12 +23,12 @@ export default function open(page) {
   const top = h("div.stack");
   const view = h("div.stack",
     h("dl.tiles", TILES.map(([id, label]) => h("div", h("dt", label), h("dd", { id: `tile-${id}` })))),
+    section("methods", "Calls by method", "No call was answered yet."),
+    section("conns", "Connections", "No agent or server is connected.", h("p.note", { id: "conns-note" })),
     h("div.columns",
-      section("methods", "Calls by method", "No call was answered yet."),
       section("routes", "Connections by route", ""),
-      section("slow", "Slowest recent calls", "None lately. The time that a blocking query waits does not count."),
       section("closed", "Refused and broken, latest first", "None lately.", ordinary)),
-    section("conns", "Connections", "No agent or server is connected.", h("p.note", { id: "conns-note" })));
+    section("slow", "Slowest recent calls", "None lately. The time that a blocking query waits does not count."));
   page.element.append(top, view);
 
   page.draw = () => {

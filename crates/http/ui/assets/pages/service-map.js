@@ -35,8 +35,8 @@ function drawing(name, { Downstreams, Upstreams, Protocol, FilteredByACLs }) {
   const hidden = FilteredByACLs && h("p.note", "ACLs hide some of the callers or upstreams.");
   if (!Downstreams?.length && !Upstreams?.length) {
     return [blank("No callers or upstreams",
-      "The map shows the upstreams that sidecar proxies declare, and the intentions of transparent proxies.",
-      command('connect { sidecar_service { proxy { upstreams { destination_name = "db" local_bind_port = 5432 } } } }')), hidden];
+      "The map shows the intentions of transparent proxies, and the upstreams in the definitions of sidecar proxies:",
+      command('upstreams {\n  destination_name = "db"\n  local_bind_port  = 5432\n}')), hidden];
   }
   const [callers, upstreams] = [Downstreams, Upstreams].map((all) => [...(all ?? [])].sort((a, b) => concern(b) - concern(a)));
   const cut = Math.max(0, callers.length - BOXES_MAX) + Math.max(0, upstreams.length - BOXES_MAX);

@@ -8,7 +8,7 @@ import { HEALTH_FILTERS, byHealth, followFailing, healthOf } from "../health.js"
 import { List } from "../list.js";
 import { whole } from "../tables.js";
 import {
-  badge, blank, command, compare, heading, hiddenByAcls, pending, serviceLink, tags,
+  badge, blank, command, compare, heading, hiddenByAcls, mayBeFiltered, pending, serviceLink, tags,
 } from "../widgets.js";
 
 /** @template T @typedef {import("../live.js").Feed<T>} Feed */
@@ -33,6 +33,7 @@ export default function open(page) {
   const totals = page.follow("internal/ui/catalog-overview", { every: 10_000, optional: true });
   const failing = followFailing(page);
   const lookups = new NodeLookups(page);
+  let isHealthKnown = false;
 
   /** @type {List<Row>} */
   const list = new List(page, {
@@ -46,14 +47,16 @@ export default function open(page) {
     ],
     columns: [
       ["Service", "", (row) => [serviceLink(row.name), row.kind && h("span.tag", row.kind)]],
-      ["Health", "m", (row) => (failing.checks() ? healthCell(row) : h("span.note", "…"))],
+      ["Health", "m", (row) => (isHealthKnown ? healthCell(row) : h("span.note", "…"))],
       ["Instances", "s minor", (row) => (row.total === undefined ? "–" : whole.format(row.total))],
       ["Tags", "minor", (row) => tags(row.tags)],
     ],
   });
   const remark = h("p.note", { hidden: true },
     `More than ${LOOKUPS_MAX} nodes have failing node or proxy checks, so some affected services appear healthy here.`);
-  page.element.append(heading("Services"), remark, list.element);
+  const hidden = h("p.note", { hidden: true },
+    "Health covers only the instances for which you have ", h("code", "service:read"), " and ", h("code", "node:read"), ".");
+  page.element.append(heading("Services"), remark, hidden, list.element);
 
   let knownNames = names.data;
   page.draw = () => {
@@ -62,6 +65,7 @@ export default function open(page) {
     /** @param {Feed<Api.ServiceTags>} feed @param {string} name */
     const has = (feed, name) => Object.hasOwn(feed.data ?? {}, name);
     const checks = failing.checks() ?? [];
+    isHealthKnown = failing.checks() !== undefined;
     const indirect = checks.filter((check) => !check.ServiceID || has(proxies, check.ServiceName));
     const nodes = [...new Set(indirect.map((check) => check.Node))];
     remark.hidden = nodes.length <= LOOKUPS_MAX;
@@ -89,6 +93,7 @@ export default function open(page) {
         ?? blank("No services yet", "Register a service with its agent, and it appears here.",
           command("proconsul services register -name web -port 8080")),
     names.isFiltered);
+    hidden.hidden = !rows?.length || !mayBeFiltered(failing.feed);
   };
 }
 
