@@ -4,7 +4,7 @@ use serde_json::json;
 use crate::{browser::Browser, server::Server};
 
 /// Script that lists elements whose text has too little contrast to its background (below 4.5 to 1, the bound of WCAG AA).
-const LOW_CONTRAST: &str = "(() => {
+pub(crate) const LOW_CONTRAST: &str = "(() => {
     const parse = (colour) => (colour.match(/[\\d.]+/g) || []).map(Number);
     const light = (colour) => {
         const [r, g, b] = colour.slice(0, 3).map((c) => (c /= 255) <= 0.03928 ? c / 12.92 : ((c + 0.055) / 1.055) ** 2.4);
@@ -29,7 +29,7 @@ const LOW_CONTRAST: &str = "(() => {
 })()";
 
 /// Script that lists elements wider than the page, except inside scrollable ones.
-const OVERFLOWING: &str = "(() => {
+pub(crate) const OVERFLOWING: &str = "(() => {
     const width = document.documentElement.clientWidth;
     const out = [...document.querySelectorAll('body *')].filter((node) =>
         !node.closest('.scroll > *') && node.getBoundingClientRect().right > width + 1);

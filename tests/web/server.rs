@@ -90,7 +90,7 @@ impl Drop for Server {
     }
 }
 
-fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
+pub(crate) fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
     let (heard, lines) = mpsc::channel();
     thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| heard.send(line)));
     lines

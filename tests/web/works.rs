@@ -120,7 +120,7 @@ fn updates_stop_when_they_are_paused_and_go_on_after_that() {
 }
 
 /// Name that a page must show as text and not interpret.
-const HOSTILE: &str =
+pub(crate) const HOSTILE: &str =
     "<img src=x onerror=\"document.title='taken'\">\u{202e}</td><script>document.title='taken'</script>";
 
 #[test]

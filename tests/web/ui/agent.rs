@@ -1,0 +1,126 @@
+//! Agents on ports that the operating system chooses, and requests to their HTTP API.
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    process::{Child, Command, Stdio},
+    sync::mpsc::Receiver,
+    thread,
+    time::{Duration, Instant},
+};
+
+use proconsul_tests::golden::server::binary;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{PROMPTLY, server::lines};
+
+pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+
+/// ACLs with a default policy of `deny`. [`MANAGEMENT`] is also each agent's own token.
+pub(super) const DENY: &str = r#"acl {
+  enabled = true
+  default_policy = "deny"
+  token_ttl = "1s"
+  tokens { initial_management = "11111111-2222-3333-4444-555555555555", agent = "11111111-2222-3333-4444-555555555555" }
+}"#;
+
+const COMMON_FLAGS: &str = "--json --ui --bind 127.0.0.1 --http-port 0 --dns-port -1 --grpc-port -1 --grpc-tls-port 0 \
+                            --admin-port -1 --serf-lan-port 0 --log-level debug";
+
+/// A running agent; killed when dropped.
+pub(super) struct Agent {
+    child: Child,
+    pub(super) http: String,
+    pub(super) gossip: String,
+    pub(super) wan_gossip: String,
+    pub(super) log: Receiver<String>,
+    _data: TempDir,
+}
+
+impl Agent {
+    pub(super) fn server(name: &str, flags: &[&str]) -> Self {
+        Self::start(name, &[&["--server", "--server-port", "0", "--serf-wan-port", "0"], flags].concat())
+    }
+
+    pub(super) fn client(name: &str, flags: &[&str]) -> Self {
+        Self::start(name, flags)
+    }
+
+    /// Starts a server that is a datacenter of its own, and waits until it leads.
+    pub(super) fn alone(name: &str, flags: &[&str]) -> Self {
+        let server = Self::server(name, &[&["--bootstrap"], flags].concat());
+        server.await_response("/v1/catalog/nodes", name);
+        server
+    }
+
+    fn start(name: &str, flags: &[&str]) -> Self {
+        let data = TempDir::new().unwrap();
+        let mut child = Command::new(binary().expect("the binary is built"))
+            .args(["agent", "--node", name, "--data-dir"])
+            .arg(data.path())
+            .args(COMMON_FLAGS.split_whitespace())
+            .args(flags)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (output, log) = (lines(child.stdout.take().unwrap()), lines(child.stderr.take().unwrap()));
+        let Ok(line) = output.recv_timeout(PROMPTLY) else {
+            let _ended = child.kill();
+            panic!("{name} did not start:\n{}", log.iter().collect::<Vec<_>>().join("\n"));
+        };
+        let line: Value = serde_json::from_str(&line).unwrap();
+        let [http, gossip, wan_gossip] = ["http", "serf_lan", "serf_wan"]
+            .map(|port| line["listening"][port].as_str().unwrap_or_default().to_owned());
+        Self { child, http, gossip, wan_gossip, log, _data: data }
+    }
+
+    /// Sends a request such as `GET /v1/kv/a`, and returns the status and the body of the response.
+    pub(super) fn send(&self, token: &str, request: &str, body: &[u8]) -> (u16, Vec<u8>) {
+        let mut socket = TcpStream::connect(&self.http).unwrap();
+        socket.set_read_timeout(Some(PROMPTLY)).unwrap();
+        let head = format!("{request} HTTP/1.0\r\nX-Consul-Token: {token}\r\nContent-Length: {}\r\n\r\n", body.len());
+        socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
+        let mut response = Vec::new();
+        socket.read_to_end(&mut response).unwrap();
+        let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap();
+        (String::from_utf8_lossy(&response[9..12]).parse().unwrap(), response.split_off(end + 4))
+    }
+
+    /// Sends a request with the management token, and returns the body of its successful response.
+    pub(super) fn bytes(&self, request: &str, body: &[u8]) -> Vec<u8> {
+        let (status, body) = self.send(MANAGEMENT, request, body);
+        assert_eq!(status, 200, "{request}: {}", String::from_utf8_lossy(&body));
+        body
+    }
+
+    pub(super) fn call(&self, request: &str, body: &Value) -> Value {
+        serde_json::from_slice(&self.bytes(request, body.to_string().as_bytes())).unwrap()
+    }
+
+    pub(super) fn get(&self, path: &str) -> Value {
+        serde_json::from_slice(&self.bytes(&format!("GET {path}"), b"")).unwrap()
+    }
+
+    /// Waits until a path has a successful response that contains this text.
+    pub(super) fn await_response(&self, path: &str, text: &str) {
+        let deadline = Instant::now() + PROMPTLY;
+        loop {
+            let (status, body) = self.send(MANAGEMENT, &format!("GET {path}"), b"");
+            let body = String::from_utf8_lossy(&body);
+            if status == 200 && body.contains(text) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{path} never has {text}: {status} {body}");
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        let _ended = self.child.kill();
+        let _status = self.child.wait();
+    }
+}
