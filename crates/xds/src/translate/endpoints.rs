@@ -15,8 +15,6 @@ const WEIGHT_MAX: i64 = 128;
 /// Chooses between the LAN and the WAN address of an instance.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Network<'a> {
-    /// The LAN address, wherever the instance is.
-    Lan,
     /// The WAN address, if the instance has one.
     Wan,
     /// The LAN address for instances in this datacenter, and the WAN address for the others.
@@ -48,7 +46,6 @@ pub(crate) fn instance_endpoint(instance: &CheckServiceNode, network: Network<'_
     let is_remote = match network {
         Network::Wan => true,
         Network::SeenFrom(datacenter) => instance.node.as_ref().is_none_or(|node| node.datacenter != datacenter),
-        Network::Lan => false,
     };
     let address = best_address(instance, is_remote);
     let (health, weight) = health_and_weight(instance, only_passing);

@@ -63,11 +63,6 @@ impl<'a> Keys<'a> {
         Self { pairs: config.iter().flatten().collect(), warnings }
     }
 
-    /// Returns the keys of the map with their values.
-    pub(crate) fn pairs(&self) -> &[(&'a GoStr, &'a Value)] {
-        &self.pairs
-    }
-
     /// Returns a value as it is. A list of one item counts as that item, since HCL makes a list of every block.
     pub(crate) fn value(&self, names: &[&str]) -> Option<&'a Value> {
         let find = |name: &&str| {
