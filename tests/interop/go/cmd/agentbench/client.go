@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"proconsul.test/interop/agentproc"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 // compareClients measures two client agents side by side in front of one server. Each has services with an HTTP check.
 func compareClients(serverBinary string, binaries ...string) {
 	behind := start(serverBinary)
-	defer behind.stop()
+	defer behind.Stop()
 	behind.fill()
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer target.Close()
@@ -33,13 +35,13 @@ func compareClients(serverBinary string, binaries ...string) {
 	for round := range starts {
 		for i, binary := range binaries {
 			node := fmt.Sprintf("client-%d-%d", i, round)
-			agent := launch(binary, services.String(), "-node", node, "-retry-join", behind.gossip)
-			defer agent.stop()
-			answering[i] = append(answering[i], agent.await("/v1/status/leader", "127.0.0.1", 1).Seconds()*1000)
-			registered[i] = append(registered[i], agent.await("/v1/catalog/node-services/"+node, `"own`, 2*ownServices).Seconds()*1000)
+			agent := &server{agentproc.Launch(binary, services.String(), "-node", node, "-retry-join", behind.Gossip)}
+			defer agent.Stop()
+			answering[i] = append(answering[i], agent.Await("/v1/status/leader", "127.0.0.1", 1).Seconds()*1000)
+			registered[i] = append(registered[i], agent.Await("/v1/catalog/node-services/"+node, `"own`, 2*ownServices).Seconds()*1000)
 			if agents[i] = agent; round < starts-1 {
-				agent.put("/v1/agent/leave", "")
-				agent.stop()
+				agent.Put("/v1/agent/leave", "")
+				agent.Stop()
 			}
 		}
 	}
@@ -48,12 +50,12 @@ func compareClients(serverBinary string, binaries ...string) {
 
 	// Every check has run and is in the catalog by then.
 	time.Sleep(2 * checkSeconds * time.Second)
-	before := each(agents, func(s *server) float64 { return s.cpu().Seconds() })
+	before := each(agents, func(s *server) float64 { return s.CPU().Seconds() })
 	time.Sleep(restSeconds * time.Second)
 	row("at rest, CPU ms a second", each(agents, func(s *server) float64 {
-		return (s.cpu().Seconds() - before[slices.Index(agents, s)]) * 1000 / restSeconds
+		return (s.CPU().Seconds() - before[slices.Index(agents, s)]) * 1000 / restSeconds
 	}))
-	resident := func(s *server) float64 { return float64(s.resident()) / (1 << 20) }
+	resident := func(s *server) float64 { return float64(s.Resident()) / (1 << 20) }
 	row("at rest, resident MiB", each(agents, resident))
 	for _, m := range requests {
 		row(m.name, alternate(m, agents))

@@ -18,7 +18,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"proconsul.test/interop/agentproc"
 )
+
+type server struct{ *agentproc.Server }
+
+func start(binary string) *server { return &server{agentproc.Start(binary)} }
 
 const (
 	clients      = 16
@@ -76,7 +82,7 @@ func compare(m measurement, binaries ...string) []float64 {
 	var servers []*server
 	for _, binary := range binaries {
 		s := start(binary)
-		defer s.stop()
+		defer s.Stop()
 		s.fill()
 		servers = append(servers, s)
 	}
@@ -100,10 +106,10 @@ func median(figures []float64) float64 {
 }
 
 func (s *server) fill() {
-	s.put("/v1/kv/a", "value")
+	s.Put("/v1/kv/a", "value")
 	for i := range instances + 3 {
 		service := map[bool]string{true: "web", false: "db"}[i < instances]
-		s.put("/v1/catalog/register", fmt.Sprintf(`{"Node": "n%[1]d", "Address": "10.0.0.%[1]d",
+		s.Put("/v1/catalog/register", fmt.Sprintf(`{"Node": "n%[1]d", "Address": "10.0.0.%[1]d",
 			"Service": {"Service": %[2]q, "Port": 80, "Tags": ["v1"]},
 			"Check": {"Name": "alive", "Status": "passing", "ServiceID": %[2]q}}`, i, service))
 	}
@@ -113,7 +119,7 @@ func (s *server) fill() {
 func (s *server) cpuPerCall(connect func() func()) float64 {
 	var calls atomic.Int64
 	var group sync.WaitGroup
-	before, end := s.cpu(), time.Now().Add(2*time.Second)
+	before, end := s.CPU(), time.Now().Add(2*time.Second)
 	for range clients {
 		group.Add(1)
 		go func() {
@@ -124,16 +130,16 @@ func (s *server) cpuPerCall(connect func() func()) float64 {
 		}()
 	}
 	group.Wait()
-	return float64((s.cpu() - before).Microseconds()) / float64(calls.Load())
+	return float64((s.CPU() - before).Microseconds()) / float64(calls.Load())
 }
 
 func (s *server) getter(path string) func() func() {
 	return func() func() {
 		client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
 		return func() {
-			response := must(client.Get("http://" + s.http + path))
+			response := agentproc.Must(client.Get("http://" + s.HTTP + path))
 			defer response.Body.Close()
-			if must(io.Copy(io.Discard, response.Body)) < 50 || response.StatusCode != http.StatusOK {
+			if agentproc.Must(io.Copy(io.Discard, response.Body)) < 50 || response.StatusCode != http.StatusOK {
 				panic(path + ": " + response.Status)
 			}
 		}
@@ -142,11 +148,11 @@ func (s *server) getter(path string) func() func() {
 
 func (s *server) resolver() func() {
 	query := []byte("\x00\x01\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x02db\x07service\x06consul\x00\x00\x01\x00\x01")
-	conn, response := must(net.Dial("udp", s.dns)), make([]byte, 512)
+	conn, response := agentproc.Must(net.Dial("udp", s.DNS)), make([]byte, 512)
 	return func() {
-		must(conn.Write(query))
-		must(0, conn.SetReadDeadline(time.Now().Add(5*time.Second)))
-		if must(conn.Read(response)) < 12 || response[7] != 3 {
+		agentproc.Must(conn.Write(query))
+		agentproc.Must(0, conn.SetReadDeadline(time.Now().Add(5*time.Second)))
+		if agentproc.Must(conn.Read(response)) < 12 || response[7] != 3 {
 			panic("the DNS response does not have 3 answers")
 		}
 	}
@@ -155,15 +161,15 @@ func (s *server) resolver() func() {
 // waitingQuery returns the resident memory that one blocking query adds, with its connection. Each waits for another key.
 func waitingQuery(s *server) float64 {
 	time.Sleep(3 * time.Second)
-	before := s.resident()
+	before := s.Resident()
 	for i := range waiters {
-		conn := must(net.Dial("tcp", s.http))
+		conn := agentproc.Must(net.Dial("tcp", s.HTTP))
 		defer conn.Close()
-		must(fmt.Fprintf(conn, "GET /v1/kv/k%d?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n", i))
+		agentproc.Must(fmt.Fprintf(conn, "GET /v1/kv/k%d?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n", i))
 		time.Sleep(500 * time.Microsecond)
 	}
 	time.Sleep(5 * time.Second)
-	return float64(s.resident()-before) / waiters
+	return float64(s.Resident()-before) / waiters
 }
 
 func httpChecks(s *server) float64 {
@@ -171,22 +177,15 @@ func httpChecks(s *server) float64 {
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { probes.Add(1) }))
 	defer target.Close()
 	for i := range checks {
-		s.put("/v1/agent/check/register", fmt.Sprintf(`{"Name": "c%d", "HTTP": %q, "Interval": "%ds"}`, i, target.URL, checkSeconds))
+		s.Put("/v1/agent/check/register", fmt.Sprintf(`{"Name": "c%d", "HTTP": %q, "Interval": "%ds"}`, i, target.URL, checkSeconds))
 	}
 	// Every check has run and is in the catalog by then.
 	time.Sleep(2 * checkSeconds * time.Second)
-	before, probed := s.cpu(), probes.Load()
+	before, probed := s.CPU(), probes.Load()
 	time.Sleep(2 * checkSeconds * time.Second)
 	if got := probes.Load() - probed; got < 2*checks*9/10 {
 		panic(fmt.Sprint("only ", got, " probes arrived"))
 	}
-	defer s.stop()
-	return (s.cpu() - before).Seconds() * 1000 / (2 * checkSeconds)
-}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
+	defer s.Stop()
+	return (s.CPU() - before).Seconds() * 1000 / (2 * checkSeconds)
 }
