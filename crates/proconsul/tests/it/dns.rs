@@ -48,7 +48,7 @@ fn receive(socket: &UdpSocket) -> Message {
     Message::from_vec(&buffer[..len]).unwrap()
 }
 
-fn over_udp(to: SocketAddr, name: &str, kind: RecordType) -> Message {
+pub(crate) fn over_udp(to: SocketAddr, name: &str, kind: RecordType) -> Message {
     let socket = connected(to);
     socket.send(&query(name, kind)).unwrap();
     let response = receive(&socket);
@@ -69,7 +69,7 @@ fn read_frame(stream: &mut TcpStream) -> Message {
     Message::from_vec(&message).unwrap()
 }
 
-fn answers(response: &Message) -> Vec<String> {
+pub(crate) fn answers(response: &Message) -> Vec<String> {
     response.answers().iter().map(|record| record.data().to_string()).collect()
 }
 

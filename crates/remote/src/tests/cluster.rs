@@ -151,10 +151,17 @@ impl Cluster {
 
     pub(super) fn set(&self, server: usize, condition: Condition) {
         self.0.conditions.send_modify(|conditions| conditions[server] = condition);
+        self.wake_queries();
     }
 
     pub(super) fn set_all(&self, condition: Condition) {
         self.0.conditions.send_replace([condition; SERVERS]);
+        self.wake_queries();
+    }
+
+    /// A server that stops lagging has a new state.
+    fn wake_queries(&self) {
+        self.0.log.changes.send_modify(|_| ());
     }
 
     /// Returns the server that last received a call.

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use fastrand::Rng;
 use proconsul_agent::{Agent, Settings, checks::Status, host::*};
+use proconsul_router::TimeLimits;
 use proconsul_structs::{
     Token, catalog::NodeSpecificRequest, coordinate::Point, methods::catalog, query::QueryMeta,
     snapshot::SnapshotRequest,
@@ -22,7 +23,7 @@ use super::{
     *,
 };
 
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 40;
 const STEPS: usize = 80;
 const AGENTS: usize = 3;
 
@@ -161,7 +162,16 @@ async fn assert_in_sync(Node { name, remote, agent }: &Node, seed: u64) {
     let listed: BTreeSet<_> = checks.iter().flatten().map(|it| (it.check_id.clone(), it.status.clone())).collect();
     let own = agent.checks().iter().map(|it| (it.check_id.clone(), it.status.clone())).collect();
     assert_eq!(listed, own, "seed {seed}: the checks of {name}");
-    let (kept, read) = (web(remote, cached()).await.unwrap(), web(remote, QueryOptions::default()).await.unwrap());
+}
+
+/// A blocking query that arrives just after a restore has an index that the servers no longer know, and only its end tells the agent.
+async fn assert_cache_is_current(Node { name, remote, .. }: &Node, cluster: &Cluster, seed: u64) {
+    let read = web(remote, QueryOptions::default()).await.unwrap();
+    let mut kept = web(remote, cached()).await.unwrap();
+    if kept.index > read.index && cluster.restores() > 0 {
+        sleep(TimeLimits::default().max_query_time).await;
+        kept = web(remote, cached()).await.unwrap();
+    }
     assert_eq!((kept.instances, kept.index), (read.instances, read.index), "seed {seed}: the cache of {name}");
 }
 
@@ -190,6 +200,7 @@ async fn simulate(seed: u64) {
     sleep(HEALING).await;
     for node in &nodes {
         Box::pin(assert_in_sync(node, seed)).await;
+        Box::pin(assert_cache_is_current(node, &cluster, seed)).await;
     }
     let writes = cluster.take_requests("KVS.Apply");
     assert_eq!(writes.len(), writes.iter().collect::<BTreeSet<_>>().len(), "seed {seed}: a write was applied twice");
