@@ -28,7 +28,7 @@ impl Setting {
 
 fn use_every_page(has_acls: bool, is_client: bool) {
     let Some(mut browser) = Browser::start() else { return };
-    let acl = if has_acls { DENY } else { "" };
+    let acl = if has_acls { DENY } else { "acl { enabled = false }" };
     let server = Agent::server("one", &["--bootstrap", "--hcl", acl]);
     server.await_response("/v1/catalog/nodes", "\"one\"");
     let join = |name| {
