@@ -24,7 +24,7 @@ const PARALLEL: usize = 4;
 #[test]
 fn replay() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds");
-    let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl"];
+    let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl", "filters.jsonl"];
     let text = files.map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {

@@ -131,7 +131,7 @@ fn literal(name: &[u8]) -> String {
     for &byte in name {
         match byte {
             b'.' | b'+' | b'$' => pattern.extend(['\\', byte.into()]),
-            _ if byte.is_ascii_alphanumeric() || b"-_~&,/:;=@".contains(&byte) => pattern.push(byte.into()),
+            _ if byte.is_ascii_alphanumeric() || b"-_~&,:;=@".contains(&byte) => pattern.push(byte.into()),
             _ => _ = write!(pattern, "%{byte:02X}"),
         }
     }
