@@ -16,7 +16,7 @@ const DELTA: &str = "DeltaAggregatedResources";
 #[test]
 fn faulty_proxies_do_not_disturb_another_proxy_of_their_service() {
     let server = Server::start(&Value::Null);
-    let [mut good, silent, mut refusing, mut unknown, mut storming, mut garbled] =
+    let [mut good, mut silent, mut refusing, mut unknown, mut storming, mut garbled] =
         ["good", "silent", "refusing", "unknown", "storming", "garbled"].map(|id| {
             server.register(id, "web", json!({}));
             Proxy::configured(&server, id)
@@ -40,18 +40,17 @@ fn faulty_proxies_do_not_disturb_another_proxy_of_their_service() {
         server.deny(source, "web");
         good.run_until_held(Listener, source);
         unknown.run_until_held(Listener, source);
+        server.stream_in_state("silent", "sending");
     }
     refusing
         .run_until("a NACK", |_| server.proxies().open.iter().any(|it| it.id == "refusing" && it.state == "rejected"));
     assert!(!refusing.held(Listener).to_string().contains("first"));
 
     // The silent proxy was sent one response. Its ACK is followed by the latest version.
-    server.stream_in_state("silent", "sending");
-    let (mut silent, has) = (silent, |proxy: &Proxy, text| proxy.held(Listener).to_string().contains(text));
     for source in ["first", "third"] {
         let response = silent.stream().receive().unwrap();
         silent.take(&response);
-        assert!(has(&silent, source), "{source}");
+        assert!(silent.held(Listener).to_string().contains(source), "{source}");
     }
 }
 
@@ -62,18 +61,24 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
         server.register(service, service, json!({}));
         Proxy::configured(&server, service)
     });
-    let failing = json!([{"Name": "builtin/lua", "Required": true, "Arguments": {"Listener": "nowhere"}}]);
-    let faults = [
-        (None, "no service with this ID"),
-        (Some(json!({"Config": {"envoy_public_listener_json": "{\"@type\": 1"}})), "envoy_public_listener_json"),
-        (Some(json!({"EnvoyExtensions": failing})), "builtin/lua"),
+    let extend = |extensions: Value| {
+        server.write_entry(json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions}));
+    };
+    // The entry is valid, but the authorization service is not an upstream of the proxy.
+    let arguments = json!({"Config": {"GrpcService": {"Target": {"Service": {"Name": "missing"}}}}});
+    let failing = json!([{"Name": "builtin/ext-authz", "Required": true, "Arguments": arguments}]);
+    let invalid = json!({"Config": {"envoy_public_listener_json": "{\"@type\": 1"}});
+    let faults: [(&dyn Fn(), &str); 3] = [
+        (
+            &|| drop(server.call("Catalog.Deregister", &json!({"Node": NODE, "ServiceID": "web"}))),
+            "no service with this ID",
+        ),
+        (&|| server.register("web", "web", invalid.clone()), "envoy_public_listener_json"),
+        (&|| extend(failing.clone()), "builtin/ext-authz"),
     ];
-    for (round, (proxy, cause)) in faults.into_iter().enumerate() {
+    for (round, (fault, cause)) in faults.into_iter().enumerate() {
         faulty.touched.clear();
-        match proxy {
-            Some(proxy) => server.register("web", "web", proxy),
-            None => drop(server.call("Catalog.Deregister", &json!({"Node": NODE, "ServiceID": "web"}))),
-        }
+        fault();
         until(cause, || server.stream_in_state("web", "stale"), |stream| stream.cause.contains(cause));
         let source = format!("source-{round}");
         ["web", "db"].into_iter().for_each(|service| server.deny(&source, service));
@@ -81,6 +86,7 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
         faulty.run_until("nothing", |_| true);
         assert!(faulty.touched.is_empty() && faulty.end.is_none(), "{cause}: {:?}", faulty.end);
 
+        extend(json!([]));
         server.register("web", "web", json!({}));
         faulty.run_until_held(Listener, &source);
     }

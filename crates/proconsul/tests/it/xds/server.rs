@@ -6,8 +6,15 @@ use proconsul_admin::{
     client::Client,
     view::{ProxiesView, ProxyView},
 };
+use proconsul_methods::AnyMethod;
+use proconsul_structs::{
+    json::{Form, from_payload, from_wire, to_wire},
+    registry,
+};
+use proconsul_types::MethodRow;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::proxy::RUNTIME;
 use crate::{
@@ -66,12 +73,35 @@ impl Server {
         self.folder.path().join("data/admin.sock")
     }
 
-    /// Makes a call as `proconsul rpc call` does.
+    /// Makes a call with the JSON of `proconsul rpc call`. Only a gRPC call starts that command, which costs more than the call.
     pub(super) fn try_call(&self, method: &str, body: &Value) -> Result<String, String> {
+        match proconsul_methods::find(method).expect("a known method") {
+            AnyMethod::NetRpc(row) => self.call_directly(row, body),
+            AnyMethod::Grpc(_) => self.call_by_command(method, body),
+        }
+    }
+
+    fn call_directly(&self, row: &MethodRow, body: &Value) -> Result<String, String> {
+        let [request_shape, reply_shape] = [row.arg, row.reply].map(|name| (registry::find(name).expect(name).shape)());
+        let mut request = from_payload(request_shape, body.clone());
+        if !self.token.is_empty() {
+            request["Token"] = self.token.as_str().into();
+        }
+        let request = to_wire(request_shape, Form::Cli, &request).unwrap();
+        let reply = RUNTIME.block_on(async {
+            let mut tcp = TcpStream::connect(self.running.address).await.unwrap();
+            tcp.set_nodelay(true).unwrap();
+            tcp.write_all(&[0]).await.unwrap();
+            proconsul_netrpc::client::Client::new(tcp).call_raw(row.name, &request, None).await
+        });
+        Ok(from_wire(reply_shape, Form::Cli, &reply.map_err(|error| error.to_string())?).unwrap().to_string())
+    }
+
+    fn call_by_command(&self, method: &str, body: &Value) -> Result<String, String> {
         let mut command = self.running.calling(method, "-");
         command.args((!self.token.is_empty()).then_some(["--token", &self.token]).into_iter().flatten());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(body.to_string().as_bytes()).unwrap();
+        Write::write_all(&mut child.stdin.take().unwrap(), body.to_string().as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         if output.status.success() { Ok(out(&output)) } else { Err(err(&output)) }
     }
