@@ -66,7 +66,7 @@ pub enum ConnState {
 /// The TLS of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TlsView {
-    /// `1.2` or `1.3`.
+    /// `1.2` or `1.3`; `yes` for a connection of a client agent to a server.
     pub version: String,
     /// The protocol name that was agreed on.
     pub alpn: Option<String>,

@@ -114,9 +114,7 @@ impl Settings {
 
     /// Sets the defaults in which a client agent differs from a server, once all files are read.
     pub(super) fn default_client(&mut self) {
-        if self.is_enrolled() {
-            (self.server.tls.internal_rpc.use_auto_cert, self.server.tls.grpc.use_auto_cert) = (true, true);
-        }
+        self.server.tls.internal_rpc.use_auto_cert = self.is_enrolled();
         if !self.is_client() {
             return;
         }

@@ -155,9 +155,13 @@ impl Settings {
                 (placed, text)
             })
         } else {
-            self.grpc_tls_port.as_ref().filter(is_open).map(|placed| {
-                let text = "has no certificate (tls.grpc, cert_file and key_file): the port shows an automatic one, which no client \
-                            can verify without the mesh's roots";
+            self.grpc_tls_port.as_ref().filter(is_open).filter(|_| !self.is_enrolled()).map(|placed| {
+                let text = if self.is_client() {
+                    "has no certificate, so every handshake fails: set cert_file and key_file in tls.grpc, or use auto_encrypt"
+                } else {
+                    "has no certificate (tls.grpc, cert_file and key_file): the port shows an automatic one, which no client \
+                     can verify without the mesh's roots"
+                };
                 (placed, text)
             })
         };

@@ -18,7 +18,7 @@ use proconsul_http::IssuedCertificate;
 use proconsul_remote::{RateLimit, Remote, RemoteSettings};
 use proconsul_server::{
     Config, NodeAcls,
-    client::{Client, ClientIdentity, ClientSetup},
+    client::{Client, ClientIdentity, ClientSetup, ServerLinks},
 };
 use proconsul_services::acl::AclTokens;
 use proconsul_structs::{Token, query::QuerySource};
@@ -92,13 +92,16 @@ impl ClientRole {
         recorded: Option<Arc<dyn Recorded>>,
     ) -> Result<Self, StartError> {
         let (own, tls) = (config.server_config(), certificates.tls().clone());
-        let remote = Remote::new(&remote_settings(config, &identity), Remote::tcp(&own.datacenter, Some(tls.clone())));
+        let links = ServerLinks::default();
+        let connect = links.track(Remote::tcp(&own.datacenter, Some(tls.clone())), tls.clone());
+        let remote = Remote::new(&remote_settings(config, &identity), connect);
         let setup = ClientSetup {
             identity,
             gossip: config.gossip.clone(),
             reconnect_timeout: settings.advertise_reconnect_timeout,
             tls,
             router: remote.router().clone(),
+            links,
             acls: Arc::new(RemoteAcls(remote.clone())),
         };
         let mut client = Client::start(&own, setup).await?;

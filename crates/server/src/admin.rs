@@ -30,7 +30,7 @@ use proconsul_raft::{
     Raft,
     storage::{FileSystem, write_durably},
 };
-use proconsul_router::{Router, SessionView};
+use proconsul_router::Router;
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -38,8 +38,8 @@ use tokio::{
 };
 
 use crate::{
-    AdminAt, Config, agent_tokens::AgentTokens, gossip::AskedPools, grpc_routes::GrpcRoutes, local::AgentViewSlot,
-    rpc_port::RpcPort, supervisor::Supervisor,
+    AdminAt, Config, agent_tokens::AgentTokens, client::ServerLinks, gossip::AskedPools, grpc_routes::GrpcRoutes,
+    local::AgentViewSlot, rpc_port::RpcPort, supervisor::Supervisor,
 };
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
@@ -65,6 +65,8 @@ pub(crate) struct Facts {
     pub(crate) since: Instant,
     /// The server port; `None`: the node is a client agent.
     pub(crate) port: Option<Arc<RpcPort>>,
+    /// A client agent's connections to its servers. A server lists only the connections that it has accepted.
+    pub(crate) links: ServerLinks,
     pub(crate) grpc: Arc<GrpcRoutes>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) slow: Arc<SlowCalls>,
@@ -119,11 +121,6 @@ impl AdminSource {
     fn client_router(&self) -> Option<&Router> {
         self.0.router.as_ref().filter(|_| self.0.port.is_none())
     }
-
-    /// The sessions of a client agent with its servers. A server lists only the connections that it has accepted.
-    fn sessions(&self) -> Vec<SessionView> {
-        self.client_router().map(|router| router.pool().sessions()).unwrap_or_default()
-    }
 }
 
 /// Asks a connection to describe its calls by `deadline`.
@@ -139,11 +136,11 @@ impl Source for AdminSource {
         let now = Instant::now();
         let activities = self.activities(at_most).await;
         let accepted = activities.iter().map(|(entry, activity)| views::conn(entry, activity, now));
-        self.sessions().iter().map(views::session).chain(accepted).take(at_most).collect()
+        self.0.links.views().into_iter().chain(accepted).take(at_most).collect()
     }
 
     fn conns_total(&self) -> u64 {
-        (self.0.registry.len() + self.sessions().len()) as u64
+        (self.0.registry.len() + self.0.links.views().len()) as u64
     }
 
     async fn streams(&self, at_most: usize) -> Vec<StreamView> {

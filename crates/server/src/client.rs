@@ -2,6 +2,8 @@
 //! gRPC ports. `proconsul-node` adds the calls to the servers.
 //!
 //! A client agent starts in three steps: [`ClientIdentity::load`], [`Client::start`] and [`Client::serve`].
+mod links; // connections to the servers, for the admin listeners
+
 use std::{
     io,
     net::SocketAddr,
@@ -33,6 +35,7 @@ use tokio::{
     time::timeout,
 };
 
+pub use self::links::ServerLinks;
 pub use crate::gossip::{discover::addresses as discover, point::point};
 use crate::{
     Config, GossipConfig, LocalNode, NodeAcls, StartError, StopReason,
@@ -95,6 +98,8 @@ pub struct ClientSetup {
     pub tls: Tls,
     /// Router that learns of the servers in the pool. The caller runs its maintenance.
     pub router: Router,
+    /// The router's connections.
+    pub links: ServerLinks,
     /// Resolver of tokens.
     pub acls: Arc<dyn NodeAcls>,
 }
@@ -103,6 +108,7 @@ pub struct ClientSetup {
 pub struct Client {
     local: LocalNode,
     pools: Arc<Pools>,
+    links: ServerLinks,
     registration: watch::Sender<RegisterRequest>,
     server_arrivals: watch::Receiver<()>,
     grpc_addresses: [Option<SocketAddr>; 2],
@@ -129,7 +135,7 @@ impl Client {
     /// # Errors
     /// A port cannot be bound, or the gossip keys cannot be read.
     pub async fn start(config: &Config, setup: ClientSetup) -> Result<Self, StartError> {
-        let ClientSetup { identity, gossip, reconnect_timeout, tls, router, acls } = setup;
+        let ClientSetup { identity, gossip, reconnect_timeout, tls, router, links, acls } = setup;
         let (since, supervisor) = (Instant::now(), Supervisor::default());
         let admin = Bound::new(config).await.map_err(|source| StartError::Admin { source })?;
         let grpc = GrpcPorts::bind(config)?;
@@ -162,6 +168,7 @@ impl Client {
         Ok(Self {
             local,
             pools,
+            links,
             registration,
             server_arrivals,
             grpc_addresses: grpc.addresses(),
@@ -208,6 +215,7 @@ impl Client {
             rpc_address: String::new(),
             since: self.since,
             port: None,
+            links: self.links.clone(),
             grpc: Arc::clone(&routes),
             registry,
             slow: Arc::clone(&slow),

@@ -1,6 +1,7 @@
 //! The configuration that `auto_config` has received, as a file that every other file and flag overrides.
 use std::{
     io::ErrorKind,
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -68,6 +69,11 @@ fn translate(reply: &Value) -> Value {
                 ("/TLS/MinVersion", "tls13") => "TLSv1_3".into(),
                 (_, text) => text.into(),
             },
+            // The only list is `retry_join`, where any other text could be a command to run.
+            Some(Value::Array(members)) => {
+                let is_address = |member: &&Value| member.as_str().is_some_and(|it| it.parse::<SocketAddr>().is_ok());
+                members.iter().filter(is_address).cloned().collect()
+            }
             Some(value) => value.clone(),
         };
         // Indexing makes an object of a missing value, and no key of the table is below another.

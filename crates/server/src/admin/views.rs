@@ -8,7 +8,7 @@ use proconsul_layers::SlowCall;
 use proconsul_mux::driver::{Closed, Entry, RouteCounts};
 use proconsul_netrpc::server::{self as netrpc, CallDescription, Description};
 
-use proconsul_router::{ServerView as Routed, SessionView};
+use proconsul_router::ServerView as Routed;
 
 use super::Activity;
 
@@ -41,17 +41,6 @@ pub(super) fn conn(entry: &Entry, activity: &Activity, now: Instant) -> ConnView
         streams: description.streams_total as u64,
         current: description.oldest().map(call),
         state: conn_state(entry, activity),
-    }
-}
-
-/// Describes a client agent's session with a server. It has the number 0, as it is not in the registry.
-pub(super) fn session(session: &SessionView) -> ConnView {
-    ConnView {
-        peer: session.server.address.to_string(),
-        route: "to_server".into(),
-        streams: session.calls as u64,
-        state: if session.calls == 0 { ConnState::Idle } else { ConnState::Running },
-        ..ConnView::default()
     }
 }
 

@@ -83,6 +83,9 @@ pub(super) async fn list(request: &Request) -> Result<Response> {
         return Err(Error::bad_request("Cannot provide a segment with wan=true"));
     }
     request.reject_partition()?;
+    if let Some(segment) = request.param("segment").filter(|_| names_segment && !request.host().node().is_server) {
+        return Err(Error::other(format!("segment {:?} not found", segment.to_str_lossy())));
+    }
     if names_segment {
         return Err(Error::other("Network segments are not supported in this version of Consul"));
     }
