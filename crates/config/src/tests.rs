@@ -13,6 +13,7 @@ mod acl; // the acl block
 mod addresses; // keys that hold addresses
 mod agent; // HTTP, own services and checks, log and metrics
 mod auto_config;
+mod client; // client agents
 mod cluster; // a server without --dev
 mod connect; // the certificate authority
 mod definitions; // services and checks
@@ -218,7 +219,7 @@ fn every_key_in_effect_is_set_from_either_language() {
         let sets = |key: &keys::Key| matches!(key.effect, keys::Effect::Sets(..)) && key.moved.is_empty();
         keys::all().iter().all(|(_, key)| !sets(key) || text.contains(key.name))
     };
-    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL, agent::AGENT_HCL].concat();
+    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL, agent::AGENT_HCL].concat() + client::CLIENT_HCL;
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
     assert!(
         texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{blocks}"))),
@@ -375,7 +376,6 @@ fn values_that_cannot_be_are_told_with_what_they_should_be() {
         ("domain = \"a..b\"", "domain is \"a..b\": a domain has labels"),
         ("data_dir = \"/dev/null\"", "data_dir is \"/dev/null\", which is not a directory"),
         ("rpc = { http2_preface = \"no\" }", "rpc.http2_preface is a text: it must be true or false"),
-        ("auto_encrypt = { tls = true }", "auto_encrypt.tls can only be used on a client"),
         ("ports = { server = 65536 }", "ports.server is 65536: a port is between 1 and 65535"),
         ("ports = { server = \"8300\" }", "ports.server is a text: it must be a whole number"),
         ("ports = { server = 8300.5 }", "ports.server is 8300.5: it must be a whole number"),

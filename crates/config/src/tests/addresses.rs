@@ -164,8 +164,10 @@ fn an_address_of_an_earlier_file_that_a_later_one_replaces_is_not_looked_at() {
 
 #[test]
 fn a_key_of_clients_only_is_refused() {
-    let told = problems(hcl("advertise_reconnect_timeout = \"15m\""));
-    assert!(told[0].contains("advertise_reconnect_timeout can only be used on a client"), "{told:?}");
+    for text in ["advertise_reconnect_timeout = \"15m\"", "auto_encrypt { tls = true }"] {
+        let error = hcl(text).unwrap_err().to_string();
+        assert!(error.contains("can only be used on a client"), "{error}");
+    }
     assert!(hcl("advertise_reconnect_timeout = \"0s\"").is_ok());
 }
 

@@ -12,11 +12,17 @@ use std::{
 
 use proconsul_http::{Permission, Route};
 
-use self::scenario::{Scenario, Step};
+use self::{
+    agent::Role,
+    scenario::{Scenario, Step},
+};
 use crate::support::BINARY;
 
 /// Servers that run at one time. They mostly wait.
 const PARALLEL: usize = 4;
+
+/// Scenarios that do not run through a client agent, each with the reason.
+const OF_SERVERS_ONLY: &[(&str, &str)] = &[];
 
 fn files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/http");
@@ -28,13 +34,24 @@ fn files() -> Vec<PathBuf> {
 fn replay() {
     let consul = env::var_os("PROCONSUL_RECORD_FROM").map(PathBuf::from);
     let (binary, records) = (consul.as_deref().unwrap_or(Path::new(BINARY)), consul.is_some());
+    replay_all(files(), binary, Role::Server, records);
+}
+
+#[test]
+fn replay_through_a_client_agent() {
     let mut files = files();
+    files.retain(|file| OF_SERVERS_ONLY.iter().all(|(name, _)| file.file_stem().unwrap() != *name));
+    replay_all(files, Path::new(BINARY), Role::Client, false);
+}
+
+fn replay_all(mut files: Vec<PathBuf>, binary: &Path, role: Role, records: bool) {
     if let Ok(names) = env::var("PROCONSUL_SCENARIOS") {
         files.retain(|file| names.split(',').any(|name| file.file_stem().unwrap() == name));
     }
     assert!(!files.is_empty(), "no scenario is selected");
     let failures: Vec<String> = thread::scope(|scope| {
-        let share = |first| files.iter().skip(first).step_by(PARALLEL).flat_map(|file| run::run(binary, file, records));
+        let share =
+            |first| files.iter().skip(first).step_by(PARALLEL).flat_map(|file| run::run(binary, file, role, records));
         let threads: Vec<_> =
             (0..PARALLEL).map(|first| scope.spawn(move || share(first).collect::<Vec<_>>())).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()

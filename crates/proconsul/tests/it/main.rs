@@ -7,6 +7,7 @@ mod bench; // proconsul bench
 mod certificates; // certificates made by OpenSSL
 mod certs; // test certificates with one fault each
 mod cli; // help, versions and exit codes
+mod client_agents; // client agents in front of a server
 mod cluster; // clusters of server processes
 mod completion; // shell completion
 mod daily; // commands over the HTTP API

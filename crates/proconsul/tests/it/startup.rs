@@ -119,11 +119,9 @@ fn the_configuration_is_shown_without_its_secrets() {
 }
 
 #[test]
-fn a_client_agent_is_refused_with_the_remedy() {
-    let folder = TempDir::new().unwrap();
-    let output =
-        run(&["agent", "-bind=127.0.0.1", "-data-dir", &folder.path().display().to_string(), PORTS[0], PORTS[1]]);
-    assert!(code(&output) == Some(1) && err(&output).contains("add -server or -dev"), "{}", err(&output));
+fn a_client_agent_without_a_data_directory_is_refused_with_the_remedy() {
+    let output = run(&["agent", "-bind=127.0.0.1", PORTS[0], PORTS[1]]);
+    assert!(code(&output) == Some(1) && err(&output).contains("give -data-dir DIR"), "{}", err(&output));
 }
 
 #[test]

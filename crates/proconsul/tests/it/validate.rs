@@ -163,11 +163,11 @@ fn the_language_of_files_may_be_given() {
 }
 
 #[test]
-fn what_only_clients_have_is_a_warning_unless_the_files_are_a_servers() {
+fn what_only_clients_have_is_valid_unless_the_files_are_a_servers() {
     let client = ("a.hcl", "auto_encrypt {\n  tls = true\n}\n");
     let told = "a.hcl:2: auto_encrypt.tls can only be used on a client";
     let (_folder, output) = validate(&[client], &["a.hcl"]);
-    assert!(code(&output) == Some(0) && out(&output).contains(told), "{}", err(&output));
+    assert!(code(&output) == Some(0) && !out(&output).contains(told), "{}", err(&output));
     let (_folder, output) = validate(&[client, ("b.hcl", "server = true")], &["a.hcl", "b.hcl"]);
     assert!(code(&output) == Some(1) && err(&output).contains(told), "{}", out(&output));
 }

@@ -1,4 +1,4 @@
-//! The server of a scenario: proconsul or Consul, started by the same command and files.
+//! The node of a scenario: proconsul or Consul, started by the same command and files.
 use std::{
     collections::BTreeMap,
     fs,
@@ -22,9 +22,23 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// Starts that may fail because another program took a port between its choice and its use. Consul cannot pick ports itself.
 const START_ATTEMPTS: usize = 3;
 
-/// A server that is killed when this is dropped.
+/// Node name of the server behind a client agent.
+pub(crate) const SERVER_BEHIND: &str = "the-server";
+
+/// Keys of a scenario that concern only its own node.
+const KEYS_OF_THE_NODE: [&str; 5] = ["services", "checks", "ports", "http_config", "telemetry"];
+
+/// Role of the node that gets a scenario's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Server,
+    Client,
+}
+
+/// A node that is killed when this is dropped.
 pub(crate) struct Agent {
-    child: Child,
+    /// The node, and the server behind it if it is a client agent.
+    children: Vec<Child>,
     pub(crate) http: SocketAddr,
     /// Its ports and its directory, by their names in scenarios.
     pub(crate) variables: BTreeMap<String, String>,
@@ -38,11 +52,11 @@ pub(crate) fn fill(text: &str, variables: &BTreeMap<String, String>) -> String {
 
 impl Agent {
     /// Returns a server that leads, has a CA, and is in its catalog. The error is its log.
-    pub(crate) fn start(binary: &Path, scenario: &Scenario) -> Result<Self, String> {
+    pub(crate) fn start(binary: &Path, scenario: &Scenario, role: Role) -> Result<Self, String> {
         let mut log = String::new();
         for _ in 0..START_ATTEMPTS {
-            let (mut agent, began) = (Self::spawn(binary, scenario), Instant::now());
-            while agent.child.try_wait().unwrap().is_none() {
+            let (mut agent, began) = (Self::spawn(binary, scenario, role), Instant::now());
+            while agent.children.iter_mut().all(|child| child.try_wait().unwrap().is_none()) {
                 match agent.missing(scenario) {
                     None => return Ok(agent),
                     Some(path) if began.elapsed() > START_LIMIT => {
@@ -56,9 +70,10 @@ impl Agent {
         Err(format!("the server does not start:\n{log}"))
     }
 
-    fn spawn(binary: &Path, scenario: &Scenario) -> Self {
+    fn spawn(binary: &Path, scenario: &Scenario, role: Role) -> Self {
         let directory = TempDir::new().unwrap();
         let held = PORTS.map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
+        let server_gossip = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let ports = held.map(|(name, listener)| (name, listener.local_addr().unwrap()));
         let mut variables: BTreeMap<_, _> =
             ports.iter().map(|(name, at)| (format!("{name}_port"), at.port().to_string())).collect();
@@ -73,16 +88,41 @@ impl Agent {
             let tokens = json!({"initial_management": "root", "agent": "root"});
             base["acl"] = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
         }
-        let mut command = Command::new(binary);
-        command.arg("agent");
-        for (index, config) in [base.to_string()].iter().chain(&scenario.configs).enumerate() {
-            let file = directory.path().join(format!("{index}.json"));
-            fs::write(&file, fill(config, &variables)).unwrap();
-            command.arg("-config-file").arg(file);
-        }
+        let configs = scenario.configs.iter().map(|config| serde_json::from_str(&fill(config, &variables)).unwrap());
+        let mut configs: Vec<Value> = std::iter::once(base).chain(configs).collect();
         let log = fs::File::create(directory.path().join("log")).unwrap();
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        Self { child, http: ports[0].1, variables, directory }
+        let start = |name: &str, configs: &[Value]| {
+            let mut command = Command::new(binary);
+            command.arg("agent");
+            for (index, config) in configs.iter().enumerate() {
+                let file = directory.path().join(format!("{name}{index}.json"));
+                fs::write(&file, config.to_string()).unwrap();
+                command.arg("-config-file").arg(file);
+            }
+            command
+                .stdin(Stdio::null())
+                .stdout(log.try_clone().unwrap())
+                .stderr(log.try_clone().unwrap())
+                .spawn()
+                .unwrap()
+        };
+        let mut children = Vec::new();
+        if role == Role::Client {
+            let mut behind = configs.clone();
+            for config in behind.iter_mut().skip(1) {
+                config.as_object_mut().unwrap().retain(|key, _| !KEYS_OF_THE_NODE.contains(&key.as_str()));
+            }
+            behind.push(json!({
+                "node_name": SERVER_BEHIND, "node_id": "", "data_dir": directory.path().join("behind"),
+                "ports": {"serf_lan": server_gossip.port(), "http": -1, "grpc": -1, "grpc_tls": -1, "admin": -1},
+            }));
+            children.push(start("behind", &behind));
+            configs.push(
+                json!({"server": false, "bootstrap": false, "retry_join": [server_gossip], "retry_interval": "50ms"}),
+            );
+        }
+        children.push(start("", &configs));
+        Self { children, http: ports[0].1, variables, directory }
     }
 
     /// Returns the first path whose response shows that the server is not ready. A scenario may block a path, or turn its feature off.
@@ -92,7 +132,8 @@ impl Agent {
         let signs = [
             ("/v1/status/leader", leader.as_str()),
             ("/v1/health/service/consul", "serfHealth"),
-            ("/v1/catalog/nodes", "lan_ipv4"),
+            ("/v1/health/node/node1", "serfHealth"),
+            ("/v1/catalog/nodes?filter=Node==node1", "lan_ipv4"),
             ("/v1/connect/ca/roots", "BEGIN CERTIFICATE"),
         ];
         let lacks = |(path, sign): &(&str, &str)| {
@@ -112,7 +153,9 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        let _ended_already = self.child.kill();
-        let _ = self.child.wait();
+        for child in &mut self.children {
+            let _ended_already = child.kill();
+            let _ = child.wait();
+        }
     }
 }

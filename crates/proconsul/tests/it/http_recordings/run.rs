@@ -10,21 +10,23 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    agent::{Agent, fill},
+    agent::{Agent, Role, SERVER_BEHIND, fill},
     normal::{self, Known},
     scenario::{Scenario, Step},
 };
 use crate::support::http::{self, Response};
 
 const REPEAT_LIMIT: Duration = Duration::from_secs(20);
+/// Part of a response that has the service of a server.
+const SERVERS_SERVICE: &str = r#""serf_protocol_current""#;
 /// Characters that a report shows before and after the first difference of a line.
 const CONTEXT: (usize, usize) = (80, 240);
 
 /// Runs the scenario in `file`, and returns a description of each failure.
-pub(crate) fn run(binary: &Path, file: &Path, records: bool) -> Vec<String> {
+pub(crate) fn run(binary: &Path, file: &Path, role: Role, records: bool) -> Vec<String> {
     let name = file.file_name().unwrap().display();
     let started = Scenario::parse(&fs::read_to_string(file).unwrap())
-        .and_then(|scenario| Ok((Agent::start(binary, &scenario)?, scenario)));
+        .and_then(|scenario| Ok((Agent::start(binary, &scenario, role)?, scenario)));
     let (agent, mut scenario) = match started {
         Ok(started) => started,
         Err(error) => return vec![format!("{name}: {error}")],
@@ -46,6 +48,12 @@ pub(crate) fn run(binary: &Path, file: &Path, records: bool) -> Vec<String> {
             }
         }
         let lines = normal::lines(step, &response, &Known { variables: &variables, requests: &requests });
+        // The recording has no second node, and its only node is a server.
+        let shows_server =
+            response.text().contains(SERVER_BEHIND) || step.expected.iter().any(|it| it.contains(SERVERS_SERVICE));
+        if role == Role::Client && shows_server && lines.first() == step.expected.first() {
+            continue;
+        }
         if !records && lines != step.expected {
             failures.push(format!("{place}\n{}", difference(&step.expected, &lines)));
         } else if step.option("differs").is_none() {

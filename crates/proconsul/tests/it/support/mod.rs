@@ -49,6 +49,7 @@ pub(crate) fn proconsul() -> Command {
         "CONSUL_HTTP_SSL",
         "CONSUL_HTTP_TOKEN",
         "CONSUL_HTTP_TOKEN_FILE",
+        "CONSUL_INTRO_TOKEN",
         "PROCONSUL_ADMIN",
         "PROCONSUL_ADMIN_TOKEN",
         "PROCONSUL_MIXED_CLUSTER_ROLE",
@@ -96,7 +97,7 @@ pub(crate) fn err(output: &Output) -> String {
 /// A running server, killed when the test ends.
 pub(crate) struct Running {
     child: Child,
-    /// Address of the server port.
+    /// Address of the server port; for a client agent, of its gossip port.
     pub(crate) address: SocketAddr,
     /// The first line that it printed.
     pub(crate) announced: Value,
@@ -146,7 +147,8 @@ impl Running {
             panic!("it says nothing; its log: {:?}", log.iter().collect::<Vec<_>>());
         };
         let announced: Value = serde_json::from_str(&line).expect("the first line is JSON");
-        let address = announced["listening"]["rpc"].as_str().expect("it says where it listens");
+        let address = ["rpc", "serf_lan"].iter().find_map(|port| announced["listening"][port].as_str());
+        let address = address.expect("it says where it listens");
         Self { address: address.parse().expect("an address"), announced, child, log }
     }
 
