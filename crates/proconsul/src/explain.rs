@@ -19,7 +19,7 @@ use entries::{Entries, KINDS};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Draw the discovery chain of a service: routes, splits, targets and failover, each with its config entries.
-    Chain(ChainArguments),
+    Chain(Box<ChainArguments>),
     /// Show what a connected Envoy is sent, the config entries behind each resource, and what it waits for or may not read.
     Proxy(proxy::Arguments),
 }

@@ -27,14 +27,15 @@ mod upstreams; // discovery chains and the instances behind them
 mod watcher; // the entry to the watching
 
 pub(crate) use address::{best_address, with_hostnames};
+pub(crate) use probe::ProxyProbe;
+pub(crate) use proxy_watch::ProxyWatch;
 pub(crate) use queries::InstanceQuery;
 pub(crate) use reader::Reader;
 pub(crate) use snapshot::{
-    Destination, Environment, EnvoyVersion, Instances, Intentions, JwtProviders, Kind, Registration, Sidecar, Snapshot, TrustBundles,
+    Destination, Environment, EnvoyVersion, Instances, Intentions, JwtProviders, Kind, Registration, Sidecar, Snapshot,
+    TrustBundles,
 };
-pub(crate) use upstreams::{PeeredUpstream, UpstreamChain, UpstreamId, Upstreams, chain_id, is_explicit};
-pub(crate) use probe::ProxyProbe;
-pub(crate) use proxy_watch::ProxyWatch;
-pub(crate) use watcher::{ProxyRequest, Watcher};
 #[cfg(test)]
 pub(crate) use upstreams::PREPARED_QUERY;
+pub(crate) use upstreams::{PeeredUpstream, UpstreamChain, UpstreamId, Upstreams, chain_id, is_explicit};
+pub(crate) use watcher::{ProxyRequest, Watcher};
