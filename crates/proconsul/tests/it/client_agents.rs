@@ -1,4 +1,6 @@
 //! Client agents in front of a server.
+mod faults; // the cache, and servers that fail
+
 use std::{
     fs,
     os::unix::fs::PermissionsExt,

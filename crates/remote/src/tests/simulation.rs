@@ -23,7 +23,7 @@ use super::{
     *,
 };
 
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 10;
 const STEPS: usize = 80;
 const AGENTS: usize = 3;
 

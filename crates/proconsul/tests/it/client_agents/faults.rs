@@ -75,7 +75,8 @@ fn a_restore_through_the_agent_takes_its_cache_back() {
 #[test]
 fn a_deleted_token_loses_its_cached_replies_and_the_agents_own_routes() {
     let folder = Folder::new();
-    let acl = json!({"enabled": true, "default_policy": "deny", "token_ttl": "1s", "tokens": {"initial_management": "root"}});
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "token_ttl": "1s", "tokens": {"initial_management": "root"}});
     let (_server, client) = pair(&folder, &acl);
     add_db(&client, "192.0.2.1");
     let token = client.send("PUT", "acl/token", r#"{"Policies": [{"Name": "builtin/global-read-only"}]}"#).unwrap();
