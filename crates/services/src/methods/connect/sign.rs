@@ -67,7 +67,7 @@ pub async fn sign(services: &Services, csr: &[u8], token: Option<&Token>) -> Res
 pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> Result<IssuedCert, SignError> {
     let authority = Authority::ready(services).await?;
     let id = within(&authority.trust_domain, id)?;
-    csr.names = Names { uris: vec![id.to_string()], emails: Vec::new(), ..csr.names };
+    csr.names = Names { uris: vec![certified_uri(&authority.trust_domain, &id)], emails: Vec::new(), ..csr.names };
     let mut issued = naming(id)?;
     let _turn = services.connect.limiter.admit(authority.provider.limit).await?;
     let csr = csr.verify().map_err(invalid)?;
@@ -135,6 +135,20 @@ fn within(trust_domain: &str, mut id: SpiffeId) -> Result<SpiffeId, SignError> {
     Err(invalid(format!("SPIFFE ID in CSR from a different trust domain: {}, we are {trust_domain}", id.host)))
 }
 
+/// Returns the URI for a leaf. A service's URI has one spelling, whichever the request used, because Envoy matches it as text:
+/// `svc/%77eb` or a trust domain in capitals would escape an intention that denies `web`.
+fn certified_uri(trust_domain: &str, id: &SpiffeId) -> String {
+    let Identity::Service { namespace, datacenter, name } = &id.identity else { return id.to_string() };
+    let escaped = |segment: &str| -> String {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~$&+,:;=@".contains(&byte);
+        segment
+            .bytes()
+            .map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") })
+            .collect()
+    };
+    format!("spiffe://{trust_domain}/ns/{}/dc/{}/svc/{}", escaped(namespace), escaped(datacenter), escaped(name))
+}
+
 /// Begins a reply with the fields that name the holder.
 fn naming(id: SpiffeId) -> Result<IssuedCert, SignError> {
     let (uri, blank) = (id.to_string().into(), IssuedCert::default());
@@ -177,4 +191,21 @@ fn check_intermediate_uris(uris: &[String], trust_domain: &str) -> Result<(), Fa
         "incoming CSR domain {} is not valid for our domain \"spiffe://{trust_domain}\"",
         GoQuoted(&theirs)
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_has_one_spelling_in_its_leaves() {
+        for (requested, name) in [
+            ("spiffe://t.consul/ns/default/dc/dc1/svc/%77eb", "web"),
+            ("spiffe://T.CONSUL/ap/default/ns/%64efault/dc/dc%31/svc/web", "web"),
+            ("spiffe://t.consul/ns/default/dc/dc1/svc/a%2fb*%20c.d", "a%2Fb%2A%20c.d"),
+        ] {
+            let certified = certified_uri("t.consul", &SpiffeId::parse(requested).unwrap());
+            assert_eq!(certified, format!("spiffe://t.consul/ns/default/dc/dc1/svc/{name}"));
+        }
+    }
 }
