@@ -26,12 +26,12 @@ pub(crate) mod values; // durations, addresses and matchers
 
 pub(crate) use context::{Context, Warnings};
 pub(crate) use instance::bind_names;
-pub(crate) use rbac::connection_manager_of;
 use proconsul_envoy::{
     TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,
     tls::Secret,
 };
 use proconsul_msgpack::GoStr;
+pub(crate) use rbac::connection_manager_of;
 
 use self::instance::UnboundListener;
 use crate::{

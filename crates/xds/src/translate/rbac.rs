@@ -85,8 +85,8 @@ impl<'a> Authorization<'a> {
             let service = &intention.destination_name;
             if needs_token(intention) {
                 warnings.add(format!(
-                    "the intentions for {service:?} apply only to requests with a valid JWT, and the default policy \
-                     allows all others: set default_intention_policy to \"deny\""
+                    "the intentions for {service:?} ask for a JWT, but the default policy allows every request that no \
+                     intention denies: set default_intention_policy to \"deny\""
                 ));
             }
             if !self.keeps_xfcc && !intention.source_peer.is_empty() && !is_allow(&intention.action) {
@@ -119,9 +119,17 @@ impl<'a> Authorization<'a> {
     pub(crate) fn http_filter(&self) -> Result<HttpFilter, TranslateError> {
         let callers = Callers::new(self, true);
         let (mut whole_sources, mut by_request, mut position) = (Vec::new(), Vec::new(), 0);
-        for Rule { intention, source, exceptions } in self.rules(&callers) {
+        let rules = self.rules(&callers);
+        let has_denial = rules.iter().any(|rule| denies_something(rule.intention));
+        for Rule { intention, source, exceptions } in rules {
             let tokens = jwt::claims(intention.jwt.as_ref(), self.jwt_providers)?;
-            let principal = || principals::with_token(callers.principal(&source, &exceptions), &tokens);
+            let caller = || callers.principal(&source, &exceptions);
+            // Under a default of `allow` the filter lists denials, and a caller must not escape one by leaving out its token. So a
+            // denial holds with any token or none, and an intention exempts a caller from other denials only with the token.
+            let principal = || if self.default_allow { caller() } else { principals::with_token(caller(), &tokens) };
+            if self.default_allow && has_denial && (has_permissions(intention) || is_allow(&intention.action)) {
+                whole_sources.extend(principals::without_token(caller(), &tokens));
+            }
             if has_permissions(intention) {
                 let permissions = permissions::listed(intention, self.default_allow, self.jwt_providers)?;
                 if permissions.is_empty() {
@@ -197,6 +205,13 @@ fn has_permissions(intention: &Intention) -> bool {
 
 fn is_allow(action: &IntentionAction) -> bool {
     *action == IntentionAction::Allow
+}
+
+fn denies_something(intention: &Intention) -> bool {
+    match intention.permissions.as_deref() {
+        None | Some([]) => !is_allow(&intention.action),
+        Some(permissions) => permissions.iter().any(|permission| !is_allow(&permission.action)),
+    }
 }
 
 fn needs_token(intention: &Intention) -> bool {

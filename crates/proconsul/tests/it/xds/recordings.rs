@@ -27,6 +27,7 @@ fn replay() {
     let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl", "filters.jsonl"];
     let text = files.map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    scenarios.iter_mut().filter(|scenario| scenario["name"] == "intentions/jwt-local").for_each(close_jwt_hole);
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
     }
@@ -51,6 +52,19 @@ fn replay() {
         scenarios.len(),
         failures.join("\n")
     );
+}
+
+/// Applies the only deviation to a recording. Consul denies "anyone but `cart`, with a valid token", so every caller gets in without a
+/// token. proconsul denies "`cart` without a valid token" and "anyone but `cart`".
+fn close_jwt_hole(scenario: &mut Value) {
+    let mut listeners = scenario["resources"]["listeners"].as_object_mut().unwrap().iter_mut();
+    let (_, public) = listeners.find(|(name, _)| name.starts_with("public_listener")).unwrap();
+    let filters = public["filterChains"][0]["filters"][0]["typedConfig"]["httpFilters"].as_array_mut().unwrap();
+    let rbac = filters.iter_mut().find(|filter| filter["name"] == "envoy.filters.http.rbac").unwrap();
+    let principals = &mut rbac["typedConfig"]["rules"]["policies"]["consul-intentions-layer4"]["principals"];
+    let [others, token] = [0, 1].map(|at| principals[0]["andIds"]["ids"][at].clone());
+    let cart = &others["andIds"]["ids"][1]["notId"];
+    *principals = json!([{"andIds": {"ids": [cart, {"notId": token}]}}, others]);
 }
 
 fn string(value: &Value) -> &str {

@@ -140,15 +140,23 @@ fn literal(name: &[u8]) -> String {
 
 /// Restricts `caller` to the requests that have one of `tokens`. Without tokens, nothing is restricted.
 pub(super) fn with_token(caller: Principal, tokens: &[RequiredToken]) -> Principal {
+    all([caller].into_iter().chain(any_token(tokens)).collect())
+}
+
+/// Matches the requests of `caller` that have none of `tokens`; `None`: no token is required.
+pub(super) fn without_token(caller: Principal, tokens: &[RequiredToken]) -> Option<Principal> {
+    Some(all(vec![caller, of(Identifier::NotId(Box::new(any_token(tokens)?)))]))
+}
+
+fn any_token(tokens: &[RequiredToken]) -> Option<Principal> {
     let metadata = |matcher: &_| of(Identifier::Metadata(Clone::clone(matcher)));
     let alternatives = tokens.iter().map(|token| match token.claims.is_empty() {
         true => metadata(&token.issuer),
         false => all(vec![metadata(&token.issuer), all(token.claims.iter().map(metadata).collect())]),
     });
     match <[Principal; 1]>::try_from(alternatives.collect::<Vec<_>>()) {
-        Ok([token]) => all(vec![caller, token]),
-        Err(ids) if ids.is_empty() => caller,
-        Err(ids) => all(vec![caller, of(Identifier::OrIds(Set { ids }))]),
+        Ok([token]) => Some(token),
+        Err(ids) => (!ids.is_empty()).then(|| of(Identifier::OrIds(Set { ids }))),
     }
 }
 

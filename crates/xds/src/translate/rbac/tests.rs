@@ -243,6 +243,29 @@ fn a_permission_with_a_token_needs_the_token_under_both_defaults() {
 }
 
 #[test]
+fn no_caller_escapes_a_denial_by_leaving_out_its_token() {
+    let intentions = [
+        intention("cart", "db", true),
+        by_paths("web", &[("/admin", false), ("/", true)]),
+        intention("*", "db", false),
+    ];
+    let intentions = intentions.map(|intention| Intention { jwt: token_of("sso"), ..intention });
+    for (default_allow, has_token) in [(false, false), (false, true), (true, false), (true, true)] {
+        let service = Service::new(default_allow, intentions.clone());
+        for (caller, path, is_allowed) in
+            [("cart", "/", true), ("web", "/", true), ("web", "/admin", false), ("other", "/", false)]
+        {
+            let request = Request { path, has_token, ..Request::from(OWN, caller) };
+            assert_eq!(
+                service.accepts(&request),
+                is_allowed && has_token,
+                "{default_allow} {has_token} {caller} {path}"
+            );
+        }
+    }
+}
+
+#[test]
 fn an_unknown_jwt_provider_gives_no_filter() {
     let service = Service::new(false, [Intention { jwt: token_of("gone"), ..intention("web", "db", true) }]);
     assert!(service.with(|it| it.http_filter().is_err() && it.jwt_filter().is_err()));
