@@ -14,6 +14,7 @@ http_config {
   block_endpoints = ["/v1/kv"], allow_write_http_from = ["10.0.0.0/8"], use_cache = false, max_header_bytes = 4
   response_headers { X-A = "b\r\nX-C: d" }
 }
+ui_config { dir = "pages", content_path = "x", dashboard_url_templates { service = "https://a/" } }
 unix_sockets { user = "u", group = "5", mode = "0660" }
 limits {
   http_max_conns_per_client = 6, https_handshake_timeout = "7s", kv_max_value_size = 8, txn_max_req_len = 9
@@ -66,6 +67,8 @@ fn listeners(loaded: &Loaded) -> String {
 #[test]
 fn every_key_reaches_its_setting() {
     let loaded = hcl(AGENT_HCL).unwrap();
+    assert_eq!((&loaded.http.ui_dir, &*loaded.http.ui_content_path), (&Some("pages".into()), "/x/"));
+    assert_eq!(loaded.http.ui_dashboard_url_templates["service"], "https://a/");
     assert_eq!(warned(&loaded), []);
     assert_eq!(
         listeners(&loaded),
