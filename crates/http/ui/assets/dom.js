@@ -51,7 +51,7 @@ export function h(selector, first, ...children) {
 /**
  * Replaces the content of an element, but reuses the nodes that are there, so that focus, selection and scroll
  * positions survive an update. Nodes are matched by `data-key` if they have one, and otherwise by position. The content
- * must be made for this call and have no form fields; of its handlers, only `onclick` is carried over.
+ * must be new or a child already, and have no form fields; of its handlers, only `onclick` is carried over.
  * @param {Element} parent @param {Child[]} content
  */
 export function patch(parent, ...content) {
@@ -64,7 +64,7 @@ export function patch(parent, ...content) {
     const key = keyOf(node);
     const match = key === null ? unkeyed.shift() : keyed.get(key);
     keyed.delete(key);
-    return match?.nodeName === node.nodeName ? update(match, node) : node;
+    return match !== node && match?.nodeName === node.nodeName ? update(match, node) : node;
   });
   const kept = new Set(wanted);
   for (const node of old) if (!kept.has(node)) node.remove();

@@ -106,8 +106,10 @@ export class List {
     /** @param {string} name @param {number} missing */
     const gap = (name, missing) =>
       missing > 0 && h("tr.gap", { "data-key": name, "aria-hidden": "true", style: `height: ${missing * ROW_PX}px` });
-    const line = (/** @type {T} */ row, /** @type {number} */ at) =>
-      h("tr", { "data-key": `row ${key(row)}`, "aria-rowindex": first + at + 2 },
+    // Scrolling builds only the rows that come into view.
+    const existing = new Map(hasChanged ? [] : [...this.#body.rows].map((row) => [row.dataset.key, row]));
+    const line = (/** @type {T} */ row, /** @type {number} */ at) => existing.get(`row ${key(row)}`)
+      ?? h("tr", { "data-key": `row ${key(row)}`, "aria-rowindex": first + at + 2 },
         columns.map(([, classes, cell]) => h("td", { class: classes }, cell(row))));
     patch(this.#body, gap("above", first), drawn.map(line), gap("below", rows.length - first - drawn.length));
   }

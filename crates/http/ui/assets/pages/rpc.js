@@ -6,7 +6,7 @@ import { showPort, span } from "../tables.js";
 import { blank, card, heading, named, pending } from "../widgets.js";
 
 const TILES = [
-  ["conns", "Connections"], ["parked", "Connections parked"], ["rate", "Calls per second"], ["calls", "Calls"],
+  ["conns", "Connections"], ["parked", "Parked"], ["rate", "Calls per second"], ["calls", "Calls"],
   ["errors", "With an error"],
 ];
 
