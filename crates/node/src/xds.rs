@@ -2,6 +2,7 @@
 use std::sync::Arc;
 
 use proconsul_agent::Agent;
+use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
 use proconsul_server::{LocalServer, Server};
@@ -14,6 +15,8 @@ pub(crate) fn start(agent: &Agent, server: Option<&Server>, config: &Loaded) -> 
     let mut settings = Settings::default();
     settings.domain.clone_from(&config.node.written_domain);
     settings.alt_domain.clone_from(&config.node.written_alt_domain);
+    // As in Consul, a server's own reads for its proxies count against neither `limits.rpc_rate` nor `limits.request_limits`.
+    settings.backend = server.map(|server| SharedBackend::new(server.backend().clone()));
     if let Some(server) = server.filter(|_| config.node.xds_load_balancing).map(Server::local) {
         settings.load = Some(Box::new(move || load(&server)));
     }

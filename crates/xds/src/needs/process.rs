@@ -38,17 +38,23 @@ pub(super) trait Process: Send + Sync + 'static {
     fn local_changes(&self) -> watch::Receiver<()>;
 }
 
-impl Process for Agent {
+/// An agent, with the backend for the queries of proxies.
+pub(super) struct AgentProcess {
+    pub(super) agent: Agent,
+    pub(super) backend: SharedBackend,
+}
+
+impl Process for AgentProcess {
     fn backend(&self) -> &SharedBackend {
-        Agent::backend(self)
+        &self.backend
     }
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
-        self.host().rights(token)
+        self.agent.host().rights(token)
     }
 
     fn grpc(&self, request: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
-        self.host().grpc(Origin::local().peer, request)
+        self.agent.host().grpc(Origin::local().peer, request)
     }
 
     fn leaf<'a>(
@@ -57,22 +63,22 @@ impl Process for Agent {
         token: Token,
         known_index: u64,
     ) -> BoxFuture<'a, Result<Arc<IssuedCert>, LeafError>> {
-        Box::pin(self.proxy_leaf(subject, token, known_index))
+        Box::pin(self.agent.proxy_leaf(subject, token, known_index))
     }
 
     fn server_token(&self) -> Option<Token> {
-        self.host().server_token()
+        self.agent.host().server_token()
     }
 
     fn local_service(&self, id: &[u8]) -> Option<Arc<NodeService>> {
-        self.service(id)
+        self.agent.service(id)
     }
 
     fn exposed_checks(&self, service_id: &GoStr) -> Vec<CheckType> {
-        Agent::exposed_checks(self, service_id)
+        self.agent.exposed_checks(service_id)
     }
 
     fn local_changes(&self) -> watch::Receiver<()> {
-        self.changes()
+        self.agent.changes()
     }
 }

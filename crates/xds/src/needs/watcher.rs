@@ -8,6 +8,7 @@ use std::{
 };
 
 use proconsul_agent::{Agent, host::Rights};
+use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Token;
 use tokio::{
@@ -21,7 +22,7 @@ use super::{
     fetch::{ErrorKind, FetchError},
     group::Groups,
     principal::{Principals, Sharing},
-    process::Process,
+    process::{AgentProcess, Process},
     proxy_watch::Proxy,
     registry::Registry,
     table::Table,
@@ -69,7 +70,7 @@ impl Drop for Inner {
 
 impl Watcher {
     /// Creates the watcher of a node, whose `domain` and `alt_domain` are given. Its tasks run on the current tokio runtime.
-    pub(crate) fn new(agent: Agent, dns_domain: String, dns_alt_domain: String) -> Self {
+    pub(crate) fn new(agent: Agent, backend: SharedBackend, dns_domain: String, dns_alt_domain: String) -> Self {
         let (node, acl) = (agent.host().node(), agent.host().acl());
         let environment = Environment {
             datacenter: node.datacenter.clone(),
@@ -83,7 +84,7 @@ impl Watcher {
             (true, Some(_)) => Sharing::EqualPermissions,
             (true, None) => Sharing::EqualTokens,
         };
-        Self::of_process(Arc::new(agent), node.name.clone(), environment, sharing)
+        Self::of_process(Arc::new(AgentProcess { agent, backend }), node.name.clone(), environment, sharing)
     }
 
     pub(super) fn of_process(

@@ -14,7 +14,7 @@ use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_admin::{Proxies, view::ProxiesView};
 use proconsul_agent::Agent;
-use proconsul_backend::Origin;
+use proconsul_backend::{Origin, SharedBackend};
 use proconsul_grpc_server::{Handler, Peer};
 use proconsul_structs::Token;
 use proconsul_types::metric;
@@ -37,6 +37,8 @@ pub struct Settings {
     pub alt_domain: String,
     /// The counts by which streams are limited and drained; `None`: no limit, as on a client agent.
     pub load: Option<LoadSource>,
+    /// The backend for the queries of proxies; `None`: the agent's, which counts against `limits.rpc_rate`.
+    pub backend: Option<SharedBackend>,
 }
 
 impl fmt::Debug for Settings {
@@ -64,11 +66,12 @@ pub(super) struct Shared {
 impl Xds {
     /// Creates the service of a node. Its tasks run on the current Tokio runtime, and end after the service and its streams.
     pub fn new(agent: Agent, settings: Settings) -> Self {
-        let Settings { domain, alt_domain, load } = settings;
+        let Settings { domain, alt_domain, load, backend } = settings;
+        let backend = backend.unwrap_or_else(|| agent.backend().clone());
         let drains = load.is_some();
         let shared = Arc::new(Shared {
             node: agent.host().node().name.to_string(),
-            watcher: Watcher::new(agent, domain, alt_domain),
+            watcher: Watcher::new(agent, backend, domain, alt_domain),
             streams: Streams::new(load),
             pace: Mutex::default(),
             responses: ResourceType::ALL
