@@ -13,7 +13,7 @@ use proconsul_structs::{
 use proconsul_types::{TokenBucket, metric};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{State, followed::Current};
@@ -25,6 +25,9 @@ use crate::{
 
 /// Time after a failed subscription for which blocking queries take its place. Servers may have streaming turned off.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(30);
+
+/// Time in which a subscription must deliver its snapshot. Consul's servers never respond to one for a datacenter that they cannot reach.
+const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shortest time between two queries if the first one brought nothing new, as from a server that is stopping.
 const UNCHANGED_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -104,10 +107,12 @@ impl<'a> Follower<'a> {
         let Some(source) = &self.state.subscriptions else { return Ok(()) };
         let Ok(view) = View::start(topic.clone(), Arc::clone(source), ViewOptions::default()) else { return Ok(()) };
         let mut states = view.states();
-        while let Some(Ok(reading)) = states.next().await {
+        let mut state = timeout(FIRST_STATE_TIMEOUT, states.next()).await.ok().flatten();
+        while let Some(Ok(reading)) = state {
             let Some(reply) = encode(&reading) else { break };
             self.publish(reply, reading.index, VIEW_WEIGHT).await?;
             self.failures = 0;
+            state = states.next().await;
         }
         Ok(())
     }
