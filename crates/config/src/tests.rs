@@ -219,7 +219,15 @@ fn every_key_in_effect_is_set_from_either_language() {
         let sets = |key: &keys::Key| matches!(key.effect, keys::Effect::Sets(..)) && key.moved.is_empty();
         keys::all().iter().all(|(_, key)| !sets(key) || text.contains(key.name))
     };
-    let blocks = [cluster::CLUSTER_HCL, acl::ACL_HCL, auto_config::AUTO_CONFIG_HCL, agent::AGENT_HCL].concat() + client::CLIENT_HCL;
+    let blocks = [
+        cluster::CLUSTER_HCL,
+        acl::ACL_HCL,
+        auto_config::AUTO_CONFIG_HCL,
+        agent::AGENT_HCL,
+        agent::XDS_HCL,
+        client::CLIENT_HCL,
+    ]
+    .concat();
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
     assert!(
         texts.iter().all(|(text, gossip)| set(&format!("{text}{gossip}{blocks}"))),
@@ -468,7 +476,7 @@ fn what_is_switched_off_or_left_at_its_default_is_no_harm() {
     let text = "acl {\n  enabled = false\n  default_policy = \"allow\"\n}\nencrypt = \"\"\n\
                 bootstrap_expect = 0\nlimits {\n  rpc_rate = -1\n}\nauto_encrypt {\n  tls = false\n  allow_tls = false\n}\n";
     let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.warnings.len(), 2, "{:?}", loaded.warnings);
+    assert_eq!(loaded.warnings.len(), 1, "{:?}", loaded.warnings);
     assert!(loaded.warnings.iter().all(|warning| !warning.harmful), "{:?}", loaded.warnings);
 }
 

@@ -176,15 +176,14 @@ fn values_that_released_versions_ignored_stop_agent_and_not_server() {
 }
 
 #[test]
-fn agent_runs_servers_only() {
+fn agent_runs_a_client_unless_it_is_told_to_run_a_server() {
     let clustered = |text: &str| {
         let fragments = vec![format!("data_dir = \"data\"\nbind_addr = \"::1\"\n{text}")];
         read_with(&[], Flags { mode: Mode::Clustered, is_agent: true, fragments, ..Flags::default() })
     };
-    for refused in [clustered(""), clustered("server = false"), read(true, "server = false", &[])] {
-        let error = refused.unwrap_err().to_string();
-        assert!(error.contains("add -server or -dev") && error.lines().count() == 1, "{error}");
-    }
+    assert!(clustered("").unwrap().client.is_some() && clustered("server = false").unwrap().client.is_some());
+    let error = read(true, "server = false", &[]).unwrap_err().to_string();
+    assert!(error.contains("data_dir cannot be empty") && error.lines().count() == 1, "{error}");
     assert_eq!(clustered("server = true").unwrap().log.level, "info");
     let dev = read(true, "", &[]).unwrap();
     assert_eq!((dev.log.level.as_str(), dev.http.enable_debug, dev.agent.enable_script_checks), ("debug", true, false));
@@ -296,4 +295,14 @@ fn the_keys_of_the_web_ui_take_effect() {
         assert!(loaded.warnings.iter().any(|warning| warning.harmful), "{invalid}");
         assert!(loaded.http.ui_content_path == "/ui/" && loaded.http.ui_dashboard_url_templates.is_empty());
     }
+}
+
+/// The keys of Envoy's configuration service.
+pub(super) const XDS_HCL: &str =
+    "xds { update_max_per_second = 2.5 }\nperformance { enable_xds_load_balancing = false }";
+
+#[test]
+fn the_keys_of_xds_take_their_values() {
+    let node = hcl(XDS_HCL).unwrap().node;
+    assert_eq!((node.xds_update_rate, node.xds_load_balancing), (Some(2.5), false));
 }

@@ -91,7 +91,11 @@ async fn authorize(request: &Request) -> Result<Response> {
     let is_local = args.datacenter == *request.local_datacenter();
     match request.call::<acl::Authorize>(args).await {
         // The method rejects an unknown resource or access level. Consul reports that as a bad request in its own datacenter only.
-        Err(error) if is_local && error.text.starts_with(b"Invalid ") => Err(Error::bad_request(error.text)),
+        Err(error) if is_local => {
+            // On a client agent, the error has come from a server.
+            let text = error.text.to_str_lossy().trim_start_matches("rpc error making call: ").to_owned();
+            Err(if text.starts_with("Invalid ") { Error::bad_request(text) } else { error })
+        }
         decisions => Ok(Response::typed(&decisions?)),
     }
 }

@@ -21,9 +21,6 @@ use crate::support::BINARY;
 /// Servers that run at one time. They mostly wait.
 const PARALLEL: usize = 4;
 
-/// Scenarios that do not run through a client agent, each with the reason.
-const OF_SERVERS_ONLY: &[(&str, &str)] = &[];
-
 fn files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/http");
     let all = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
@@ -39,9 +36,7 @@ fn replay() {
 
 #[test]
 fn replay_through_a_client_agent() {
-    let mut files = files();
-    files.retain(|file| OF_SERVERS_ONLY.iter().all(|(name, _)| file.file_stem().unwrap() != *name));
-    replay_all(files, Path::new(BINARY), Role::Client, false);
+    replay_all(files(), Path::new(BINARY), Role::Client, false);
 }
 
 fn replay_all(mut files: Vec<PathBuf>, binary: &Path, role: Role, records: bool) {

@@ -73,7 +73,8 @@ impl Agent {
     fn spawn(binary: &Path, scenario: &Scenario, role: Role) -> Self {
         let directory = TempDir::new().unwrap();
         let held = PORTS.map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let server_gossip = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let of_server = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [server_gossip, server_grpc] = of_server.map(|listener| listener.local_addr().unwrap());
         let ports = held.map(|(name, listener)| (name, listener.local_addr().unwrap()));
         let mut variables: BTreeMap<_, _> =
             ports.iter().map(|(name, at)| (format!("{name}_port"), at.port().to_string())).collect();
@@ -114,7 +115,7 @@ impl Agent {
             }
             behind.push(json!({
                 "node_name": SERVER_BEHIND, "node_id": "", "data_dir": directory.path().join("behind"),
-                "ports": {"serf_lan": server_gossip.port(), "http": -1, "grpc": -1, "grpc_tls": -1, "admin": -1},
+                "ports": {"serf_lan": server_gossip.port(), "http": -1, "grpc": -1, "grpc_tls": server_grpc.port(), "admin": -1},
             }));
             children.push(start("behind", &behind));
             configs.push(

@@ -17,6 +17,8 @@ use super::{
 use crate::support::http::{self, Response};
 
 const REPEAT_LIMIT: Duration = Duration::from_secs(20);
+/// Words that a client agent puts before an error of a server, as Consul's does.
+const FROM_A_SERVER: &str = "rpc error making call: ";
 /// Part of a response that has the service of a server.
 const SERVERS_SERVICE: &str = r#""serf_protocol_current""#;
 /// Characters that a report shows before and after the first difference of a line.
@@ -33,6 +35,9 @@ pub(crate) fn run(binary: &Path, file: &Path, role: Role, records: bool) -> Vec<
     };
     let (mut variables, requests, mut failures) = (agent.variables.clone(), scenario.requests(), Vec::new());
     for step in &mut scenario.steps {
+        if role == Role::Client && step.option("server-only").is_some() {
+            continue;
+        }
         let place = format!("{name}:{}: {} {}", step.line, step.verb, step.target);
         let response = match exchange(&agent, step, &variables) {
             Ok(response) => response,
@@ -47,7 +52,10 @@ pub(crate) fn run(binary: &Path, file: &Path, role: Role, records: bool) -> Vec<
                 None => failures.push(format!("{place}\n  no {source} in {} {}", response.status, response.text())),
             }
         }
-        let lines = normal::lines(step, &response, &Known { variables: &variables, requests: &requests });
+        let mut lines = normal::lines(step, &response, &Known { variables: &variables, requests: &requests });
+        if role == Role::Client && lines != step.expected {
+            lines.iter_mut().for_each(|line| *line = line.replacen(FROM_A_SERVER, "", 1));
+        }
         // The recording has no second node, and its only node is a server.
         let shows_server =
             response.text().contains(SERVER_BEHIND) || step.expected.iter().any(|it| it.contains(SERVERS_SERVICE));

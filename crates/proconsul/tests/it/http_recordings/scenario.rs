@@ -27,7 +27,8 @@ pub(crate) struct Step {
     request_end: usize,
 }
 
-const OPTIONS: [&str; 9] = ["denied", "until", "while", "mask", "sort", "no-body", "status", "head", "differs"];
+const OPTIONS: [&str; 10] =
+    ["denied", "until", "while", "mask", "sort", "no-body", "status", "head", "differs", "server-only"];
 
 impl Step {
     /// Returns the argument of an option that is set.
