@@ -16,7 +16,7 @@ use proconsul_mux::{
 };
 use proconsul_router::{Backoff, Dialler, Io};
 use tonic::{
-    Status,
+    Code, Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     metadata::MetadataMap,
 };
@@ -25,6 +25,9 @@ use crate::{servers::Servers, watched::Watched};
 
 /// Pauses between attempts to connect. They are short because views and callers have pauses of their own.
 const REDIAL: Backoff = Backoff { first: Duration::from_millis(50), most: Duration::from_millis(500) };
+
+/// Attempts of a call that only reads and whose server is lost. Each new connection goes to a server that responds.
+const READ_ATTEMPTS_MAX: u32 = 3;
 
 /// Channels to the servers.
 pub(crate) struct Grpc {
@@ -47,20 +50,26 @@ impl Grpc {
         // A write has a connection of its own, to a server that has just responded, and waits for its outcome however slow the server is.
         let channel = if only_reads { self.reads.clone() } else { channel(&self.servers, false) };
         let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let mut request = tonic::Request::new(call.message);
-        *request.metadata_mut() = MetadataMap::from_headers(call.metadata);
-        match client.unary(request, PathAndQuery::from_static(call.path), Verbatim).await {
-            Ok(response) => {
-                let (metadata, message, _) = response.into_parts();
-                Ok(GrpcReply::new(metadata.into_headers(), message))
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let mut request = tonic::Request::new(call.message.clone());
+            *request.metadata_mut() = MetadataMap::from_headers(call.metadata.clone());
+            match client.unary(request, PathAndQuery::from_static(call.path), Verbatim).await {
+                Ok(response) => {
+                    let (metadata, message, _) = response.into_parts();
+                    return Ok(GrpcReply::new(metadata.into_headers(), message));
+                }
+                Err(status) if only_reads && status.code() == Code::Unavailable && attempts < READ_ATTEMPTS_MAX => {}
+                Err(status) => return Err(GrpcStatus::new(status.code() as u8, status.message())),
             }
-            Err(status) => Err(GrpcStatus::new(status.code() as u8, status.message())),
         }
     }
 }
 
 fn channel(servers: &Arc<Servers>, is_watched: bool) -> GrpcChannel {
-    let options = GrpcOptions { redial: REDIAL, ..GrpcOptions::default() };
+    // The channel's own retries would repeat a refusal, such as `ACL not found`, for half a minute.
+    let options = GrpcOptions { redial: REDIAL, retries: false, ..GrpcOptions::default() };
     GrpcChannel::new(
         Arc::clone(&servers.datacenter),
         RespondingServer { servers: Arc::clone(servers), is_watched },
