@@ -22,6 +22,8 @@ limits {
 }
 disable_http_unprintable_char_filter = true, translate_wan_addrs = true, discovery_max_stale = "13s"
 use_streaming_backend = false, enable_debug = true
+xds { update_max_per_second = 0.5 }
+performance { enable_xds_load_balancing = false }
 check_output_max_size = 14, check_update_interval = "15s", discard_check_output = true, disable_coordinates = true
 enable_script_checks = true, enable_local_script_checks = false, enable_central_service_config = false
 enable_agent_tls_for_checks = true, server_name = "name", disable_host_node_id = false
@@ -88,6 +90,7 @@ fn every_key_reaches_its_setting() {
     assert_eq!(times, [7, 13, 15, 17, 18].map(Duration::from_secs));
     assert_eq!([http.max_header_bytes, http.max_conns_per_client, agent.check_output_max_size], [4, 6, 14]);
     assert_eq!([http.kv_max_value_size, http.txn_max_req_len, log.rotate_bytes], [8, 9, 16]);
+    assert_eq!((node.xds_update_rate, node.xds_load_balancing), (Some(0.5), false));
     assert_eq!((node.rpc_rate, node.rpc_max_burst, log.rotate_max_files), (Some(2.5), 12, -1));
     assert_eq!((agent.sidecar_ports, agent.expose_ports), (10..=11, -1..=-1));
     let sockets = &http.unix_sockets;
