@@ -23,25 +23,57 @@ use crate::translate::{
     values::{folding_matcher, non_empty, regex, string_matcher},
 };
 
+/// Most permissions of which each repeats all earlier permissions as exclusions, as in Consul. The size of that form is quadratic.
+const FLAT_PERMISSIONS_MAX: usize = 64;
+
+/// One permission of an intention.
+struct Step {
+    requests: Permission,
+    tokens: Vec<RequiredToken>,
+    /// Its action differs from the default.
+    is_listed: bool,
+    /// The requests to which later permissions do not apply.
+    decided: Permission,
+}
+
 /// Returns the permissions whose action differs from the default, each without the requests that earlier permissions decide.
 pub(super) fn listed(
     intention: &Intention,
     default_allow: bool,
     providers: &BTreeMap<GoStr, Shared<JwtProvider>>,
 ) -> Result<Vec<Permission>, TranslateError> {
-    let (mut listed, mut decided) = (Vec::new(), Vec::<Permission>::new());
+    let mut steps = Vec::new();
     for permission in intention.permissions.iter().flatten() {
         let tokens = jwt::claims(permission.jwt.as_ref(), providers)?;
         let requests = permission.http.as_ref().map_or_else(any, requests);
         let allows = is_allow(&permission.action);
-        if allows != default_allow {
-            let excluded = decided.iter().rev().map(|earlier| of(Rule::NotRule(Box::new(earlier.clone()))));
-            listed.push(with_token(all([requests.clone()].into_iter().chain(excluded).collect()), &tokens));
-        }
         // In a list of denials, an allowed request is exempt from the later permissions only if it has the token.
-        decided.push(if allows && default_allow { with_token(requests, &tokens) } else { requests });
+        let decided = with_token(requests.clone(), if allows && default_allow { &tokens[..] } else { &[] });
+        steps.push(Step { requests, tokens, is_listed: allows != default_allow, decided });
     }
-    Ok(listed)
+    Ok(first_match(&steps))
+}
+
+/// Returns alternatives that select the requests whose first matching step is listed.
+///
+/// A long list is halved, and its second half excludes the first half once as a whole. An intention may have thousands of permissions,
+/// whose flat form would take gigabytes.
+fn first_match(steps: &[Step]) -> Vec<Permission> {
+    let not = |permission| of(Rule::NotRule(Box::new(permission)));
+    if steps.len() <= FLAT_PERMISSIONS_MAX {
+        let listed = steps.iter().enumerate().filter(|(_, step)| step.is_listed).map(|(position, step)| {
+            let excluded = steps.iter().take(position).rev().map(|earlier| not(earlier.decided.clone()));
+            with_token(all([step.requests.clone()].into_iter().chain(excluded).collect()), &step.tokens)
+        });
+        return listed.collect();
+    }
+    let (earlier, later) = steps.split_at(steps.len() / 2);
+    let (mut listed, rules) = (first_match(earlier), first_match(later));
+    if !rules.is_empty() {
+        let decided = of(Rule::OrRules(Set { rules: earlier.iter().map(|step| step.decided.clone()).collect() }));
+        listed.push(all(vec![of(Rule::OrRules(Set { rules })), not(decided)]));
+    }
+    listed
 }
 
 /// Matches every request.

@@ -104,6 +104,7 @@ impl Request {
     fn does(&self, permission: &Permission) -> bool {
         match permission.rule.as_ref().unwrap() {
             permission::Rule::AndRules(set) => set.rules.iter().all(|it| self.does(it)),
+            permission::Rule::OrRules(set) => set.rules.iter().any(|it| self.does(it)),
             permission::Rule::NotRule(inner) => !self.does(inner),
             permission::Rule::Any(any) => *any,
             permission::Rule::UrlPath(path) => {
@@ -187,6 +188,29 @@ proptest! {
             let request = Request { path, ..Request::from(OWN, caller) };
             prop_assert_eq!(service.accepts(&request), for_request && !is_outranked_denial);
             prop_assert_eq!(service.accepts_connection(&request), for_connection && !is_outranked_denial);
+        }
+    }
+}
+
+#[test]
+fn a_long_list_of_permissions_keeps_its_order_and_does_not_grow_quadratically() {
+    // `/1` also matches `/10` and `/100`, which come before it.
+    let prefixes: Vec<_> = (0..1000).rev().map(|number| (format!("/{number}"), number % 3 == 0)).collect();
+    let prefixes: Vec<_> = prefixes.iter().map(|(prefix, allows)| (prefix.as_str(), *allows)).collect();
+    for default_allow in [false, true] {
+        let service = Service::new(default_allow, [by_paths("web", &prefixes)]);
+        let bytes = prost::Message::encoded_len(&service.with(|it| it.http_filter()).unwrap());
+        assert!(bytes < 1 << 20, "{bytes} bytes");
+        for (path, allows) in [
+            ("/999", true),
+            ("/998", false),
+            ("/601", false),
+            ("/501", true),
+            ("/31", false),
+            ("/3", true),
+            ("/x", default_allow),
+        ] {
+            assert_eq!(service.accepts(&Request { path, ..Request::from(OWN, "web") }), allows, "{path}");
         }
     }
 }
