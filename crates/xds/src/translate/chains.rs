@@ -101,14 +101,15 @@ impl<'a> Chain<'a> {
     /// The action that leads to a splitter or a resolver.
     fn action(&self, node: &DiscoveryGraphNode) -> Result<Option<RouteAction>, TranslateError> {
         let action = match node.node_type {
-            DiscoveryGraphNodeType::Splitter => Some(self.split(node)?),
+            DiscoveryGraphNodeType::Splitter => self.split(node)?,
             _ => self.resolver_cluster(node)?.map(to_cluster),
         };
         let hash_policy = hash_policies(node.load_balancer.as_ref())?;
         Ok(action.map(|action| RouteAction { hash_policy, ..action }))
     }
 
-    fn split(&self, splitter: &DiscoveryGraphNode) -> Result<RouteAction, TranslateError> {
+    /// The action of a splitter; `None`: all of its targets are in peers whose trust bundles are not known.
+    fn split(&self, splitter: &DiscoveryGraphNode) -> Result<Option<RouteAction>, TranslateError> {
         let mut clusters = Vec::new();
         for split in items(&splitter.splits) {
             let Some(name) = self.resolver_cluster(self.node(&split.next_node)?)? else { continue };
@@ -127,10 +128,16 @@ impl<'a> Chain<'a> {
             });
         }
         if clusters.is_empty() {
-            return Err(self.fault("has a splitter none of whose targets is known yet"));
+            let fault = self.fault("has a splitter none of whose targets is known yet");
+            if self.upstreams.is_none() {
+                return Err(fault);
+            }
+            // An error would let one upstream stop all updates of the proxy, its intentions and its leaf included.
+            self.context.warnings.add(fault.to_string());
+            return Ok(None);
         }
         let weighted = ClusterSpecifier::WeightedClusters(WeightedCluster { clusters, ..Default::default() });
-        Ok(RouteAction { cluster_specifier: Some(weighted), ..Default::default() })
+        Ok(Some(RouteAction { cluster_specifier: Some(weighted), ..Default::default() }))
     }
 
     /// Adds the chain's clusters and their endpoints to `out`.

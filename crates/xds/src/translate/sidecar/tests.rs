@@ -6,13 +6,17 @@ use proconsul_msgpack::Value;
 use proconsul_proto::pbpeering::PeeringTrustBundle;
 use proconsul_structs::{
     connect_ca::{CaRoot, IndexedCaRoots},
+    discovery_chain::{
+        CompiledDiscoveryChain, DiscoveryGraphNode, DiscoveryGraphNodeType, DiscoveryResolver, DiscoverySplit,
+        DiscoveryTarget,
+    },
     proxy::{ConnectProxyConfig, ExposePath, Opaque, Upstream},
 };
 use serde_json::json;
 
 use crate::{
     ResourceType, Resources,
-    needs::{Environment, Kind, PREPARED_QUERY, Sidecar, Snapshot, UpstreamId},
+    needs::{Environment, Kind, PREPARED_QUERY, Sidecar, Snapshot, UpstreamChain, UpstreamId},
     translate::{TranslateError, Translation},
 };
 
@@ -143,4 +147,32 @@ fn invalid_tracing_costs_only_the_tracing() {
     let [with, without] = [&keys[..], &keys[..1]].map(|keys| translate(keys, Sidecar::default()).unwrap());
     assert_eq!(with.for_instance(&Default::default(), 1), without.for_instance(&Default::default(), 1));
     assert!(matches!(with.warnings.as_slice(), [one] if one.contains("envoy_listener_tracing_json")));
+}
+
+#[test]
+fn a_splitter_that_leads_only_to_an_unknown_peer_costs_only_its_route() {
+    let splitter = DiscoveryGraphNode {
+        node_type: DiscoveryGraphNodeType::Splitter,
+        splits: Some(vec![DiscoverySplit { next_node: "resolver".into(), ..Default::default() }]),
+        ..Default::default()
+    };
+    let resolver = DiscoveryGraphNode {
+        node_type: DiscoveryGraphNodeType::Resolver,
+        resolver: Some(DiscoveryResolver { target: "target".into(), ..Default::default() }),
+        ..Default::default()
+    };
+    let chain = Arc::new(CompiledDiscoveryChain {
+        service_name: "db".into(),
+        protocol: "http".into(),
+        start_node: "splitter".into(),
+        nodes: Some([("splitter".into(), splitter), ("resolver".into(), resolver)].into()),
+        targets: Some([("target".into(), DiscoveryTarget { peer: "deleted".into(), ..Default::default() })].into()),
+        ..Default::default()
+    });
+    let upstream = Upstream { destination_name: "db".into(), local_bind_port: 5432, ..Default::default() };
+    let mut needs = Sidecar::default();
+    needs.upstreams.chains.insert(UpstreamId::of(&upstream), UpstreamChain { chain, ..Default::default() });
+    needs.upstreams.config.insert(UpstreamId::of(&upstream), upstream);
+    let translation = translate(&[], needs).unwrap();
+    assert!(matches!(translation.warnings.as_slice(), [one] if one.contains("splitter")), "{:?}", translation.warnings);
 }
