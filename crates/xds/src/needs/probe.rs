@@ -112,6 +112,11 @@ fn status(seen: &Seen) -> ProxyStatus {
 }
 
 impl ProxyProbe {
+    /// Returns the service for which the proxy stands; empty until its registration is found. It does not block.
+    pub(crate) fn service(&self) -> GoStr {
+        self.0.upgrade().map(|proxy| proxy.seen.lock().service.clone()).unwrap_or_default()
+    }
+
     /// Returns the proxy's state; the default after its [`ProxyWatch`](super::ProxyWatch) was dropped.
     pub(crate) fn status(&self) -> ProxyStatus {
         self.0.upgrade().map(|proxy| proxy.seen.lock().clone()).map(|seen| status(&seen)).unwrap_or_default()

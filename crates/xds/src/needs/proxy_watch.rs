@@ -39,6 +39,8 @@ pub(super) struct Proxy {
 pub(super) struct Seen {
     /// The version of the token's permissions when they were last resolved.
     pub(super) permissions: Option<u64>,
+    /// The service for which the proxy was last found to stand, also if its token is then denied.
+    pub(super) service: GoStr,
     /// Why the proxy is in no group.
     pub(super) obstacle: Option<&'static str>,
     pub(super) group: Option<Arc<GroupState>>,
@@ -175,6 +177,7 @@ impl ProxyWatch {
         let service = &found.service;
         let is_sidecar = service.kind == ServiceKind::ConnectProxy;
         let identity = if is_sidecar { &service.proxy.destination_service_name } else { &service.service };
+        self.proxy.seen.lock().service.clone_from(identity);
         demand(rights, Access::ServiceWrite(identity))?;
         loop {
             self.join(&found, rights)?;

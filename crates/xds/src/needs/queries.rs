@@ -95,7 +95,7 @@ impl Reader<'_> {
     }
 
     /// Reads the intentions towards a service.
-    pub(crate) fn intentions(&mut self, service: &GoStr) -> Option<Intentions> {
+    fn intentions(&mut self, service: &GoStr) -> Option<Intentions> {
         let entry = IntentionMatchEntry { partition: DEFAULT, namespace: DEFAULT, name: service.clone() };
         let matching = IntentionQueryMatch {
             match_type: IntentionMatchType::Destination,
@@ -162,6 +162,18 @@ impl Reader<'_> {
         let bundle =
             self.grpc(TRUST_BUNDLE_READ, peer, &request, |reply: TrustBundleReadResponse| reply.bundle.map(Arc::new))?;
         (*bundle).clone()
+    }
+
+    /// Reads the intentions towards a service, and the trust bundles of the peers to which it is exported.
+    ///
+    /// An intention for a peer needs the peer's trust domain. Under a default of `allow`, leaving it out would admit the denied HTTP
+    /// requests that a mesh gateway forwards, so the trust bundles are indispensable then.
+    pub(super) fn inbound_rules(&mut self, service: &GoStr) -> Option<(Intentions, TrustBundles)> {
+        let (intentions, bundles) = (self.intentions(service), self.trust_bundles(service, false));
+        let intentions = intentions?;
+        let needs_bundles = self.environment().intention_default_allow
+            && intentions.iter().any(|intention| !intention.source_peer.is_empty());
+        Some((intentions, if needs_bundles { bundles? } else { bundles.unwrap_or_default() }))
     }
 
     /// Reads the trust bundles of the peers to which a service is exported. For a mesh gateway of that name, it reads all bundles.

@@ -37,8 +37,7 @@ const COLLECTOR_DIRECTORY: &str = "envoy_telemetry_collector_bind_socket_dir";
 pub(super) fn gather(reader: &mut Reader<'_>, registration: &Registration) -> Option<Sidecar> {
     let (service, proxy) = (registration.identity(), &*registration.proxy);
     let leaf = reader.leaf(service, Vec::new());
-    let intentions = reader.intentions(service);
-    let inbound_bundles = reader.trust_bundles(service, false).unwrap_or_default();
+    let inbound = reader.inbound_rules(service);
     let mut sidecar = Sidecar { exposed_checks: registration.exposed_checks.clone(), ..Sidecar::default() };
 
     let collector = collector(proxy, &registration.collector_id).map(qualified);
@@ -67,7 +66,8 @@ pub(super) fn gather(reader: &mut Reader<'_>, registration: &Registration) -> Op
         add_own_instances(reader, &mut sidecar.upstreams);
         add_passthrough(&mut sidecar.upstreams, &reader.environment().datacenter);
     }
-    Some(Sidecar { leaf: leaf?, intentions: intentions?, inbound_bundles, ..sidecar })
+    let (intentions, inbound_bundles) = inbound?;
+    Some(Sidecar { leaf: leaf?, intentions, inbound_bundles, ..sidecar })
 }
 
 /// Fills in the namespace and the partition of an upstream that is a service.

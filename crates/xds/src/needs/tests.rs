@@ -1,5 +1,6 @@
 //! The watching as a stream sees it, against a cluster in memory and with a paused clock.
 mod cluster;
+mod renewal;
 
 use std::time::Duration;
 
@@ -132,6 +133,20 @@ async fn the_first_configuration_after_an_outage_is_complete_and_the_next_outage
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_denial_for_a_peer_is_not_left_out_while_the_trust_bundles_cannot_be_read() {
+    let (cluster, watcher) = start(READS_DB, Sharing::Everything);
+    cluster.write(|state| {
+        deny(state, "cart");
+        (state.intentions[0].source_peer, state.failing) = ("east".into(), ["PeeringService"].into());
+    });
+    let mut proxy = connect(&watcher, 1);
+    assert!(outcome(&mut proxy).await.is_none());
+    assert!(cause(&proxy).contains("TrustBundleListByService web"), "{}", cause(&proxy));
+    cluster.write(|state| state.failing.clear());
+    update(&mut proxy).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn proxies_with_equal_permissions_share_queries_and_resources() {
     for (sharing, groups) in [(Sharing::Everything, 1), (Sharing::EqualPermissions, 1), (Sharing::EqualTokens, 2)] {
         let (cluster, watcher) = start(READS_DB, sharing);
@@ -199,7 +214,9 @@ async fn a_private_key_needs_service_write_before_every_send() {
     cluster.write(|state| state.grant("token-2", stranger.clone()));
     let mut proxy = connect(&watcher, 1);
     assert!(mentions(&update(&mut proxy).await, Listener, "the-key"));
-    assert_eq!(ends_with(&mut connect(&watcher, 2)).await, Code::PermissionDenied);
+    let mut denied = connect(&watcher, 2);
+    assert_eq!(ends_with(&mut denied).await, Code::PermissionDenied);
+    assert_eq!(denied.probe().service(), "web", "the report of the closed stream is filtered by this name");
 
     proxy.authorize().await.unwrap();
     let revoke = async {

@@ -161,6 +161,8 @@ impl Streams {
         let mut view = ProxyView::default();
         (view.stream, view.id, view.node, view.peer) = (record.number, id, node, record.peer.to_string());
         (view.envoy_version, view.state, view.cause) = (envoy_version.map(version_text), "closed".to_owned(), cause);
+        // The admin listener shows the stream only to tokens that may read this service.
+        view.service = record.probe.get().map(|probe| probe.service().to_string()).unwrap_or_default();
         state.closed.push_front(view);
         state.closed.truncate(CLOSED_STREAMS_KEPT);
     }

@@ -168,7 +168,7 @@ impl<'a> Authorization<'a> {
             if !seen.insert((peer, &intention.source_name)) {
                 continue;
             }
-            // Without the peer's trust bundle, no caller from the peer completes a handshake.
+            // The service is not exported to a peer whose trust bundle is missing.
             let Some(source) = callers.source(intention) else { continue };
             // `* -> db` outranks `web -> *`, so the latter must not let `web` past what the former restricts.
             if !self.default_allow && wildcards.get(peer).is_some_and(|wildcard| !allows_everything(wildcard)) {

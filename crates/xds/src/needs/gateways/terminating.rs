@@ -49,8 +49,7 @@ pub(super) fn gather(reader: &mut Reader<'_>, name: &GoStr) -> Option<Terminatin
 fn linked_service(reader: &mut Reader<'_>, link: &Shared<GatewayService>) -> Option<LinkedService> {
     let name = &link.service.name;
     let config = reader.service_config(ServiceConfigRequest { name: name.clone(), ..Default::default() });
-    let (leaf, intentions) = (reader.leaf(name, Vec::new()), reader.intentions(name));
-    let bundles = reader.trust_bundles(name, false).unwrap_or_default();
+    let (leaf, inbound) = (reader.leaf(name, Vec::new()), reader.inbound_rules(name));
     let local = if link.service_kind == GatewayServiceKind::Destination {
         None
     } else {
@@ -60,5 +59,6 @@ fn linked_service(reader: &mut Reader<'_>, link: &Shared<GatewayService>) -> Opt
         };
         Some(LocalService::read(reader, &InstanceQuery::service(name), resolver)?)
     };
-    Some(LinkedService { link: link.clone(), local, config: config?, leaf: leaf?, intentions: intentions?, bundles })
+    let (intentions, bundles) = inbound?;
+    Some(LinkedService { link: link.clone(), local, config: config?, leaf: leaf?, intentions, bundles })
 }

@@ -3,6 +3,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
     sync::Arc,
+    time::SystemTime,
 };
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use proconsul_agent::{
     leaves::{LeafError, LeafSubject},
 };
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, SharedBackend};
-use proconsul_msgpack::{GoStr, Value, from_slice, to_vec};
+use proconsul_msgpack::{GoStr, Time, Value, from_slice, to_vec};
 use proconsul_services::Authorizer;
 use proconsul_structs::{
     HasQueryMeta, Secret, Token,
@@ -39,6 +40,7 @@ use crate::needs::{Environment, Watcher, principal::Sharing, process::Process};
 
 pub(super) const NODE: &str = "rack-1";
 const SERVER_TOKEN: &str = "server";
+const LEAF_LIFETIME_SECS: i64 = 2000;
 
 /// Permissions: `service:write` on one service, and `service:read` on some.
 #[derive(Clone, Debug, Hash)]
@@ -78,6 +80,8 @@ pub(super) struct State {
     /// The instances of every upstream.
     pub(super) instances: Vec<CheckServiceNode>,
     pub(super) leaf_serial: u64,
+    /// The number of the CA's active root.
+    pub(super) root: u64,
     /// Methods and datacenters that do not answer.
     pub(super) silent: BTreeSet<&'static str>,
     /// Methods that fail.
@@ -162,8 +166,22 @@ impl State {
                 )
             }
             "ConnectCA.Roots" => {
-                let roots = Some(vec![CaRoot { root_cert: "root".into(), ..CaRoot::default() }.into()]);
+                let id = GoStr::from(format!("root-{}", self.root));
+                let roots = Some(vec![CaRoot { root_cert: id.clone(), id, active: true, ..CaRoot::default() }.into()]);
                 encode(IndexedCaRoots { trust_domain: "t.consul".into(), roots, ..Default::default() }, index)
+            }
+            "ConnectCA.Sign" => {
+                let serial = self.calls.iter().filter(|call| call.0 == method).count();
+                let now = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
+                let mut leaf = IssuedCert {
+                    service: "web".into(),
+                    cert_pem: format!("leaf-{serial}-of-root-{}", self.root).into(),
+                    valid_after: Time::from_unix(now, 0),
+                    valid_before: Time::from_unix(now + LEAF_LIFETIME_SECS, 0),
+                    ..Default::default()
+                };
+                leaf.raft_index.modify_index = serial as u64;
+                to_vec(&leaf).unwrap().into()
             }
             "ConfigEntry.Get" => encode(ConfigEntryResponse::default(), index),
             "ConfigEntry.List" => encode(IndexedConfigEntries::default(), index),
@@ -257,7 +275,11 @@ impl Process for Cluster {
     }
 
     fn grpc(&self, _: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
-        Box::pin(async { Err(GrpcStatus::new(9, "peering must be enabled to use this endpoint")) })
+        let status = match self.store.state.lock().failing.contains("PeeringService") {
+            true => GrpcStatus::new(14, "No cluster leader"),
+            false => GrpcStatus::new(9, "peering must be enabled to use this endpoint"),
+        };
+        Box::pin(async { Err(status) })
     }
 
     fn leaf<'a>(
