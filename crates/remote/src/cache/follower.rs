@@ -97,6 +97,8 @@ impl<'a> Follower<'a> {
                 self.failures = 0;
                 if index == before {
                     sleep(UNCHANGED_INTERVAL_MIN.saturating_sub(asked.elapsed())).await;
+                    // After a restore, Consul ends a blocking query with its reply from before the restore.
+                    index = self.query(0).await?;
                 }
             }
         }

@@ -234,10 +234,14 @@ impl Cluster {
         loop {
             self.until(server, |condition| condition != Condition::Frozen).await;
             let reply = self.evaluate(server, index, &body, options.allow_stale).await?;
-            if index_of(&reply) > options.min_query_index || self.restores() != restores || Instant::now() >= deadline {
+            if index_of(&reply) > options.min_query_index || Instant::now() >= deadline {
                 return Ok(reply);
             }
             let _is_late = timeout_at(deadline, changes.changed()).await;
+            // Consul does not evaluate the query again after a restore.
+            if self.restores() != restores {
+                return Ok(reply);
+            }
         }
     }
 
