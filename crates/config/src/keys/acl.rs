@@ -13,19 +13,19 @@ pub(super) static ACL: Keys = Keys(&[
         .sets(acl::token_replication, "in a secondary datacenter, replicate tokens too, and allow local tokens"),
     key("policy_ttl", Duration).default("30s").sets(
         |to, value| acl::ttl(to, value, |acl| &mut acl.policy_ttl),
-        "time for which a secondary datacenter caches a policy that it has not replicated",
+        "time for which a client agent or a secondary datacenter caches a policy that it has fetched",
     ),
     key("role_ttl", Duration).default("0s").sets(
         |to, value| acl::ttl(to, value, |acl| &mut acl.role_ttl),
-        "time for which a secondary datacenter caches a role that it has not replicated",
+        "time for which a client agent or a secondary datacenter caches a role that it has fetched",
     ),
     key("token_ttl", Duration).default("30s").sets(
         |to, value| acl::ttl(to, value, |acl| &mut acl.token_ttl),
-        "time for which a secondary datacenter caches a token that it has not replicated",
+        "time for which a client agent or a secondary datacenter caches a token that it has fetched",
     ),
     key("down_policy", Text).default("extend-cache").sets(
         acl::down_policy,
-        "permissions while the primary datacenter is unreachable: `allow`, `deny`, `extend-cache` or `async-cache`",
+        "permissions while no server can resolve a token: `allow`, `deny`, `extend-cache` or `async-cache`",
     ),
     key("default_policy", Text)
         .default("allow")

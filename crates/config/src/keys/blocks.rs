@@ -179,7 +179,7 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
     key("soa", Table(&SOA)),
     key("use_cache", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.dns.use_cache),
-        "answer from this server's state store even without `allow_stale`",
+        "answer from a client's cache or a server's state store, even without `allow_stale`",
     ),
     key("cache_max_age", Duration).default("0s").applies(
         |to, value| fields::time(to, value, |all| &mut all.dns.cache_max_age),
