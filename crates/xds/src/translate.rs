@@ -107,8 +107,9 @@ impl Translation {
                 &[ResourceType::Cluster, ResourceType::Listener, ResourceType::Route]
             }
         };
+        let shared = may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty);
         Self {
-            shared: may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty),
+            shared: if matches!(kind, Kind::TerminatingGateway(_)) { shared.with_guarded_clusters() } else { shared },
             unbound: unbound.into_iter().map(UnboundListener::new).collect(),
             warnings: warnings.into_vec(),
         }

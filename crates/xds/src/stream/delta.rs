@@ -1,6 +1,6 @@
 //! The server's side of one delta ADS stream, without sockets or clocks.
 use super::{
-    DeltaRequest, DeltaResponse, ResourceType,
+    DeltaRequest, DeltaResponse, Resource, ResourceType,
     ResourceType::{Cluster, Endpoints, Listener, Route, Secret},
     Resources,
     subscription::{Changes, SUBSCRIBED_BYTES_MAX, Subscription},
@@ -14,6 +14,18 @@ const STEPS: [(ResourceType, Changes); 8] = [
     (Listener, Changes::All),
     (Route, Changes::All),
     (Cluster, Changes::Removals),
+    (Endpoints, Changes::Removals),
+    (Secret, Changes::Removals),
+];
+
+/// The order for [guarded clusters](Resources::with_guarded_clusters). A cluster exists only while its filter chain does.
+const GUARDED_STEPS: [(ResourceType, Changes); 8] = [
+    (Secret, Changes::Additions),
+    (Cluster, Changes::Removals),
+    (Endpoints, Changes::Additions),
+    (Listener, Changes::All),
+    (Route, Changes::All),
+    (Cluster, Changes::Additions),
     (Endpoints, Changes::Removals),
     (Secret, Changes::Removals),
 ];
@@ -50,7 +62,7 @@ pub enum ProtocolError {
 ///
 /// - Each type has at most one unanswered response.
 /// - Listeners and routes wait until clusters and endpoints are accepted. Removals of clusters and secrets wait until listeners and
-///   routes are answered.
+///   routes are answered. [Guarded clusters](Resources::with_guarded_clusters) have the opposite order.
 /// - A cluster's endpoints and a listener's routes are sent again after their parent, because Envoy does not finish warming the
 ///   parent without them.
 /// - A rejected response is sent again after the next change of the resources or of the subscriptions, and not before.
@@ -131,11 +143,17 @@ impl DeltaStream {
 
     /// Returns the next response to send; `None`: the proxy is up to date, or has to answer first.
     pub fn poll_response(&mut self) -> Option<DeltaResponse> {
-        for (kind, changes) in STEPS {
-            let must_wait = match changes {
-                Changes::Additions => false,
-                Changes::All => self.any_of([Cluster, Endpoints], |it| it.is_unanswered() || it.is_rejected()),
-                Changes::Removals => self.any_of([Listener, Route], Subscription::is_unanswered),
+        // A proxy that has nothing yet has no listener either, and asks for listeners only after it has clusters.
+        let is_guarded = self.resources.as_ref()?.has_guarded_clusters()
+            && self.any_of([Cluster, Listener], Subscription::holds_any);
+        for (kind, changes) in if is_guarded { GUARDED_STEPS } else { STEPS } {
+            let must_wait = match (kind, changes) {
+                (Cluster, Changes::Additions) if is_guarded => !self.holds_listeners(),
+                (Cluster, Changes::Removals) if is_guarded => false,
+                (_, Changes::All) if is_guarded => self.any_of([Cluster], Subscription::is_unanswered),
+                (_, Changes::Additions) => false,
+                (_, Changes::All) => self.any_of([Cluster, Endpoints], |it| it.is_unanswered() || it.is_rejected()),
+                (_, Changes::Removals) => self.any_of([Listener, Route], Subscription::is_unanswered),
             };
             if must_wait {
                 return None;
@@ -162,7 +180,18 @@ impl DeltaStream {
         self.subscriptions.iter().flatten().any(Subscription::is_rejected)
     }
 
-    fn any_of(&self, kinds: [ResourceType; 2], test: fn(&Subscription) -> bool) -> bool {
+    /// True if the proxy has accepted the current listeners and their routes. Until it has the routes, Envoy uses the old listener.
+    fn holds_listeners(&self) -> bool {
+        let Some(resources) = &self.resources else { return false };
+        let listeners = resources.of(Listener);
+        let routes = listeners.iter().flat_map(Resource::children).filter_map(|name| resources.get(Route, name));
+        let holds = |resource: &Resource| {
+            self.subscriptions[resource.kind() as usize].as_ref().is_some_and(|it| it.holds(resource))
+        };
+        !self.any_of([Listener], Subscription::is_unanswered) && listeners.iter().chain(routes).all(holds)
+    }
+
+    fn any_of<const N: usize>(&self, kinds: [ResourceType; N], test: fn(&Subscription) -> bool) -> bool {
         kinds.into_iter().filter_map(|kind| self.subscriptions[kind as usize].as_ref()).any(test)
     }
 

@@ -73,6 +73,16 @@ impl Subscription {
         self.is_rejected
     }
 
+    /// True if the proxy may have a resource of this type.
+    pub(super) fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// True if the proxy has accepted this version of the resource.
+    pub(super) fn holds(&self, resource: &Resource) -> bool {
+        self.held.get(resource.name()) == Some(&Some(resource.version()))
+    }
+
     /// Allows a rejected response to be sent again.
     pub(super) fn retry(&mut self) {
         self.is_rejected = false;

@@ -26,6 +26,7 @@ fn replay() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds");
     let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl", "filters.jsonl"];
     let text = files.map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
+    let text = close_forwarded_certificate_hole(&text);
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     scenarios.iter_mut().filter(|scenario| scenario["name"] == "intentions/jwt-local").for_each(close_jwt_hole);
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
@@ -54,7 +55,13 @@ fn replay() {
     );
 }
 
-/// Applies the only deviation to a recording. Consul denies "anyone but `cart`, with a valid token", so every caller gets in without a
+/// Rewrites the recorded patterns for `x-forwarded-client-cert`. Consul's match a `URI=` anywhere, also inside a DNS name.
+fn close_forwarded_certificate_hole(recordings: &str) -> String {
+    let start = json!(r#"(?s)^(?:(?:By|Hash|Cert|Chain)=[^;,]*;|Subject="(?:[^"\\]|\\.)*";)*URI="#).to_string();
+    recordings.replace("\"^[^,]+;URI=", &start[..start.len() - 1]).replace("(?:,.*)?$\"", "(?:(?:;DNS=|,).*)?$\"")
+}
+
+/// Rewrites the recorded rules for a JWT. Consul denies "anyone but `cart`, with a valid token", so every caller gets in without a
 /// token. proconsul denies "`cart` without a valid token" and "anyone but `cart`".
 fn close_jwt_hole(scenario: &mut Value) {
     let mut listeners = scenario["resources"]["listeners"].as_object_mut().unwrap().iter_mut();

@@ -83,12 +83,12 @@ impl<'a> Callers<'a> {
     /// Matches the callers that are `source` and none of `exceptions`, which are in the same cluster as `source`.
     pub(super) fn principal(&self, source: &Source<'_>, exceptions: &[Source<'_>]) -> Principal {
         let is_forwarded = self.peers_use_xfcc && source.peer.is_some();
-        let matching = |source: &Source<'_>, is_denied: bool| match is_forwarded {
-            true => self.forwarded(source, is_denied),
+        let matching = |source: &Source<'_>| match is_forwarded {
+            true => self.forwarded(source),
             false => authenticated(&self.pattern(source)),
         };
-        let excluded = exceptions.iter().map(|it| of(Identifier::NotId(Box::new(matching(it, !self.lists_denied)))));
-        let caller = all([matching(source, self.lists_denied)].into_iter().chain(excluded).collect());
+        let excluded = exceptions.iter().map(|it| of(Identifier::NotId(Box::new(matching(it)))));
+        let caller = all([matching(source)].into_iter().chain(excluded).collect());
         if !is_forwarded {
             return caller;
         }
@@ -99,13 +99,13 @@ impl<'a> Callers<'a> {
         if self.lists_denied && !self.keeps_xfcc { gateway } else { all(vec![gateway, caller]) }
     }
 
-    /// Matches the first certificate in [`XFCC`].
+    /// Matches the URI of the first certificate in [`XFCC`], such as `By=…;Hash=…;Subject="…";URI=…;DNS=…`.
     ///
-    /// The certificate's DNS names follow its URI. Where a match denies, they are skipped, or a caller could escape the intention by
-    /// asking its CA for a DNS name.
-    fn forwarded(&self, source: &Source<'_>, is_denied: bool) -> Principal {
-        let dns_names = if is_denied && !source.is_wildcard() { "(?:;[^,]*)?" } else { "" };
-        let pattern = format!("^[^,]+;URI={}{dns_names}(?:,.*)?$", self.pattern(source));
+    /// A caller chooses the subject and the DNS names of its certificate, and Envoy does not quote DNS names. So the pattern reads
+    /// the fields from the start, and stops at the first `URI`. Otherwise the DNS name `x;URI=…` would pass for another service.
+    fn forwarded(&self, source: &Source<'_>) -> Principal {
+        const EARLIER_FIELDS: &str = r#"(?:(?:By|Hash|Cert|Chain)=[^;,]*;|Subject="(?:[^"\\]|\\.)*";)*"#;
+        let pattern = format!("(?s)^{EARLIER_FIELDS}URI={}(?:(?:;DNS=|,).*)?$", self.pattern(source));
         of(Identifier::Header(header_matching(XFCC, pattern)))
     }
 

@@ -248,6 +248,14 @@ fn a_peer_is_known_by_the_header_of_a_local_mesh_gateway() {
     assert!(!allowing.accepts(&through(&Request::from(OWN, "other").certificate, "")));
     assert!(allowing.accepts_connection(&Request::from(PEER, "web")));
     assert!(!Service::new(false, [from_peer(true)]).accepts_connection(&Request::from(OWN, "web")));
+    assert!(allowing.accepts(&through(&gateway, ";DNS=web.example")));
+    let [web, other] = ["web", "other"].map(|name| Request::from(PEER, name).certificate);
+    let with_header = |xfcc: String| Request { certificate: gateway.clone(), xfcc, ..Request::default() };
+    assert!(allowing.accepts(&with_header(format!(r#"By=x;Hash=1;Cert="%2F";Subject="O=a\,b\"";URI={web}"#))));
+    assert!(!allowing.accepts(&with_header(format!("By=x;URI={other};DNS=x;URI={web}"))));
+    assert!(!allowing.accepts(&with_header(format!(r#"By=x;Subject="O=\";URI={web},";URI={other}"#))));
+    let denying_all = Service::new(true, [Intention { source_name: "*".into(), ..from_peer(false) }]).exported_to(PEER);
+    assert!(!denying_all.accepts(&through(&gateway, ";DNS=a/b")));
     let denying = Service::new(true, [from_peer(false)]).exported_to(PEER);
     assert!(!denying.accepts(&through(&gateway, ";DNS=web.example")));
     assert!(denying.accepts(&through(&gateway, "2")));
