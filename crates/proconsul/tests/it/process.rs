@@ -90,7 +90,9 @@ fn metrics_reach_prometheus_and_statsd_through_a_filter_that_reloads() {
     eventually("a key is written", || put(&server, "/v1/kv/a", "1") == 200);
     let text = prometheus(&server);
     let of_process = ["client.", "host.", "members.", "runtime.", "state.", "version"];
-    for row in METRICS.iter().filter(|row| of_process.iter().any(|prefix| row.name.starts_with(prefix))) {
+    let of_client_agents = ["client.rpc.failed", "client.rpc.shared"];
+    let rows = METRICS.iter().filter(|row| !of_client_agents.contains(&row.name));
+    for row in rows.filter(|row| of_process.iter().any(|prefix| row.name.starts_with(prefix))) {
         assert!(text.contains(&format!("# TYPE p_{} ", row.name.replace('.', "_"))), "{}: {text}", row.name);
     }
     assert!(!text.contains("p_kvs_apply") && !text.contains("p_rpc_server_call"), "{text}");
