@@ -30,7 +30,8 @@ const KEYS: &[(&str, &str)] = &[
     ("/Gossip/Encryption/VerifyIncoming", "encrypt_verify_incoming"),
     ("/Gossip/Encryption/VerifyOutgoing", "encrypt_verify_outgoing"),
     ("/TLS/VerifyOutgoing", "tls.defaults.verify_outgoing"),
-    ("/TLS/VerifyServerHostname", "tls.internal_rpc.verify_server_hostname"),
+    // A key of `tls.internal_rpc` would override `tls.defaults` in the agent's own files.
+    ("/TLS/VerifyServerHostname", "tls.defaults.verify_server_hostname"),
     ("/TLS/CipherSuites", "tls.defaults.tls_cipher_suites"),
     ("/TLS/MinVersion", "tls.defaults.tls_min_version"),
 ];

@@ -93,3 +93,20 @@ fn the_files_override_what_auto_config_has_received() {
     let error = Received::read(&file).err().unwrap().to_string();
     assert!(error.contains("remove the file") && !error.contains("s3cret"), "{error}");
 }
+
+#[test]
+fn auto_config_turns_the_verification_of_server_names_on_but_never_off() {
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("auto-config.json");
+    for (is_received, own) in [
+        (true, VERIFY),
+        (false, "tls { defaults { verify_server_hostname = true } }"),
+        (false, "tls { internal_rpc { verify_server_hostname = true } }"),
+        (false, "verify_server_hostname = true"),
+    ] {
+        fs::write(&file, format!(r#"{{"Config": {{"TLS": {{"VerifyServerHostname": {is_received}}}}}}}"#)).unwrap();
+        let received = Received::read(&file).unwrap();
+        let loaded = valid(examine_over(received.as_ref(), &[], &flags(&[BASE, own]), Config::dev())).unwrap();
+        assert!(loaded.server.tls.internal_rpc.verify_server_hostname, "{own}");
+    }
+}
