@@ -84,10 +84,14 @@ impl EncodedBackend for Lookups {
                 return Err(Failure::transient(WireText::NO_SERVERS).into());
             }
             let (method, persistence) = (call.method, Persistence::EachServerOnce);
-            Ok(self
-                .servers
-                .call(Request { method, body: &call.body, waits: false, persistence, deadline: None })
-                .await?)
+            let request = Request { method, body: &call.body, waits: false, persistence, deadline: None };
+            self.servers.call(request).await.map_err(|failure| match failure.error.kind() {
+                // A caller can exhaust a server's limiter too. The resolver withholds the down policy only for the agent's own text.
+                ErrorKind::RateLimited | ErrorKind::RateLimitedAtLeader => {
+                    Failure::transient(WireText::RPC_RATE_EXCEEDED).into()
+                }
+                _ => failure.error,
+            })
         })
     }
 }

@@ -119,6 +119,18 @@ async fn an_exhausted_rate_limit_is_no_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_rate_limit_of_a_server_is_no_outage() {
+    for text in [
+        "rate limit exceeded, try again later or against a different server",
+        "rate limit exceeded for operation that can only be performed by the leader, try again later",
+    ] {
+        let (cluster, remote) = secured(DownPolicy::Allow);
+        cluster.set_all(Condition::Refuses(text));
+        assert_eq!(reads_web(&remote, "guess").await, Err(ErrorKind::RateLimited), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nothing_is_enforced_in_front_of_servers_without_acls() {
     assert_eq!(reads_web(&agent_of(&Cluster::new(), DownPolicy::Deny), "any").await, Ok(true));
 }
