@@ -62,7 +62,7 @@ declare namespace Api {
   }
   interface Route {
     Match?: { HTTP?: HttpMatch };
-    Destination?: { PrefixRewrite?: string; RequestTimeout?: string; NumRetries?: number };
+    Destination?: { Service?: string; PrefixRewrite?: string; RequestTimeout?: string; NumRetries?: number };
   }
   interface ChainNode {
     Name: string;
@@ -74,6 +74,10 @@ declare namespace Api {
   interface Target {
     Service: string; ServiceSubset?: string; Datacenter?: string; Peer?: string; External?: boolean; SNI?: string;
     ConnectTimeout?: string; Subset?: { Filter?: string; OnlyPassing?: boolean }; MeshGateway?: { Mode?: string };
+  }
+  /** A config entry that chains are compiled from. */
+  interface ChainEntry {
+    Kind: string; Name: string; Redirect?: { Service?: string }; Splits?: { Service?: string; ServiceSubset?: string }[];
   }
   interface Chain {
     ServiceName: string; Datacenter: string; Protocol: string; Default?: boolean; StartNode: string;

@@ -56,6 +56,15 @@ pub(super) fn services_show_their_health_map_routing_and_proxies(
     user.click("Routing");
     user.see("if path begins /sql retries 2 service-router/api db in dc1 connect 5s service-resolver/db failover: spare in dc1");
     user.see("otherwise 90 % service-splitter/api api in dc1 connect 5s 10 % service-splitter/api next in dc1");
+    user.see("api from dc1 protocol http proxy-defaults/global");
+    // The compiled chain shows neither a nested splitter nor a redirect.
+    for entry in [
+        json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "new"}}),
+        json!({"Kind": "service-splitter", "Name": "next", "Splits": [{"Weight": 100, "Service": "old"}]}),
+    ] {
+        server.call("PUT /v1/config", &entry);
+    }
+    user.see("10 % service-splitter/api service-splitter/next new in dc1 connect 5s service-resolver/old");
     user.click("Proxies");
     user.see("warning worker 192.0.2.1:81 db");
     user.visit("services/api/instances/worker/api-1/health-checks");
