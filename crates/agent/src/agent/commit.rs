@@ -166,13 +166,16 @@ impl Agent {
             if expired.is_empty() {
                 continue;
             }
-            for service in expired.iter().filter_map(|id| self.service(id)) {
-                self.0.state.lock().sync_log.note_reaped(service.id.clone(), service.service.clone());
-            }
+            let services: Vec<_> = expired.iter().filter_map(|id| self.service(id)).collect();
             let mut next = current.clone();
             expired.iter().for_each(|id| next.remove_service(id));
             match self.commit(current, next, Limits::Waived).await {
-                Ok(()) => tracing::info!(services = ?expired, "deregistered services that were critical for too long"),
+                Ok(()) => {
+                    for service in services {
+                        self.0.state.lock().sync_log.note_reaped(service.id.clone(), service.service.clone());
+                    }
+                    tracing::info!(services = ?expired, "deregistered services that were critical for too long");
+                }
                 Err(error) => tracing::error!(services = ?expired, %error, "failed to deregister critical services"),
             }
         }
