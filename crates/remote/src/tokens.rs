@@ -85,13 +85,7 @@ impl EncodedBackend for Lookups {
             }
             let (method, persistence) = (call.method, Persistence::EachServerOnce);
             let request = Request { method, body: &call.body, waits: false, persistence, deadline: None };
-            self.servers.call(request).await.map_err(|failure| match failure.error.kind() {
-                // A caller can exhaust a server's limiter too. The resolver withholds the down policy only for the agent's own text.
-                ErrorKind::RateLimited | ErrorKind::RateLimitedAtLeader => {
-                    Failure::transient(WireText::RPC_RATE_EXCEEDED).into()
-                }
-                _ => failure.error,
-            })
+            Ok(self.servers.call(request).await?)
         })
     }
 }

@@ -119,14 +119,29 @@ async fn an_exhausted_rate_limit_is_no_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_exhausted_rate_limit_does_not_keep_a_revoked_token_alive() {
+    for policy in [DownPolicy::ExtendCache, DownPolicy::AsyncCache] {
+        let (cluster, remote) = secured(policy);
+        assert_eq!(reads_web(&remote, SECRET).await, Ok(true));
+        remote.set_rpc_rate(RateLimit::new(0.0, 0));
+        revoke(&cluster);
+        sleep(3 * AFTER_TTL).await;
+        assert_eq!(reads_web(&remote, SECRET).await, Err(ErrorKind::RateLimited), "{policy:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_rate_limit_of_a_server_is_no_outage() {
-    for text in [
-        "rate limit exceeded, try again later or against a different server",
-        "rate limit exceeded for operation that can only be performed by the leader, try again later",
+    for (text, kind) in [
+        ("rate limit exceeded, try again later or against a different server", ErrorKind::RateLimited),
+        (
+            "rate limit exceeded for operation that can only be performed by the leader, try again later",
+            ErrorKind::RateLimitedAtLeader,
+        ),
     ] {
         let (cluster, remote) = secured(DownPolicy::Allow);
         cluster.set_all(Condition::Refuses(text));
-        assert_eq!(reads_web(&remote, "guess").await, Err(ErrorKind::RateLimited), "{text}");
+        assert_eq!(reads_web(&remote, "guess").await, Err(kind), "{text}");
     }
 }
 

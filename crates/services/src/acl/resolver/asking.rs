@@ -4,7 +4,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_backend::Callable;
+use proconsul_backend::{Callable, ErrorKind};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Record, Tables, WatchSet};
@@ -106,11 +106,9 @@ impl Resolver {
                     self.cache.remove(secret);
                     return Err(fault);
                 }
-                Err(fault) => match self.while_down(secret, &fault) {
-                    // A caller can exhaust a client agent's limiter, and must not get the down policy that way.
-                    PrimaryLookup::Down if says(&fault, &WireText::RPC_RATE_EXCEEDED) => return Err(fault),
-                    told => told,
-                },
+                // A caller can exhaust a limiter. That must neither earn it the down policy nor keep its revoked token alive.
+                Err(fault) if is_rate_limited(&fault) => return Err(fault),
+                Err(fault) => self.while_down(secret, &fault),
             };
             let ttl = self.ttl(&told);
             self.cache_changed.fetch_or(self.cache.put(secret, told, ttl), Relaxed);
@@ -241,4 +239,8 @@ fn is_replicated<R: Record>(at: &Tables) -> bool {
 /// True if a fault has a text in it; servers that forward an error put words before it.
 fn says(fault: &Fault, text: &WireText) -> bool {
     fault.text.to_str_lossy().contains(text.as_str())
+}
+
+fn is_rate_limited(fault: &Fault) -> bool {
+    matches!(ErrorKind::of(&fault.text), ErrorKind::RateLimited | ErrorKind::RateLimitedAtLeader)
 }
