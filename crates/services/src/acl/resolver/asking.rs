@@ -102,12 +102,11 @@ impl Resolver {
             let told = match fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into())) {
                 Ok(fetched) => PrimaryLookup::Token(Arc::new(fetched)),
                 Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => PrimaryLookup::Missing,
-                Err(fault) if says(&fault, &WireText::PERMISSION_DENIED) => {
+                // A caller can exhaust a limiter. That must neither earn it the down policy nor keep its revoked token alive.
+                Err(fault) if says(&fault, &WireText::PERMISSION_DENIED) || is_rate_limited(&fault) => {
                     self.cache.remove(secret);
                     return Err(fault);
                 }
-                // A caller can exhaust a limiter. That must neither earn it the down policy nor keep its revoked token alive.
-                Err(fault) if is_rate_limited(&fault) => return Err(fault),
                 Err(fault) => self.while_down(secret, &fault),
             };
             let ttl = self.ttl(&told);
