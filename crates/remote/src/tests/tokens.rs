@@ -125,7 +125,10 @@ async fn an_exhausted_rate_limit_does_not_keep_a_revoked_token_alive() {
         assert_eq!(reads_web(&remote, SECRET).await, Ok(true));
         remote.set_rpc_rate(RateLimit::new(0.0, 0));
         revoke(&cluster);
-        sleep(3 * AFTER_TTL).await;
+        sleep(AFTER_TTL).await;
+        // `async-cache` serves an outdated token to the call that starts its renewal.
+        assert_eq!(reads_web(&remote, SECRET).await.is_ok(), policy == DownPolicy::AsyncCache);
+        sleep(AFTER_TTL).await;
         assert_eq!(reads_web(&remote, SECRET).await, Err(ErrorKind::RateLimited), "{policy:?}");
     }
 }
