@@ -121,11 +121,15 @@ async fn bootstrap(client: &Client, flags: &Arguments, kind: Option<&str>, id: S
     };
     let kind = if given(&flags.node_name).is_some() { Some(service["Kind"].text()) } else { kind };
     let config = if flags.no_central_config { &Value::Null } else { &service["Proxy"]["Config"] };
+    let ca = xds.ca(flags)?;
+    if xds.is_tls && ca.is_empty() && !flags.bootstrap {
+        eprintln!("Envoy needs a CA to verify the agent's gRPC port: give it with -grpc-ca-file.");
+    }
     let bootstrap = Bootstrap {
         flags,
         proxy,
         config,
-        ca: xds.ca(flags)?,
+        ca,
         xds,
         admin: (admin_host, admin_port),
         admin_loggers: admin_loggers(client, flags).await?,

@@ -140,6 +140,17 @@ fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
 }
 
 #[test]
+fn envoy_gets_the_tls_port_only_with_a_ca_to_verify_it() {
+    let shell = Shell::new(|_| json!({"ports": {"grpc": 0}}));
+    shell.prints("echo pem > ca.pem; proconsul services register -name gate -kind mesh-gateway -port 1");
+    for (flag, port) in [("", "grpc"), ("-grpc-ca-file ca.pem", "grpc_tls")] {
+        let bootstrap = shell.prints(&format!("proconsul connect envoy -gateway mesh -bootstrap {flag}"));
+        let port = shell.listening(port).rsplit_once(':').unwrap().1;
+        assert!(bootstrap.contains(&format!("\"port_value\": {port}\n")), "{flag}: {bootstrap}");
+    }
+}
+
+#[test]
 fn envoy_reads_its_bootstrap_from_an_inherited_file_and_an_old_envoy_is_refused() {
     let shell = Shell::with_acls();
     let script = "#!/bin/sh\n[ $1 = --version ] && { echo \"envoy  version: 0/$VERSION/Clean\"; exit; }\n\

@@ -26,7 +26,9 @@ impl XdsAddress {
     pub(super) async fn find(client: &Client, flags: &Arguments) -> Result<Self> {
         let address = match flags.grpc_address() {
             Some(address) => address,
-            None => reported(client).await.context("Error looking up xDS port")?,
+            None => {
+                reported(client, ca_sources(flags, true) != (None, None)).await.context("Error looking up xDS port")?
+            }
         };
         if let Some(path) = address.strip_prefix("unix://") {
             return Ok(Self { place: Place::Unix(path.to_owned()), is_tls: flags.grpc_ca() != (None, None) });
@@ -48,15 +50,9 @@ impl XdsAddress {
         tokio::time::timeout(DIAL_TIMEOUT, dial).await?
     }
 
-    /// Returns the CA certificates in PEM. With TLS, the HTTP API's are used where gRPC has none of its own.
+    /// Returns the CA certificates in PEM.
     pub(super) fn ca(&self, flags: &Arguments) -> Result<String> {
-        let (file, folder) = flags.grpc_ca();
-        let http = &flags.http.agent.connection;
-        let of_http = |flag, variable| flag_or_variable(flag, variable).filter(|_| self.is_tls);
-        let files = match (
-            file.or(of_http(&http.ca_file, "CONSUL_CACERT")),
-            folder.or(of_http(&http.ca_path, "CONSUL_CAPATH")),
-        ) {
+        let files = match ca_sources(flags, self.is_tls) {
             (Some(file), _) => vec![PathBuf::from(file)],
             (None, Some(folder)) => {
                 let entries =
@@ -76,8 +72,17 @@ impl XdsAddress {
     }
 }
 
-/// Returns the gRPC port that the agent reports; the TLS port if it has both.
-async fn reported(client: &Client) -> Result<String> {
+/// Returns the file and the directory of CA certificates. With TLS, the HTTP API's are used where gRPC has none of its own.
+fn ca_sources(flags: &Arguments, is_tls: bool) -> (Option<String>, Option<String>) {
+    let (file, folder) = flags.grpc_ca();
+    let http = &flags.http.agent.connection;
+    let of_http = |flag, variable| flag_or_variable(flag, variable).filter(|_| is_tls);
+    (file.or(of_http(&http.ca_file, "CONSUL_CACERT")), folder.or(of_http(&http.ca_path, "CONSUL_CAPATH")))
+}
+
+/// Returns the gRPC port that the agent reports. Of two ports it is the TLS port, unless there is no CA to verify it with: Envoy
+/// would not start then.
+async fn reported(client: &Client, has_ca: bool) -> Result<String> {
     let agent = match client.json(Request::get("/v1/agent/self")).await {
         // A proxy's token seldom has agent:read.
         Err(HttpError::Status { code: 403, body }) if body.contains("Permission denied") => {
@@ -91,7 +96,7 @@ async fn reported(client: &Client) -> Result<String> {
     let ports = &agent["xDS"]["Ports"];
     match (ports["TLS"].number(), ports["Plaintext"].number()) {
         (0, 0) => bail!("agent has grpc disabled: set ports.grpc or ports.grpc_tls"),
-        (0, port) => Ok(format!("http://localhost:{port}")),
+        (tls, port) if tls == 0 || (port != 0 && !has_ca) => Ok(format!("http://localhost:{port}")),
         (port, _) => Ok(format!("https://localhost:{port}")),
     }
 }
