@@ -193,10 +193,13 @@ fn what_a_server_emits_stands_in_the_table() {
         "telemetry.",
         "version",
     ];
+    // Only a client agent or a node with connected proxies emits these.
+    let clients_and_proxies =
+        ["cache.", "client.rpc.failed", "client.rpc.shared", "envoy_extension.", "proxycfg.", "xds."];
     let is_missing = |name: &&str| {
         !seen.contains(name)
             && !routers.contains(name)
-            && !clusters.iter().chain(&nodes).any(|prefix| name.starts_with(prefix))
+            && !clusters.iter().chain(&nodes).chain(&clients_and_proxies).any(|prefix| name.starts_with(prefix))
     };
     let missing: Vec<_> = metric::METRICS.iter().map(|row| row.name).filter(is_missing).collect();
     assert!(missing.is_empty(), "nobody emits {missing:?}: {}", memory.dump());

@@ -1,7 +1,7 @@
 //! Finds exhaustive public types in the sources of the libraries.
 //!
 //! It reads lines, which is fast and also sees types inside macro calls. It relies on rustfmt's layout, and on the lint
-//! `unreachable_pub`, by which `pub` means exported. The protobuf crates are left out: prost generates their types.
+//! `unreachable_pub`, by which `pub` means exported. The protobuf crates and Envoy's messages are left out: prost generates their types.
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -31,7 +31,8 @@ pub(crate) fn exhaustive_types() -> Vec<ExhaustiveType> {
             continue;
         }
         let library = format!("proconsul_{}", name.replace('-', "_"));
-        let files = rust_files(&folder.join("src"));
+        let mut files = rust_files(&folder.join("src"));
+        files.retain(|(file, _)| !file.starts_with(workspace().join("crates/envoy/src/generated")));
         let hidden: Vec<&str> = files.iter().flat_map(|(_, text)| hidden_names(text)).collect();
         for (file, text) in &files {
             let mut modules = file.strip_prefix(folder.join("src")).unwrap().iter().map(Path::new);
