@@ -141,7 +141,9 @@ fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
 
 #[test]
 fn envoy_gets_the_tls_port_only_with_a_ca_to_verify_it() {
-    let shell = Shell::new(|_| json!({"ports": {"grpc": 0}}));
+    // In a configuration file, port 0 closes the gRPC port.
+    let plain = TcpListener::bind("127.0.0.1:0").unwrap();
+    let shell = Shell::new(move |_| json!({"ports": {"grpc": plain.local_addr().unwrap().port()}}));
     shell.prints("echo pem > ca.pem; proconsul services register -name gate -kind mesh-gateway -port 1");
     for (flag, port) in [("", "grpc"), ("-grpc-ca-file ca.pem", "grpc_tls")] {
         let bootstrap = shell.prints(&format!("proconsul connect envoy -gateway mesh -bootstrap {flag}"));
