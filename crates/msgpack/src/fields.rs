@@ -135,7 +135,7 @@ const fn compare(a: &[u8], b: &[u8]) -> i8 {
 pub trait Fields {
     /// Keys in declaration order.
     const KEYS: &'static Keys;
-    /// The same keys, for use at run time. Code that refers to `KEYS` would put all [`FIELDS_MAX`] slots into the program, 4 KB for each
+    /// The same keys, for use at run time. Code that refers to `KEYS` would put all 256 slots into the program, 4 KB for each
     /// structure, so the derive replaces this default with an array of the exact length wherever the structure is not generic.
     const NAMES: &'static [&'static str] = Self::KEYS.names.split_at(Self::KEYS.len).0;
     /// Field numbers in writing order.
