@@ -22,6 +22,10 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// Starts that may fail because another program took a port between its choice and its use. Consul cannot pick ports itself.
 const START_ATTEMPTS: usize = 3;
 
+/// Time within which a client agent has made the full sync that follows an election: the gossip of the event, and a random delay of up
+/// to 3 s. In the middle of a scenario, that sync would copy virtual IPs from the catalog into the agent's services.
+const FULL_SYNC_AFTER_ELECTION: Duration = Duration::from_secs(5);
+
 /// Node name of the server behind a client agent.
 pub(crate) const SERVER_BEHIND: &str = "the-server";
 
@@ -58,7 +62,12 @@ impl Agent {
             let (mut agent, began) = (Self::spawn(binary, scenario, role), Instant::now());
             while agent.children.iter_mut().all(|child| child.try_wait().unwrap().is_none()) {
                 match agent.missing(scenario) {
-                    None => return Ok(agent),
+                    None => {
+                        if role == Role::Client {
+                            sleep(FULL_SYNC_AFTER_ELECTION);
+                        }
+                        return Ok(agent);
+                    }
                     Some(path) if began.elapsed() > START_LIMIT => {
                         return Err(format!("{path} does not show a ready server:\n{}", agent.log()));
                     }
