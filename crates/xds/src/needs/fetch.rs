@@ -8,9 +8,8 @@ use proconsul_agent::{
     host::{GrpcReply, GrpcRequest},
     leaves::{LeafError, LeafSubject},
 };
-use proconsul_backend::{CallError, Callable, EncodedBackend, EncodedCall, Origin};
+use proconsul_backend::{CallError, Callable, EncodedBackend, EncodedCall, ErrorKind as CallErrorKind, Origin};
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Token, connect_ca::IssuedCert};
-use proconsul_types::WireText;
 use prost::Message;
 use tonic::Code;
 
@@ -50,12 +49,12 @@ pub(super) enum ErrorKind {
 impl FetchError {
     /// Classifies the text of an error, which may come from another process and have its prefixes.
     pub(super) fn from_text(text: String) -> Self {
-        let kinds = [
-            (WireText::PERMISSION_DENIED, ErrorKind::Denied),
-            (WireText::ACL_NOT_FOUND, ErrorKind::UnknownToken),
-            (WireText::NO_PATH_TO_DATACENTER, ErrorKind::UnknownDatacenter),
-        ];
-        let kind = kinds.iter().find(|(known, _)| text.contains(known.as_str())).map_or(ErrorKind::Other, |row| row.1);
+        let kind = match CallErrorKind::of(text.as_bytes()) {
+            CallErrorKind::PermissionDenied => ErrorKind::Denied,
+            CallErrorKind::UnknownToken => ErrorKind::UnknownToken,
+            CallErrorKind::UnknownDatacenter => ErrorKind::UnknownDatacenter,
+            _ => ErrorKind::Other,
+        };
         Self { kind, text }
     }
 
