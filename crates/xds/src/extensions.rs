@@ -1,6 +1,6 @@
 //! The built-in Envoy extensions, which change a proxy's resources after translation.
 //!
-//! A proxy gets the extensions of its own service in their order: those of `proxy-defaults`, then those of `service-defaults`. From its
+//! A proxy gets the extensions of its own service in their order: first from `proxy-defaults`, then from `service-defaults`. From its
 //! upstreams it gets only `builtin/aws/lambda`, so that a service cannot run code in the proxies of its callers. An extension applies
 //! completely or not at all. If it fails and is `Required`, the proxy keeps its last configuration; otherwise it is left out with a
 //! warning.

@@ -14,7 +14,7 @@ pub struct AgentView {
     pub is_server: bool,
     /// Members of its gossip pool that are servers, whatever their status.
     pub servers_known: u64,
-    /// Those of them that are alive.
+    /// Servers of its gossip pool that are alive.
     pub servers_alive: u64,
     /// Why no server with a leader has answered just now; `None`: one has.
     pub servers_error: Option<SyncError>,

@@ -1,4 +1,4 @@
-//! The certificates of a client agent: those of its files, and the certificate that its servers issue.
+//! The certificates of a client agent: the certificates in its files, and the certificate that its servers issue.
 use std::sync::Arc;
 
 use parking_lot::Mutex;

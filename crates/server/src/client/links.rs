@@ -26,7 +26,7 @@ use crate::admin::millis;
 #[derive(Clone, Default)]
 pub struct ServerLinks(Arc<Mutex<Vec<Weak<Link>>>>);
 
-/// Counters of one connection. On a session, bytes are those of requests and replies, without framing.
+/// Counters of one connection. On a session, the bytes of requests and replies are counted without framing.
 struct Link {
     server: SocketAddr,
     route: Route,

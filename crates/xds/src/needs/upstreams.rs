@@ -79,7 +79,7 @@ impl fmt::Display for UpstreamId {
 /// The upstreams of a proxy. Whatever the token may not read, or another datacenter has not answered, is missing from the maps.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Upstreams {
-    /// The settings of a sidecar's upstreams: those of the registration, central ones, `*`, and the telemetry collector.
+    /// The settings of a sidecar's upstreams: registered upstreams, central upstreams, `*`, and the telemetry collector.
     pub(crate) config: BTreeMap<UpstreamId, Upstream>,
     /// The upstreams that a transparent proxy has through intentions and through imports from peers.
     pub(crate) implicit: BTreeSet<UpstreamId>,
