@@ -1,5 +1,7 @@
 //! Go's string: any bytes, cheap to clone.
 
+mod counted; // the reference-counted forms
+
 use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,6 +13,7 @@ use bytes::Bytes;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::ser::{Serialize, Serializer};
 
+use self::counted::{Counted, Heap};
 use crate::UnknownFields;
 use crate::shared::counted;
 
@@ -33,9 +36,7 @@ enum Repr {
     // The first variant, so that an empty string is all zeros, and initializing a structure of them only clears memory.
     Inline { len: u8, bytes: [u8; INLINE_BYTES_MAX] },
     Static(&'static [u8]),
-    Owned(Arc<[u8]>),
-    Part { of: Arc<Bytes>, at: u32, len: u32 },
-    Carrying(Arc<(GoStr, UnknownFields)>),
+    Counted(Counted),
 }
 
 const _: () = assert!(size_of::<GoStr>() == 24 && size_of::<Option<GoStr>>() == 24);
@@ -52,12 +53,17 @@ impl Repr {
     }
 
     fn owned(from: &[u8]) -> Self {
-        Self::Owned(from.into())
+        Self::Counted(Counted::new(Heap::Owned(from.into())))
     }
 
     /// Refers to `len` bytes of `of` from `at`; `None` if the numbers do not fit 32 bits.
     fn part(of: Arc<Bytes>, at: usize, len: usize) -> Option<Self> {
-        Some(Self::Part { of, at: at.try_into().ok()?, len: len.try_into().ok()? })
+        Some(Self::Counted(Counted::new(Heap::Part { of, at: at.try_into().ok()?, len: len.try_into().ok()? })))
+    }
+
+    #[inline]
+    fn heap(&self) -> Option<&Heap> {
+        if let Self::Counted(counted) = self { Some(counted.heap()) } else { None }
     }
 
     #[inline]
@@ -74,11 +80,14 @@ impl Repr {
         match self {
             Self::Inline { .. } => &[],
             Self::Static(bytes) => bytes,
-            Self::Owned(bytes) => bytes,
-            Self::Carrying(both) => both.0.as_bytes(),
-            Self::Part { of, at, len } => {
-                of.get(*at as usize..).and_then(|rest| rest.get(..*len as usize)).unwrap_or_default()
-            }
+            Self::Counted(counted) => match counted.heap() {
+                Heap::Owned(bytes) => bytes,
+                Heap::Carrying(both) => both.0.as_bytes(),
+                Heap::Part { of, at, len } => {
+                    of.get(*at as usize..).and_then(|rest| rest.get(..*len as usize)).unwrap_or_default()
+                }
+                Heap::Released => &[],
+            },
         }
     }
 }
@@ -110,11 +119,11 @@ impl GoStr {
 
     /// Returns the bytes: shared if the string is static or part of a buffer, otherwise copied.
     pub fn into_bytes(self) -> Bytes {
-        match self.0 {
-            Repr::Static(bytes) => Bytes::from_static(bytes),
-            Repr::Part { ref of, .. } => of.slice_ref(self.as_bytes()),
-            Repr::Inline { .. } | Repr::Owned(_) => Bytes::copy_from_slice(self.as_bytes()),
-            Repr::Carrying(both) => both.0.clone().into_bytes(),
+        match (&self.0, self.0.heap()) {
+            (Repr::Static(bytes), _) => Bytes::from_static(bytes),
+            (_, Some(Heap::Part { of, .. })) => of.slice_ref(self.as_bytes()),
+            (_, Some(Heap::Carrying(both))) => both.0.clone().into_bytes(),
+            _ => Bytes::copy_from_slice(self.as_bytes()),
         }
     }
 
@@ -130,18 +139,18 @@ impl GoStr {
     /// Returns the unknown fields that are attached to the string.
     #[inline]
     pub(crate) fn attached(&self) -> Option<&UnknownFields> {
-        if let Repr::Carrying(both) = &self.0 { Some(&both.1) } else { None }
+        if let Some(Heap::Carrying(both)) = self.0.heap() { Some(&both.1) } else { None }
     }
 
     /// Attaches unknown fields, in place of those that were attached before.
     pub(crate) fn attach(&mut self, fields: UnknownFields) {
         let text = std::mem::take(self).into_text();
-        self.0 = Repr::Carrying(Arc::new((text, fields)));
+        self.0 = Repr::Counted(Counted::new(Heap::Carrying(Arc::new((text, fields)))));
     }
 
     #[inline]
     fn into_text(self) -> Self {
-        if let Repr::Carrying(both) = &self.0 { both.0.clone() } else { self }
+        if let Some(Heap::Carrying(both)) = self.0.heap() { both.0.clone() } else { self }
     }
 
     /// Sets the string to bytes from the input. A long string refers to the input's buffer if that is known; others are copied.
@@ -254,11 +263,7 @@ impl From<Vec<u8>> for GoStr {
 impl From<Bytes> for GoStr {
     /// Refers to the buffer, unless the string fits inline.
     fn from(bytes: Bytes) -> Self {
-        let len = bytes.len();
-        let long = || match u32::try_from(len) {
-            Ok(len) => Repr::Part { of: Arc::new(bytes.clone()), at: 0, len },
-            Err(_) => Repr::owned(&bytes),
-        };
+        let long = || Repr::part(Arc::new(bytes.clone()), 0, bytes.len()).unwrap_or_else(|| Repr::owned(&bytes));
         Self(Repr::inline(&bytes).unwrap_or_else(long))
     }
 }
@@ -384,6 +389,18 @@ mod tests {
                 assert!(it < GoStr::from_static("b"));
             }
         }
+    }
+
+    #[test]
+    fn a_buffer_is_freed_with_the_last_string_that_refers_to_it() {
+        let buffer = Bytes::from(vec![b'x'; 100]);
+        let mut text = GoStr::from(buffer.clone());
+        text.attach(UnknownFields::default());
+        let clone = text.clone();
+        drop(text);
+        assert!(!buffer.is_unique());
+        drop(clone);
+        assert!(buffer.is_unique());
     }
 
     #[test]

@@ -1,0 +1,68 @@
+//! The reference-counted forms of a string, whose clone and drop are compiled once.
+//!
+//! Consul's structures have thousands of string fields, so the code that clones or drops one string is repeated throughout a program.
+//! Here it is one call. The called functions have the C ABI only because the compiler knows that such a function never unwinds. It then
+//! emits no clean-up path for the remaining fields behind each call.
+
+use std::mem::{self, ManuallyDrop};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::GoStr;
+use crate::UnknownFields;
+
+/// The discriminants leave 0 and 1 to the string's other forms, so that an empty string is all zeros.
+#[derive(Clone)]
+#[repr(u8)]
+pub(super) enum Heap {
+    Owned(Arc<[u8]>) = 2,
+    Part {
+        at: u32,
+        of: Arc<Bytes>,
+        len: u32,
+    },
+    Carrying(Arc<(GoStr, UnknownFields)>),
+    /// Takes the place of the value while it is dropped.
+    Released,
+}
+
+/// Owner of a [`Heap`].
+pub(super) struct Counted(ManuallyDrop<Heap>);
+
+impl Counted {
+    #[inline]
+    pub(super) fn new(heap: Heap) -> Self {
+        Self(ManuallyDrop::new(heap))
+    }
+
+    #[inline]
+    pub(super) fn heap(&self) -> &Heap {
+        &self.0
+    }
+
+    #[inline(never)]
+    #[allow(improper_ctypes_definitions, reason = "only Rust calls it")]
+    extern "C" fn share(&self) -> Self {
+        Self::new(self.heap().clone())
+    }
+
+    #[inline(never)]
+    extern "C" fn release(&mut self) {
+        drop(mem::replace(&mut *self.0, Heap::Released));
+    }
+}
+
+impl Clone for Counted {
+    #[inline]
+    fn clone(&self) -> Self {
+        self.share()
+    }
+}
+
+impl Drop for Counted {
+    #[inline]
+    fn drop(&mut self) {
+        self.release();
+    }
+}
