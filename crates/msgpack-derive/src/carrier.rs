@@ -11,16 +11,14 @@ pub(crate) struct Code {
     pub(crate) items: TokenStream,
     /// Start of `serialize`.
     pub(crate) write: TokenStream,
-    /// Body of `deserialize`.
+    /// Expression that reads from `deserializer` into `place`, which has its default value.
     pub(crate) read: TokenStream,
-    /// Body of `deserialize_in_place`.
-    pub(crate) read_in_place: TokenStream,
 }
 
-/// Generates these parts. `read` and `read_in_place` are the bodies for a structure without a carrier.
-pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream, read_in_place: TokenStream) -> Code {
+/// Generates these parts. `read` is the expression for a structure without a carrier.
+pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream) -> Code {
     let Some(FieldInfo { name: carrier, .. }) = fields.iter().find(|field| field.is_carrier) else {
-        return Code { items: quote!(), write: quote!(), read, read_in_place };
+        return Code { items: quote!(), write: quote!(), read };
     };
     let rest = fields.iter().find(|field| matches!(field.role, Role::Rest)).map(|field| field.name);
     let has_rest = rest.is_some();
@@ -48,7 +46,7 @@ pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream, re
                 fn read_known<__D: __serde::Deserializer<'de>>(
                     deserializer: __D, place: &mut Self,
                 ) -> ::core::result::Result<(), __D::Error> {
-                    #read_in_place
+                    #read
                 }
             }
         },
@@ -57,11 +55,6 @@ pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream, re
                 return __p::write_carrier(self, #rest, serializer);
             }
         },
-        read: quote! {
-            let mut out = <Self as ::core::default::Default>::default();
-            __p::read_carrier(deserializer, &mut out)?;
-            ::core::result::Result::Ok(out)
-        },
-        read_in_place: quote!(__p::read_carrier(deserializer, place)),
+        read: quote!(__p::read_carrier(deserializer, place)),
     }
 }

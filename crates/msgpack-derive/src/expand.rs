@@ -7,7 +7,7 @@ use quote::{ToTokens, format_ident, quote};
 use syn::punctuated::Punctuated;
 use syn::{
     Data, DeriveInput, Error, Fields, GenericParam, Generics, Lifetime, LifetimeParam, Result, Token, TypeParam,
-    TypeParamBound, parse_quote,
+    TypeParamBound, Visibility, parse_quote,
 };
 
 use crate::attr::{FieldInfo, Role, role_of};
@@ -176,16 +176,13 @@ impl Structure<'_> {
         );
         let write_all = self.write_all();
         let (keeps_rest, write_rest, read_struct) = self.rest();
-        let read_struct_in_place = format_ident!("{read_struct}_in_place");
-        let carrier::Code { items: carrier, write: write_carrier, read, read_in_place } = carrier::code(
-            name,
-            &self.fields,
-            quote!(__p::#read_struct(#text, deserializer)),
-            quote!(__p::#read_struct_in_place(#text, deserializer, place)),
-        );
+        let carrier::Code { items: carrier, write: write_carrier, read } =
+            carrier::code(name, &self.fields, quote!(__p::#read_struct(#text, deserializer, place)));
+        let precompiled = self.precompiled();
         quote! {
             #keeps_rest
             #carrier
+            #precompiled
             #[automatically_derived]
             impl #ser __p::Fields for #name #types #wheres {
                 const KEYS: &'static __p::Keys = &__p::Keys::NONE #keys;
@@ -218,6 +215,7 @@ impl Structure<'_> {
             }
             #[automatically_derived]
             impl #ser __serde::Serialize for #name #types #wheres {
+                #[inline(never)]
                 fn serialize<__S: __serde::Serializer>(
                     &self, serializer: __S,
                 ) -> ::core::result::Result<__S::Ok, __S::Error> {
@@ -235,18 +233,41 @@ impl Structure<'_> {
             }
             #[automatically_derived]
             impl #de __serde::Deserialize<'de> for #name #types #wheres {
+                #[inline(never)]
                 fn deserialize<__D: __serde::Deserializer<'de>>(
                     deserializer: __D,
                 ) -> ::core::result::Result<Self, __D::Error> {
-                    #read
+                    let mut out = <Self as ::core::default::Default>::default();
+                    let place = &mut out;
+                    #read?;
+                    ::core::result::Result::Ok(out)
                 }
+                #[inline(never)]
                 fn deserialize_in_place<__D: __serde::Deserializer<'de>>(
                     deserializer: __D, place: &mut Self,
                 ) -> ::core::result::Result<(), __D::Error> {
-                    #read_in_place
+                    *place = <Self as ::core::default::Default>::default();
+                    #read
                 }
             }
         }
+    }
+
+    /// Returns the implementation of `Precompiled`, for a structure that other crates can use and that is not generic.
+    fn precompiled(&self) -> Option<TokenStream> {
+        let name = &self.input.ident;
+        let applies = matches!(self.input.vis, Visibility::Public(_)) && self.input.generics.params.is_empty();
+        applies.then(|| {
+            quote! {
+                #[automatically_derived]
+                impl __p::Precompiled for #name {
+                    #[inline(never)]
+                    fn codec_addresses() -> [*const (); 2] {
+                        __p::codec_addresses::<Self>()
+                    }
+                }
+            }
+        })
     }
 
     /// Returns the code for a structure that keeps unknown fields: the implementation of `KeepsRest`, the start of `serialize`,

@@ -9,7 +9,7 @@ use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use crate::fields::Fields;
-use crate::rest::{Rest, write_fields};
+use crate::rest::{Further, Rest, write_fields};
 use crate::shape::Shaped;
 use crate::{GoStr, UnknownFields};
 
@@ -80,6 +80,8 @@ pub fn same_unknown_fields<T: Carrier>(one: &T, other: &T) -> bool {
 ///
 /// # Errors
 /// An error of a field's value or of `serializer`.
+#[cold]
+#[inline(never)]
 pub fn write_carrier<T: Carrier + Fields, S: Serializer>(
     value: &T,
     rest: Option<&Rest>,
@@ -87,8 +89,8 @@ pub fn write_carrier<T: Carrier + Fields, S: Serializer>(
 ) -> Result<S::Ok, S::Error> {
     let unknown = value.unknown_fields();
     // The string may come from a structure of another type, to which some of these keys were unknown.
-    let own = rest.unwrap_or(&unknown.own).iter().filter(|(key, _)| T::field_number(key).is_none());
-    write_fields(value, own, unknown, serializer)
+    let is_left_out = |key: &[u8]| T::field_number(key).is_some();
+    write_fields(value, Further { rest: rest.unwrap_or(&unknown.own), is_left_out, inner: unknown }, serializer)
 }
 
 /// The derive's reader of a structure's known fields.
@@ -96,18 +98,19 @@ pub trait ReadKnown<'de>: Carrier {
     /// True if the structure has a `rest`, which takes the unknown fields of the structure itself.
     const HAS_REST: bool;
 
-    /// Reads the structure in place, without attaching anything.
+    /// Reads into a structure that has its default value, without attaching anything.
     ///
     /// # Errors
     /// An error of a field's type or of the format.
     fn read_known<D: Deserializer<'de>>(deserializer: D, place: &mut Self) -> Result<(), D::Error>;
 }
 
-/// Reads a structure in place, and attaches its unknown fields to its carrier. Other formats than this crate's drop them.
+/// Reads into a structure that has its default value, and attaches its unknown fields to its carrier. Other formats than this crate's
+/// drop them.
 ///
 /// # Errors
 /// An error of a field's type or of the format.
-#[inline]
+#[inline(never)]
 pub fn read_carrier<'de, T: ReadKnown<'de>, D: Deserializer<'de>>(
     deserializer: D,
     place: &mut T,

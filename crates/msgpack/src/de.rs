@@ -130,7 +130,7 @@ pub(crate) const ANY_VALUE: &str = "proconsul_msgpack::Value";
 
 /// The serde deserializer. It is private, so that every value goes through [`Decoder`], which rewinds after an error.
 #[derive(Debug)]
-struct Deserializer<'de> {
+pub(crate) struct Deserializer<'de> {
     r: Reader<'de>,
     depth: u16,
     /// Memory of elements so far beyond [`EXPANSION_FREE`] times their encoded size.

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde::ser::SerializeStruct;
+use serde::ser::{Serialize, SerializeStruct};
 
 /// Largest number of fields of a structure, embedded ones included. Consul's largest has below 100.
 pub(crate) const FIELDS_MAX: usize = 256;
@@ -163,6 +163,24 @@ pub trait ReadFields<'de>: Fields + Default {
     fn read_field<R: ReadNext<'de>>(&mut self, number: usize, from: &mut R) -> Result<bool, R::Error>;
 }
 
+/// A public structure whose crate compiles its msgpack codec.
+///
+/// Serde's functions are generic, so each crate that encodes or decodes a structure would compile the codec of that structure and of
+/// all its parts again. But the compiler reuses an instance of an `#[inline(never)]` function that a dependency has compiled. The derive
+/// marks the codec so, and this trait's method, which is not generic, makes the defining crate compile it. Nothing calls the method.
+pub trait Precompiled {
+    /// Returns [`codec_addresses`] of the structure.
+    fn codec_addresses() -> [*const (); 2];
+}
+
+/// Returns the addresses of a type's encoder and decoder.
+#[inline]
+pub fn codec_addresses<T: Serialize + Deserialize<'static>>() -> [*const (); 2] {
+    let encode = T::serialize::<crate::ser::Encoder<'static>>;
+    let decode = T::deserialize::<&'static mut crate::de::Deserializer<'static>>;
+    [encode as *const (), decode as *const ()]
+}
+
 /// Source of field values.
 pub trait ReadNext<'de> {
     /// Error of the source.
@@ -209,49 +227,34 @@ impl<'de, A: MapAccess<'de>> ReadNext<'de> for FromMap<'_, A> {
     }
 }
 
+/// Peers send structures as maps, so the readers of a list are compiled once for each type of field rather than inlined for each field.
 pub(crate) struct FromSeq<'a, A>(pub(crate) &'a mut A);
 
 impl<'de, A: SeqAccess<'de>> ReadNext<'de> for FromSeq<'_, A> {
     type Error = A::Error;
 
-    #[inline]
+    #[inline(never)]
     fn next<T: Deserialize<'de>>(&mut self) -> Result<Option<T>, A::Error> {
         self.0.next_element()
     }
 
-    #[inline]
+    #[inline(never)]
     fn next_into<T: Deserialize<'de>>(&mut self, field: &mut T) -> Result<bool, A::Error> {
         Ok(self.0.next_element_seed(InPlace(field))?.is_some())
     }
 }
 
-/// Reads a structure: from a map by key, from a list by position, from nil as its default.
+/// Reads into a structure that has its default value: from a map by key, from a list by position, or nothing from nil.
 ///
 /// # Errors
 /// An error of a field's type or of the format.
-#[inline]
+#[inline(never)]
 pub fn read_struct<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
-    name: &'static str,
-    deserializer: D,
-) -> Result<T, D::Error> {
-    crate::de::memory::charge_struct::<T, D::Error>()?;
-    let mut out = T::default();
-    deserializer.deserialize_struct(name, T::NAMES, FieldsVisitor(&mut out))?;
-    Ok(out)
-}
-
-/// As [`read_struct`], in place. The old content is dropped.
-///
-/// # Errors
-/// As [`read_struct`].
-#[inline]
-pub fn read_struct_in_place<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
     name: &'static str,
     deserializer: D,
     place: &mut T,
 ) -> Result<(), D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
-    *place = T::default();
     deserializer.deserialize_struct(name, T::NAMES, FieldsVisitor(place))
 }
 
@@ -284,14 +287,24 @@ impl<'de, T: ReadFields<'de>> Visitor<'de> for FieldsVisitor<'_, T> {
         Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        for number in 0..T::NAMES.len() {
-            if !self.0.read_field(number, &mut FromSeq(&mut seq))? {
-                break;
-            }
-        }
-        Ok(())
+    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<(), A::Error> {
+        read_by_position(self.0, seq)
     }
+}
+
+/// Reads the elements of a list into the fields, in declaration order.
+#[cold]
+#[inline(never)]
+pub(crate) fn read_by_position<'de, T: ReadFields<'de>, A: SeqAccess<'de>>(
+    place: &mut T,
+    mut seq: A,
+) -> Result<(), A::Error> {
+    for number in 0..T::NAMES.len() {
+        if !place.read_field(number, &mut FromSeq(&mut seq))? {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Reads a key as the number of its field. Peers usually write all fields in sorted order, so the next key in that order is tried

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 
 use bytes::Bytes;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, SerializeStruct, Serializer};
 
-use crate::fields::{Fields, FromMap, FromSeq, ReadFields};
+use crate::fields::{Fields, FromMap, Order, ReadFields, read_by_position};
 use crate::shape::{Shape, Shaped};
-use crate::unknown::Step;
-use crate::{GoStr, UnknownFields, Value};
+use crate::{EncodeError, GoStr, UnknownFields, Value};
 
 /// Newtype name of a value whose bytes are written unchanged.
 pub(crate) const VERBATIM: &str = "proconsul_msgpack::Verbatim";
@@ -69,7 +67,7 @@ impl Default for Verbatim {
 }
 
 impl TryFrom<&Value> for Verbatim {
-    type Error = crate::EncodeError;
+    type Error = EncodeError;
 
     fn try_from(value: &Value) -> Result<Self, Self::Error> {
         crate::to_vec(value).map(|bytes| Self(bytes.into()))
@@ -144,28 +142,57 @@ pub trait KeepsRest: Fields {
 ///
 /// # Errors
 /// An error of a field's value or of `serializer`.
+#[cold]
+#[inline(never)]
 pub fn write_with_rest<T: KeepsRest, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-    write_fields(value, value.rest().iter(), UnknownFields::NONE, serializer)
+    write_fields(value, Further { rest: value.rest(), is_left_out: |_| false, inner: UnknownFields::NONE }, serializer)
 }
 
-/// Writes a structure with further fields of its own, which are sorted by key, and with those that `inner` has for its parts.
-pub(crate) fn write_fields<'a, T: Fields, S: Serializer>(
+/// Unknown fields to write with a structure.
+pub(crate) struct Further<'a> {
+    /// Further fields of the structure itself.
+    pub(crate) rest: &'a Rest,
+    /// True for a key of `rest` that is not written.
+    pub(crate) is_left_out: fn(&[u8]) -> bool,
+    /// Further fields of the structure's parts.
+    pub(crate) inner: &'a UnknownFields,
+}
+
+/// Writes a structure with further fields, sorted by key.
+#[inline]
+pub(crate) fn write_fields<T: Fields, S: Serializer>(
     value: &T,
-    rest: impl Iterator<Item = (&'a GoStr, &'a Verbatim)> + Clone,
-    inner: &UnknownFields,
+    further: Further<'_>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let keys = T::NAMES;
+    let write_field = |number, out: &mut Entries<'_, S::SerializeMap>| value.write_field(number, out);
+    write_merged(T::NAMES, T::ORDER, value.fields_present(), &write_field, further, serializer)
+}
+
+/// Writes the known field with a number.
+type WriteField<'a, M> = dyn Fn(usize, &mut Entries<'_, M>) -> Result<(), <M as SerializeMap>::Error> + 'a;
+
+/// Merges the known fields with the further ones. It does not depend on the structure's type, so one copy serves all structures.
+#[inline(never)]
+fn write_merged<S: Serializer>(
+    keys: &[&str],
+    order: &Order,
+    fields_present: usize,
+    write_field: &WriteField<'_, S::SerializeMap>,
+    Further { rest, is_left_out, inner }: Further<'_>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let rest = rest.iter().filter(|(key, _)| !is_left_out(key));
     // The parts are completed in their encoded form, which a human-readable format does not have.
     let inner = if serializer.is_human_readable() { UnknownFields::NONE } else { inner };
-    let mut out = Entries(serializer.serialize_map(Some(value.fields_present() + rest.clone().count()))?, inner);
+    let mut out = Entries(serializer.serialize_map(Some(fields_present + rest.clone().count()))?, inner);
     let mut rest = rest.peekable();
-    for &number in T::ORDER.as_slice() {
+    for &number in order.as_slice() {
         let number = usize::from(number);
         while let Some((key, kept)) = rest.next_if(|(key, _)| key.as_bytes() < keys[number].as_bytes()) {
             out.0.serialize_entry(key, kept)?;
         }
-        value.write_field(number, &mut out)?;
+        write_field(number, &mut out)?;
     }
     for (key, kept) in rest {
         out.0.serialize_entry(key, kept)?;
@@ -176,16 +203,30 @@ pub(crate) fn write_fields<'a, T: Fields, S: Serializer>(
 /// Adapts a map serializer to the fields of a structure, and adds unknown fields to their values.
 struct Entries<'a, M>(M, &'a UnknownFields);
 
+impl<M: SerializeMap> Entries<'_, M> {
+    /// Writes a field whose value is encoded in `known`, with the value's unknown fields.
+    #[inline(never)]
+    fn write_completed(
+        &mut self,
+        key: &str,
+        known: Result<Vec<u8>, EncodeError>,
+        inner: &UnknownFields,
+    ) -> Result<(), M::Error> {
+        let whole = known.and_then(|known| inner.add_to(&known));
+        self.0.serialize_entry(key, &whole.map_err(serde::ser::Error::custom)?)
+    }
+}
+
 impl<M: SerializeMap> SerializeStruct for Entries<'_, M> {
     type Ok = M::Ok;
     type Error = M::Error;
 
+    #[inline(never)]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), M::Error> {
-        let Some(inner) = self.1.below.get(&Step::Key(GoStr::from_static(key))) else {
-            return self.0.serialize_entry(key, value);
-        };
-        let whole = crate::to_vec(value).and_then(|known| inner.add_to(&known));
-        self.0.serialize_entry(key, &whole.map_err(serde::ser::Error::custom)?)
+        match self.1.of_field(key) {
+            None => self.0.serialize_entry(key, value),
+            Some(inner) => self.write_completed(key, crate::to_vec(value), inner),
+        }
     }
 
     fn end(self) -> Result<M::Ok, M::Error> {
@@ -198,71 +239,62 @@ impl<M: SerializeMap> SerializeStruct for Entries<'_, M> {
 ///
 /// # Errors
 /// An error of a field's type or of the format.
+#[inline(never)]
 pub fn read_with_rest<'de, T: ReadFields<'de> + KeepsRest, D: Deserializer<'de>>(
-    name: &'static str,
-    deserializer: D,
-) -> Result<T, D::Error> {
-    crate::de::memory::charge_struct::<T, D::Error>()?;
-    deserializer.deserialize_struct(name, T::NAMES, RestVisitor(PhantomData))
-}
-
-/// As [`read_with_rest`], in place. The old content is dropped.
-///
-/// # Errors
-/// As [`read_with_rest`].
-pub fn read_with_rest_in_place<'de, T: ReadFields<'de> + KeepsRest, D: Deserializer<'de>>(
     name: &'static str,
     deserializer: D,
     place: &mut T,
 ) -> Result<(), D::Error> {
-    *place = read_with_rest(name, deserializer)?;
-    Ok(())
+    crate::de::memory::charge_struct::<T, D::Error>()?;
+    deserializer.deserialize_struct(name, T::NAMES, RestVisitor(place))
 }
 
-struct RestVisitor<T>(PhantomData<T>);
+/// Reads known and unknown fields into a structure that has its default value.
+struct RestVisitor<'a, T>(&'a mut T);
 
-impl<'de, T: ReadFields<'de> + KeepsRest> Visitor<'de> for RestVisitor<T> {
-    type Value = T;
+impl<'de, T: ReadFields<'de> + KeepsRest> Visitor<'de> for RestVisitor<'_, T> {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a structure")
     }
 
-    fn visit_unit<E>(self) -> Result<T, E> {
-        Ok(T::default())
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<T, A::Error> {
-        let mut out = T::default();
-        while let Some(key) = map.next_key_seed(Key::<T>(PhantomData))? {
-            match key {
-                Ok(number) => {
-                    out.read_field(number, &mut FromMap(&mut map))?;
-                }
-                Err(key) => {
-                    let value = map.next_value()?;
-                    out.rest_mut().insert(key, value);
-                }
-            }
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(number) = next_known_field(&mut map, T::field_number, self.0.rest_mut())? {
+            self.0.read_field(number, &mut FromMap(&mut map))?;
         }
-        Ok(out)
+        Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<T, A::Error> {
-        let mut out = T::default();
-        for number in 0..T::NAMES.len() {
-            if !out.read_field(number, &mut FromSeq(&mut seq))? {
-                break;
-            }
-        }
-        Ok(out)
+    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<(), A::Error> {
+        read_by_position(self.0, seq)
     }
 }
 
-/// Reads a key as the number of its field, or as its bytes if it is unknown.
-struct Key<T>(PhantomData<T>);
+/// Reads fields into `rest` up to the key of a known field, and returns that field's number. `None` at the end of the map.
+#[inline(never)]
+fn next_known_field<'de, A: MapAccess<'de>>(
+    map: &mut A,
+    field_number: fn(&[u8]) -> Option<usize>,
+    rest: &mut Rest,
+) -> Result<Option<usize>, A::Error> {
+    while let Some(key) = map.next_key_seed(Key(field_number))? {
+        match key {
+            Ok(number) => return Ok(Some(number)),
+            Err(key) => rest.insert(key, map.next_value()?),
+        };
+    }
+    Ok(None)
+}
 
-impl<'de, T: Fields> DeserializeSeed<'de> for Key<T> {
+/// Reads a key as the number of its field, or as its bytes if it is unknown.
+struct Key(fn(&[u8]) -> Option<usize>);
+
+impl<'de> DeserializeSeed<'de> for Key {
     type Value = Result<usize, GoStr>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -270,7 +302,7 @@ impl<'de, T: Fields> DeserializeSeed<'de> for Key<T> {
     }
 }
 
-impl<T: Fields> Visitor<'_> for Key<T> {
+impl Visitor<'_> for Key {
     type Value = Result<usize, GoStr>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -278,7 +310,7 @@ impl<T: Fields> Visitor<'_> for Key<T> {
     }
 
     fn visit_bytes<E>(self, key: &[u8]) -> Result<Self::Value, E> {
-        Ok(T::field_number(key).ok_or_else(|| key.into()))
+        Ok((self.0)(key).ok_or_else(|| key.into()))
     }
 
     fn visit_str<E: de::Error>(self, key: &str) -> Result<Self::Value, E> {

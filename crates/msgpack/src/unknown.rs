@@ -70,6 +70,11 @@ impl UnknownFields {
         self.own.get(key.as_bytes())
     }
 
+    /// Returns the unknown fields within the value of a known field.
+    pub(crate) fn of_field(&self, key: &'static str) -> Option<&Self> {
+        self.below.get(&Step::Key(GoStr::from_static(key)))
+    }
+
     /// Adds or replaces a field of the structure itself. It is never written if the structure has a field with this key.
     pub fn insert(&mut self, key: GoStr, value: Verbatim) {
         self.own.insert(key, value);
