@@ -6,7 +6,7 @@ use std::{
     cell::{Cell, RefCell},
     fmt,
     future::poll_fn,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::{
     meter::{Interruptible, spent},
-    pool::{self, Places, Ran},
+    pool::{self, AnyOutput, AnyWork, Places, Ran},
 };
 
 /// Units of work after which a connection starts no further call until the other connections have had their turn.
@@ -200,16 +200,43 @@ impl Share {
     }
 
     /// Runs `work` in a lane of the pool, once the connection may queue more work for that lane.
-    ///
-    /// A task of its own waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
-    /// polled only when that future gets a place. If the caller held a place meanwhile, a few such calls would block a lane for good.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         lane: usize,
         is_read: bool,
         interruptible: Interruptible,
-        mut work: impl FnOnce() -> T + Send + 'static,
+        work: impl FnOnce() -> T + Send + 'static,
     ) -> Ran<T> {
+        match self.run_any(lane, is_read, interruptible, Box::new(|| Box::new(work()))).await {
+            Ran::Done(output, took) => match output.downcast() {
+                Ok(output) => Ran::Done(*output, took),
+                Err(_) => unreachable!("the work returns a `T`"),
+            },
+            Ran::Needs(lane) => Ran::Needs(lane),
+        }
+    }
+
+    /// Boxes the future here, because an `async fn` is compiled again in each crate that awaits it.
+    #[inline(never)]
+    fn run_any<'a>(
+        self: &'a Arc<Self>,
+        lane: usize,
+        is_read: bool,
+        interruptible: Interruptible,
+        work: AnyWork,
+    ) -> Pin<Box<dyn Future<Output = Ran<AnyOutput>> + Send + 'a>> {
+        Box::pin(self.queue(lane, is_read, interruptible, work))
+    }
+
+    /// A task of its own waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
+    /// polled only when that future gets a place. If the caller held a place meanwhile, a few such calls would block a lane for good.
+    async fn queue(
+        self: &Arc<Self>,
+        lane: usize,
+        is_read: bool,
+        interruptible: Interruptible,
+        mut work: AnyWork,
+    ) -> Ran<AnyOutput> {
         loop {
             if is_read && *self.holds_reads.borrow() {
                 let _sender_lives = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);

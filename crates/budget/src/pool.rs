@@ -4,6 +4,7 @@
 //! none, it is interrupted and queues for the next lane. So work of seconds fills only the last lane, and never delays work of
 //! milliseconds for longer than the first lane's time.
 use std::{
+    any::Any,
     cell::RefCell,
     num::NonZeroUsize,
     panic::resume_unwind,
@@ -84,6 +85,12 @@ impl Drop for FreeOnDrop {
     }
 }
 
+/// Result of some work, without its type.
+pub(crate) type AnyOutput = Box<dyn Any + Send>;
+
+/// Work for the pool, without its type, so that the pool and the runtime's tasks are compiled once for all work.
+pub(crate) type AnyWork = Box<dyn FnOnce() -> AnyOutput + Send>;
+
 /// Outcome of a job.
 pub(crate) enum Ran<T> {
     /// The result, and the time that it took.
@@ -108,11 +115,7 @@ pub(crate) fn may_continue(used: Duration) -> bool {
 ///
 /// # Panics
 /// The work has panicked.
-pub(crate) async fn run<T: Send + 'static>(
-    lane: usize,
-    interruptible: Interruptible,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Ran<T> {
+pub(crate) async fn run(lane: usize, interruptible: Interruptible, work: AnyWork) -> Ran<AnyOutput> {
     let cancel = CancelOnDrop(Arc::default());
     let job = Job { lane, place: POOL.take(lane).await, is_cancelled: Arc::clone(&cancel.0) };
     let running = spawn_blocking(move || {
