@@ -1,4 +1,4 @@
-// Package agentproc runs proconsul or Consul for a benchmark, and reads its CPU time and memory from /proc.
+// Package agentproc runs proconsul or Consul for a benchmark, and reads its CPU time and memory.
 package agentproc
 
 import (
@@ -11,99 +11,155 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
+
+	"proconsul.test/interop/peer"
 )
+
+// Production is the Raft timing that Consul's documentation recommends for production. It also shortens the first election.
+const Production = "performance { raft_multiplier = 1 }\n"
+
+// patience limits the time that a process may take to reach a state, or to respond.
+const patience = time.Minute
+
+var client = &http.Client{Timeout: patience}
 
 // Server is a process of proconsul or Consul: a server, or a client agent.
 type Server struct {
 	process *exec.Cmd
+	exited  chan struct{}
 	dir     string
 	// Addresses of its listeners.
-	HTTP, DNS, Gossip, GRPC string
-	started                 time.Time
+	HTTP, DNS, RPC, Gossip, GRPC string
+	// Token is sent with HTTP requests.
+	Token   string
+	started time.Time
 }
 
 // Start returns a server that is in its own catalog.
 func Start(binary string) *Server {
-	s := Launch(binary, "", "-server", "-bootstrap")
+	s := Launch(binary, Production, "-server", "-bootstrap")
 	s.Await("/v1/catalog/service/consul", "ServiceID", 1)
 	return s
 }
 
 // Launch starts an agent on free ports, with more configuration in HCL and more flags.
 func Launch(binary, more string, flags ...string) *Server {
-	var ports []any
-	for range 6 {
-		listener := Must(net.Listen("tcp", "127.0.0.1:0"))
-		ports = append(ports, listener.Addr().(*net.TCPAddr).Port)
-		listener.Close()
-	}
+	ports := freePorts(6)
 	config := fmt.Sprintf(`ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = %d, grpc = %d, grpc_tls = -1 }
 		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
-	s := &Server{dir: Must(os.MkdirTemp("", "bench"))}
-	s.HTTP, s.DNS, s.Gossip = fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1]), fmt.Sprint("127.0.0.1:", ports[3])
-	s.GRPC = fmt.Sprint("127.0.0.1:", ports[5])
-	flags = append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
-	s.process = exec.Command(binary, flags...)
-	s.process.Stderr = os.Stderr
-	s.started = time.Now()
-	Must(0, s.process.Start())
+	address := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
+	s := &Server{dir: Must(os.MkdirTemp("", "bench")), HTTP: address(0), DNS: address(1), RPC: address(2), Gossip: address(3), GRPC: address(5)}
+	s.spawn(binary, append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...))
 	return s
+}
+
+// freePorts returns different ports that are free for both TCP and UDP.
+func freePorts(count int) (ports []any) {
+	for range 100 * count {
+		listener := Must(net.Listen("tcp", "127.0.0.1:0"))
+		defer listener.Close()
+		if socket, err := net.ListenPacket("udp", listener.Addr().String()); err == nil {
+			socket.Close()
+			if ports = append(ports, listener.Addr().(*net.TCPAddr).Port); len(ports) == count {
+				return ports
+			}
+		}
+	}
+	panic("no port is free for both TCP and UDP")
+}
+
+func (s *Server) spawn(binary string, args []string) {
+	process, exited := exec.Command(binary, args...), make(chan struct{})
+	process.Stderr, process.SysProcAttr = os.Stderr, diesWithParent()
+	s.started = time.Now()
+	if err := process.Start(); err != nil {
+		_ = os.RemoveAll(s.dir)
+		panic(err)
+	}
+	s.process, s.exited = process, exited
+	running.Store(s, nil)
+	go func() {
+		_ = process.Wait()
+		close(exited)
+	}()
+}
+
+// Restart kills the process if it still runs, and starts it again on the same ports and data directory.
+func (s *Server) Restart() {
+	s.kill()
+	s.spawn(s.process.Path, s.process.Args[1:])
 }
 
 // Await polls a path until its response has a text `count` times, and returns the time since the process started.
 func (s *Server) Await(path, text string, count int) time.Duration {
-	for time.Since(s.started) < time.Minute {
-		if response, err := http.Get("http://" + s.HTTP + path); err == nil {
-			body, _ := io.ReadAll(response.Body)
-			response.Body.Close()
-			if response.StatusCode == http.StatusOK && strings.Count(string(body), text) >= count {
-				return time.Since(s.started)
-			}
+	for begun := time.Now(); time.Since(begun) < patience; {
+		if body, err := s.request(http.MethodGet, path, ""); err == nil && strings.Count(body, text) >= count {
+			return time.Since(s.started)
 		}
-		time.Sleep(2 * time.Millisecond)
+		select {
+		case <-s.exited:
+			s.Stop()
+			panic(s.process.Path + " has exited: " + s.process.ProcessState.String())
+		case <-time.After(2 * time.Millisecond):
+		}
 	}
 	s.Stop()
 	panic(s.process.Path + " does not become ready: " + path)
 }
 
-// Stop kills the process. It may be called again.
+// Signal sends a signal to the process.
+func (s *Server) Signal(signal syscall.Signal) { Must(0, s.process.Process.Signal(signal)) }
+
+// Stop kills the process and removes its data directory. It may be called again.
 func (s *Server) Stop() {
-	_ = s.process.Process.Kill()
-	_ = s.process.Wait()
+	s.kill()
 	_ = os.RemoveAll(s.dir)
+	running.Delete(s)
 }
+
+func (s *Server) kill() {
+	_ = s.process.Process.Kill()
+	<-s.exited
+}
+
+// Get returns the response to a request of the HTTP API that must succeed.
+func (s *Server) Get(path string) string { return Must(s.request(http.MethodGet, path, "")) }
 
 // Put sends a request of the HTTP API that must succeed.
-func (s *Server) Put(path, body string) {
-	response := Must(http.DefaultClient.Do(Must(http.NewRequest(http.MethodPut, "http://"+s.HTTP+path, strings.NewReader(body)))))
-	defer response.Body.Close()
-	if text := Must(io.ReadAll(response.Body)); response.StatusCode != http.StatusOK {
-		panic(path + ": " + string(text))
+func (s *Server) Put(path, body string) { Must(s.request(http.MethodPut, path, body)) }
+
+func (s *Server) request(method, path, body string) (string, error) {
+	request := Must(http.NewRequest(method, "http://"+s.HTTP+path, strings.NewReader(body)))
+	if s.Token != "" {
+		request.Header.Set("X-Consul-Token", s.Token)
 	}
+	response, err := client.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", path, response.Status, text)
+	}
+	return string(text), err
 }
 
-func (s *Server) procFields(file string) []string {
-	return strings.Fields(string(Must(os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.process.Process.Pid, file)))))
-}
+// PID returns the ID of the process.
+func (s *Server) PID() int { return s.process.Process.Pid }
 
-// CPU returns user and system time, which the kernel reports in hundredths of a second.
-func (s *Server) CPU() time.Duration {
-	fields := s.procFields("stat")
-	return time.Duration(Must(strconv.Atoi(fields[13]))+Must(strconv.Atoi(fields[14]))) * 10 * time.Millisecond
-}
+// CPU returns user and system time.
+func (s *Server) CPU() time.Duration { return peer.CPU(s.PID()) }
 
 // Resident returns the resident memory in bytes.
-func (s *Server) Resident() int {
-	return Must(strconv.Atoi(s.procFields("statm")[1])) * os.Getpagesize()
-}
+func (s *Server) Resident() int { return int(peer.RSS(s.PID())) }
 
 // Term returns Raft's term, which every election raises.
 func (s *Server) Term() int {
-	response := Must(http.Get("http://" + s.HTTP + "/v1/agent/self"))
-	defer response.Body.Close()
 	var self struct{ Stats map[string]map[string]string }
-	Must(0, json.NewDecoder(response.Body).Decode(&self))
+	Must(0, json.Unmarshal([]byte(s.Get("/v1/agent/self")), &self))
 	return Must(strconv.Atoi(self.Stats["raft"]["term"]))
 }
 

@@ -1,32 +1,30 @@
 package peer
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// userHz is the unit of the times in /proc/PID/stat, fixed by Linux for user space.
-const userHz = 100
-
 // CPU gives the user and system time that a process has used so far, or 0 where that cannot be read.
+//
+// It reads the CPU clock of the process, which counts nanoseconds. /proc/PID/stat counts in 10 ms, too coarse for short rounds.
 func CPU(pid int) time.Duration {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+	// Linux derives the ID of the clock from the process ID, as clock_getcpuclockid(3) does.
+	const schedulerClock = 2
+	var used unix.Timespec
+	if pid <= 0 || unix.ClockGettime(int32(^pid<<3|schedulerClock), &used) != nil {
 		return 0
 	}
-	// The command name before it may hold anything, spaces and brackets too.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 13 {
-		return 0
-	}
-	user, _ := strconv.ParseInt(fields[11], 10, 64)
-	sys, _ := strconv.ParseInt(fields[12], 10, 64)
-	return time.Duration(user+sys) * time.Second / userHz
+	return time.Duration(used.Nano())
 }
+
+// AnonymousRSS gives the resident memory of a process that no file backs, in bytes, or 0 where that cannot be read.
+func AnonymousRSS(pid int) int64 { return status(pid, "RssAnon:") }
 
 // RSS gives the resident memory of a process in bytes, or 0 where that cannot be read.
 func RSS(pid int) int64 { return status(pid, "VmRSS:") }

@@ -105,7 +105,7 @@ func tokens(o options, r *result) error {
 		return err
 	}
 	r.Units, r.RSSUnit = o.units, float64(settled(o.pid, o.settle)-before)/float64(o.units)
-	window := open(o.pid, 0)
+	window := open(0, o.pid)
 	m.policy(common, commonRules("read"))
 	// Only the new rules allow this key.
 	if err := read(smallKey, secrets[:1]); err != nil {

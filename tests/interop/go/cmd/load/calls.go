@@ -111,7 +111,7 @@ func measure(o options, r *result, p *phase, all []*stats) {
 	}
 	time.Sleep(o.warmup)
 	p.measuring.Store(true)
-	w := open(o.pid, sum())
+	w := open(sum(), append([]int{o.pid}, o.otherPids...)...)
 	time.Sleep(o.duration)
 	w.close(sum(), r)
 	p.measuring.Store(false)

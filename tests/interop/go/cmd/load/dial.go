@@ -26,12 +26,12 @@ type secure struct {
 	resume               bool
 }
 
-func (s *secure) flags() {
-	flag.StringVar(&s.how, "tls", tlsNone, "none; byte: type byte 3, a handshake, the inner byte; alpn: a handshake with the route's name")
-	flag.StringVar(&s.name, "tls-name", peer.ServerName, "the name in the ClientHello")
-	flag.StringVar(&s.cert, "cert", "", "client certificate, PEM")
-	flag.StringVar(&s.key, "key", "", "its key, PEM")
-	flag.BoolVar(&s.resume, "resume", false, "resume the session of the connection before; it is an error if the server does not")
+func (s *secure) flags(set *flag.FlagSet) {
+	set.StringVar(&s.how, "tls", tlsNone, "none; byte: type byte 3, a handshake, the inner byte; alpn: a handshake with the route's name")
+	set.StringVar(&s.name, "tls-name", peer.ServerName, "the name in the ClientHello")
+	set.StringVar(&s.cert, "cert", "", "client certificate, PEM")
+	set.StringVar(&s.key, "key", "", "its key, PEM")
+	set.BoolVar(&s.resume, "resume", false, "resume the session of the connection before; it is an error if the server does not")
 }
 
 // dialer makes the connections of one worker.

@@ -16,7 +16,7 @@ func kvLoad(o options, r *result) error {
 	defer w.Close()
 	r.Units, r.Inflight = o.units, o.inflight
 	before := settled(o.pid, 0)
-	window := open(o.pid, 0)
+	window := open(0, o.pid)
 	if err := fill(o); err != nil {
 		return err
 	}

@@ -30,7 +30,13 @@ func hashicorpLoop(o options, conn int, st *stats, p *phase) error {
 					return err
 				}
 				defer c.Close()
-				return repeat(&mu, st, p, func() error { return c.Call(method, args, nil) })
+				return repeat(&mu, st, p, func() error {
+					if write, isWrite := args.(peer.KVSRequest); isWrite && o.changing {
+						write.DirEnt.Flags = serials.Add(1)
+						return c.Call(method, write, nil)
+					}
+					return c.Call(method, args, nil)
+				})
 			}()
 		}()
 	}

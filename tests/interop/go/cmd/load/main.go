@@ -1,8 +1,9 @@
 // load puts one bounded load on a server and prints one line of JSON: what the calls took, and what they cost the
 // server's process in CPU time and memory, from /proc.
 //
-// CPU is user and system time in ticks of 10 ms, so that a load should last seconds. Memory scenarios want a fresh
-// server process for each run.
+// CPU is user and system time. Memory scenarios want a fresh server process for each run.
+//
+// `load compare` starts the servers itself, runs a fixed list of loads on one or two binaries in turns, and prints markdown.
 package main
 
 import (
@@ -20,8 +21,10 @@ import (
 
 // options are the command line's.
 type options struct {
-	addr      string
-	pid       int
+	addr string
+	pid  int
+	// otherPids are the other servers of a cluster, whose CPU time counts for calls too.
+	otherPids []int
 	scenario  string
 	client    string
 	keys      string
@@ -29,6 +32,7 @@ type options struct {
 	inflight  int
 	units     int
 	anew      bool
+	changing  bool
 	own       bool
 	returning bool
 	others    int
@@ -44,42 +48,44 @@ type options struct {
 
 // result is the line that is printed. What a scenario does not measure is left out.
 type result struct {
-	Scenario string  `json:"scenario"`
-	Client   string  `json:"client,omitempty"`
-	TLS      string  `json:"tls,omitempty"`
-	Conns    int     `json:"conns"`
-	Inflight int     `json:"inflight,omitempty"`
-	Units    int     `json:"units,omitempty"`
-	Seconds  float64 `json:"seconds,omitempty"`
-	Ops      int64   `json:"ops,omitempty"`
-	OpsPerS  float64 `json:"ops_per_s,omitempty"`
-	P50us    float64 `json:"p50_us,omitempty"`
-	P99us    float64 `json:"p99_us,omitempty"`
-	MaxUs    float64 `json:"max_us,omitempty"`
-	CPUus    float64 `json:"server_cpu_us_per_op,omitempty"`
-	Cores    float64 `json:"server_cores,omitempty"`
-	ClientUs float64 `json:"client_cpu_us_per_op,omitempty"`
-	RSSUnit  float64 `json:"rss_bytes_per_unit,omitempty"`
-	WakeMs   float64 `json:"wake_all_ms,omitempty"`
-	WakeP50  float64 `json:"wake_p50_ms,omitempty"`
-	WakeCPU  float64 `json:"wake_cpu_us_per_unit,omitempty"`
-	OtherCPU float64 `json:"other_write_cpu_us,omitempty"`
-	FirstMs  float64 `json:"first_ms,omitempty"`
-	AllMs    float64 `json:"all_ms,omitempty"`
-	Changes  int     `json:"changes,omitempty"`
-	LastMs   float64 `json:"last_event_ms,omitempty"`
-	EventCPU float64 `json:"event_cpu_us,omitempty"`
-	StateMs  float64 `json:"last_state_ms,omitempty"`
-	StateCPU float64 `json:"state_cpu_us,omitempty"`
-	PeakMB   float64 `json:"peak_rss_mb,omitempty"`
-	WritesPS float64 `json:"writes_per_s,omitempty"`
-	State    int64   `json:"state_bytes,omitempty"`
-	File     int64   `json:"file_bytes,omitempty"`
-	SaveMB   float64 `json:"save_mb_per_s,omitempty"`
-	SaveCPU  float64 `json:"save_cpu_ms,omitempty"`
-	RestMB   float64 `json:"restore_mb_per_s,omitempty"`
-	RestCPU  float64 `json:"restore_cpu_ms,omitempty"`
-	Error    string  `json:"error,omitempty"`
+	Scenario    string  `json:"scenario"`
+	Client      string  `json:"client,omitempty"`
+	TLS         string  `json:"tls,omitempty"`
+	Conns       int     `json:"conns"`
+	Inflight    int     `json:"inflight,omitempty"`
+	Units       int     `json:"units,omitempty"`
+	Seconds     float64 `json:"seconds,omitempty"`
+	Ops         int64   `json:"ops,omitempty"`
+	OpsPerS     float64 `json:"ops_per_s,omitempty"`
+	P50us       float64 `json:"p50_us,omitempty"`
+	P99us       float64 `json:"p99_us,omitempty"`
+	MaxUs       float64 `json:"max_us,omitempty"`
+	CPUus       float64 `json:"server_cpu_us_per_op,omitempty"`
+	Cores       float64 `json:"server_cores,omitempty"`
+	ClientUs    float64 `json:"client_cpu_us_per_op,omitempty"`
+	RSSUnit     float64 `json:"rss_bytes_per_unit,omitempty"`
+	WakeMs      float64 `json:"wake_all_ms,omitempty"`
+	WakeP50     float64 `json:"wake_p50_ms,omitempty"`
+	WakeCPU     float64 `json:"wake_cpu_us_per_unit,omitempty"`
+	OtherCPU    float64 `json:"other_write_cpu_us,omitempty"`
+	FirstMs     float64 `json:"first_ms,omitempty"`
+	AllMs       float64 `json:"all_ms,omitempty"`
+	Changes     int     `json:"changes,omitempty"`
+	LastMs      float64 `json:"last_event_ms,omitempty"`
+	EventCPU    float64 `json:"event_cpu_us,omitempty"`
+	StateMs     float64 `json:"last_state_ms,omitempty"`
+	StateCPU    float64 `json:"state_cpu_us,omitempty"`
+	PeakMB      float64 `json:"peak_rss_mb,omitempty"`
+	ResidentMB  float64 `json:"rss_mb,omitempty"`
+	AnonymousMB float64 `json:"anonymous_rss_mb,omitempty"`
+	WritesPS    float64 `json:"writes_per_s,omitempty"`
+	State       int64   `json:"state_bytes,omitempty"`
+	File        int64   `json:"file_bytes,omitempty"`
+	SaveMB      float64 `json:"save_mb_per_s,omitempty"`
+	SaveCPU     float64 `json:"save_cpu_ms,omitempty"`
+	RestMB      float64 `json:"restore_mb_per_s,omitempty"`
+	RestCPU     float64 `json:"restore_cpu_ms,omitempty"`
+	Error       string  `json:"error,omitempty"`
 }
 
 // scenarios by name. Each prepares its own data.
@@ -90,6 +96,10 @@ var scenarios = map[string]func(options, *result) error{
 	"kv-put":           calls,
 	"service-nodes":    calls,
 	"health":           calls,
+	"catalog-fill":     fillCatalog,
+	"catalog-write":    catalogCalls,
+	"list-services":    catalogCalls,
+	"topology":         catalogCalls,
 	"kv-load":          kvLoad,
 	"tokens":           tokens,
 	"snapshot":         snapshot,
@@ -108,30 +118,52 @@ var scenarios = map[string]func(options, *result) error{
 }
 
 func main() {
-	var o options
-	flag.StringVar(&o.addr, "addr", "127.0.0.1:8300", "the server")
-	flag.IntVar(&o.pid, "server-pid", 0, "the server's process, for CPU and memory")
-	flag.StringVar(&o.scenario, "scenario", "status-ping", "status-ping, kv-get, kv-get-64k, kv-put, service-nodes, health, accept, idle, "+
-		"idle-used-stream, parked, subscribers, kv-load, tokens, snapshot, large-writes, unread, reads-and-writes, grpc-features, grpc-health, grpc-stream or grpc-idle")
-	flag.StringVar(&o.grpcBy, "grpc-by", grpcByPort, "grpc-*: port: -addr is a gRPC port, in TLS with -tls alpn; byte: it is the server port, and byte 8 comes first")
-	flag.StringVar(&o.client, "client", clientRaw, "raw: requests encoded beforehand, one writer and reader; hashicorp: its yamux and codec")
-	flag.StringVar(&o.keys, "keys", keysIdentical, "parked: identical or distinct")
-	flag.IntVar(&o.conns, "conns", 1, "connections; accept: workers; parked: sessions")
-	flag.IntVar(&o.inflight, "inflight", 1, "calls in flight on each connection")
-	flag.IntVar(&o.units, "n", 10000, "idle: connections; parked: queries; subscribers: subscriptions; kv-load, snapshot: keys; large-writes: writes; unread: callers; tokens: tokens")
-	flag.BoolVar(&o.anew, "anew", false, "service-nodes, health: no request like the one before, so that no answer can be used again")
-	flag.BoolVar(&o.own, "own", false, "subscribers: a connection for each subscription")
-	flag.BoolVar(&o.returning, "returning", false, "subscribers: all come at once, with an index of before the server's restart")
-	flag.IntVar(&o.others, "others", 0, "parked: how many writes that concern no query are made before the one that does")
-	flag.IntVar(&o.rate, "rate", 10000, "reads-and-writes: writes a second")
-	flag.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
-	flag.DurationVar(&o.warmup, "warmup", time.Second, "how long to load before")
-	flag.DurationVar(&o.settle, "settle", 4*time.Second, "how long to rest before memory is read")
-	flag.StringVar(&o.management, "management", "", "kv-get, service-nodes, health, tokens: a management token, by which the calls get a token of their own")
-	o.tls.flags()
-	flag.Parse()
+	if len(os.Args) > 1 && os.Args[1] == "compare" {
+		os.Exit(compare(os.Args[2:]))
+	}
+	r, err := run(parse(os.Args[1:]))
+	if err != nil {
+		r.Error = err.Error()
+	}
+	if json.NewEncoder(os.Stdout).Encode(r) != nil || err != nil {
+		os.Exit(1)
+	}
+}
 
-	run, known := scenarios[o.scenario]
+// run puts one load on a server.
+func run(o options) (result, error) {
+	r := result{Scenario: o.scenario, TLS: o.tls.how, Conns: o.conns}
+	err := scenarios[o.scenario](o, &r)
+	return r, err
+}
+
+// parse reads the arguments of one load, and exits if they are wrong.
+func parse(args []string) (o options) {
+	set := flag.NewFlagSet("load", flag.ExitOnError)
+	set.StringVar(&o.addr, "addr", "127.0.0.1:8300", "the server")
+	set.IntVar(&o.pid, "server-pid", 0, "the server's process, for CPU and memory")
+	set.StringVar(&o.scenario, "scenario", "status-ping", "status-ping, kv-get, kv-get-64k, kv-put, service-nodes, health, accept, idle, "+
+		"idle-used-stream, parked, subscribers, kv-load, tokens, catalog-fill, catalog-write, list-services, topology, snapshot, large-writes, unread, reads-and-writes, grpc-features, grpc-health, grpc-stream or grpc-idle")
+	set.StringVar(&o.grpcBy, "grpc-by", grpcByPort, "grpc-*: port: -addr is a gRPC port, in TLS with -tls alpn; byte: it is the server port, and byte 8 comes first")
+	set.StringVar(&o.client, "client", clientRaw, "raw: requests encoded beforehand, one writer and reader; hashicorp: its yamux and codec")
+	set.StringVar(&o.keys, "keys", keysIdentical, "parked: identical or distinct")
+	set.IntVar(&o.conns, "conns", 1, "connections; accept: workers; parked: sessions")
+	set.IntVar(&o.inflight, "inflight", 1, "calls in flight on each connection")
+	set.IntVar(&o.units, "n", 10000, "idle: connections; parked: queries; subscribers: subscriptions; kv-load, snapshot: keys; large-writes: writes; unread: callers; tokens: tokens; catalog-fill and its calls: instances")
+	set.BoolVar(&o.anew, "anew", false, "service-nodes, health: no request like the one before, so that no answer can be used again")
+	set.BoolVar(&o.changing, "changing", false, "list-services, topology: an instance changes before each read; kv-put by HashiCorp's client: each write changes its key")
+	set.BoolVar(&o.own, "own", false, "subscribers: a connection for each subscription")
+	set.BoolVar(&o.returning, "returning", false, "subscribers: all come at once, with an index of before the server's restart")
+	set.IntVar(&o.others, "others", 0, "parked: how many writes that concern no query are made before the one that does")
+	set.IntVar(&o.rate, "rate", 10000, "reads-and-writes: writes a second")
+	set.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
+	set.DurationVar(&o.warmup, "warmup", time.Second, "how long to load before")
+	set.DurationVar(&o.settle, "settle", 4*time.Second, "how long to rest before memory is read")
+	set.StringVar(&o.management, "management", "", "a management token. The calls of kv-get, service-nodes, health and tokens get a token of their own by it")
+	o.tls.flags(set)
+	set.Parse(args)
+
+	_, known := scenarios[o.scenario]
 	if !slices.Contains([]string{tlsNone, tlsByte, tlsALPN}, o.tls.how) || (o.tls.how == tlsNone && o.tls.resume) {
 		fmt.Fprintln(os.Stderr, "load: -tls is none, byte or alpn, and -resume is of the latter two; see -help")
 		os.Exit(2)
@@ -142,14 +174,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "load: no such scenario; see -help")
 		os.Exit(2)
 	}
-	r := result{Scenario: o.scenario, TLS: o.tls.how, Conns: o.conns}
-	err := run(o, &r)
-	if err != nil {
-		r.Error = err.Error()
-	}
-	if json.NewEncoder(os.Stdout).Encode(r) != nil || err != nil {
-		os.Exit(1)
-	}
+	return o
 }
 
 const (
@@ -217,18 +242,22 @@ func instances(o options) peer.ServiceSpecificRequest {
 
 // window is one stretch of measuring: what went by on both sides between its start and its end.
 type window struct {
-	pid            int
+	pids           []int
 	ops            int64
 	server, client time.Duration
 	at             time.Time
 }
 
-func open(pid int, ops int64) window {
-	return window{pid: pid, ops: ops, server: peer.CPU(pid), client: peer.CPU(os.Getpid()), at: time.Now()}
+func open(ops int64, pids ...int) window {
+	w := window{pids: pids, ops: ops, client: peer.CPU(os.Getpid()), at: time.Now()}
+	for _, pid := range pids {
+		w.server += peer.CPU(pid)
+	}
+	return w
 }
 
 func (w window) close(ops int64, r *result) {
-	end := open(w.pid, ops)
+	end := open(ops, w.pids...)
 	seconds, server := end.at.Sub(w.at).Seconds(), end.server-w.server
 	r.Seconds, r.Ops = seconds, ops-w.ops
 	r.OpsPerS, r.Cores = float64(r.Ops)/seconds, server.Seconds()/seconds

@@ -38,7 +38,7 @@ func largeWrites(o options, r *result) error {
 	r.Units = o.units
 	var took []float64
 	value := make([]byte, heavyValue)
-	window := open(o.pid, 0)
+	window := open(0, o.pid)
 	for range times {
 		started := time.Now()
 		if err := atOnce(o.units, func(i int) error {
