@@ -2,6 +2,9 @@
 
 use crate::{AnsweredBy, Category, Listener, MethodRow, Operation, Options, same_text};
 
+/// Length of the prefix of a gRPC message: a compression flag, and the message's length in four bytes.
+pub const GRPC_PREFIX_BYTES: usize = 5;
+
 /// A gRPC server that a method is offered on. A method may be on more than one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum GrpcListener {

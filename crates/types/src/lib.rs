@@ -26,7 +26,7 @@ mod wire_text; // the table of error texts that are protocol
 pub use advice::Advice;
 pub use call::{Call, CallInfo};
 pub use const_text::same_text;
-pub use grpc_method::{GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
+pub use grpc_method::{GRPC_PREFIX_BYTES, GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
 pub use ids::{Datacenter, NodeName, RequestSeq};
 pub use method::{AnsweredBy, Category, Listener, MethodRow, Operation, Options};
 pub use outcome::Outcome;
