@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use http::Request;
 use percent_encoding::percent_decode;
-use proconsul_types::GoQuoted;
+use proconsul_types::{GRPC_PREFIX_BYTES, GoQuoted};
 use prost::Message;
 use tokio::time::Instant;
 
@@ -18,9 +18,6 @@ use crate::{
 
 /// Size of a response message, and of the status message that becomes the output.
 const MESSAGE_BYTES_MAX: usize = 4096;
-
-/// Size of the compression flag and the length that precede a message.
-const PREFIX_BYTES: usize = 5;
 
 const UNKNOWN: u8 = 2;
 const DEADLINE_EXCEEDED: u8 = 4;
@@ -109,7 +106,7 @@ fn serving_status(response: Response) -> Result<i32, GrpcStatus> {
     }
     let is_whole = response.body.total() <= MESSAGE_BYTES_MAX;
     let body = response.body.into_bytes();
-    let message = body.get(PREFIX_BYTES..).filter(|_| is_whole && body.first() == Some(&0));
+    let message = body.get(GRPC_PREFIX_BYTES..).filter(|_| is_whole && body.first() == Some(&0));
     let decoded = message.and_then(|message| HealthCheckResponse::decode(message).ok());
     decoded
         .map(|decoded| decoded.status)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proconsul_proto::methods;
-use proconsul_types::GrpcRow;
+use proconsul_types::{GRPC_PREFIX_BYTES, GrpcRow};
 
 use crate::{
     Body, Direction, Encoding, EventKind, GrpcEnd, GrpcOutcome, MESSAGE_BYTES_MAX,
@@ -14,9 +14,6 @@ use crate::{
 /// Most headers of one block that are kept; `FIELD_BYTES_MAX` is the longest.
 const FIELDS_MAX: usize = 32;
 const FIELD_BYTES_MAX: usize = 4096;
-
-/// Length of a message's prefix: a compression flag, and the message's length.
-const PREFIX_BYTES: usize = 5;
 
 /// Headers that every call has, and that are not kept.
 const USUAL: &[&str] =
@@ -107,9 +104,9 @@ impl Grpc {
                 let why = format!("a gRPC message of {length} bytes");
                 return self.broken.report(out, direction, held.offset(), why);
             }
-            let Some(mut bytes) = held.exactly(PREFIX_BYTES + length) else { return };
+            let Some(mut bytes) = held.exactly(GRPC_PREFIX_BYTES + length) else { return };
             let compressed = bytes[0] != 0;
-            let message = bytes.split_off(PREFIX_BYTES);
+            let message = bytes.split_off(GRPC_PREFIX_BYTES);
             let type_name = self.row.map_or("", |row| match direction {
                 Direction::ToServer => row.row.arg,
                 Direction::ToClient => row.row.reply,

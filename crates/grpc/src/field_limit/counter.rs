@@ -1,8 +1,7 @@
 //! Counts the elements of repeated fields in gRPC messages that arrive in pieces. Malformed messages are left to the decoder.
-use super::{MESSAGE_ELEMENTS_MAX, schema::Schema};
+use proconsul_types::GRPC_PREFIX_BYTES;
 
-/// Length of a message's prefix: a compression flag and the message's length.
-const PREFIX_BYTES: u32 = 5;
+use super::{MESSAGE_ELEMENTS_MAX, schema::Schema};
 
 const VARINT: u64 = 0;
 const FIXED64: u64 = 1;
@@ -58,7 +57,7 @@ impl FieldCounter {
 
     fn read_prefix(&mut self, byte: u8) {
         self.partial = (self.partial.0 << 8 | u64::from(byte), self.partial.1 + 1);
-        if self.partial.1 == PREFIX_BYTES {
+        if self.partial.1 as usize == GRPC_PREFIX_BYTES {
             let length = std::mem::take(&mut self.partial).0 & u64::from(u32::MAX);
             self.open.push((self.at + length, self.request));
             self.elements = 0;

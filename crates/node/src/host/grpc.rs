@@ -6,13 +6,11 @@ use http::{HeaderMap, HeaderValue, Request, header};
 use percent_encoding::percent_decode;
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
 use proconsul_server::LocalServer;
+use proconsul_types::GRPC_PREFIX_BYTES;
 use tokio::io::{DuplexStream, duplex};
 
 /// Bytes that the connection buffers in each direction.
 const BUFFER_BYTES: usize = 64 * 1024;
-
-/// Bytes before a message: the flag for compression, and the length.
-const PREFIX_BYTES: usize = 5;
 
 /// Beginning of the paths of the methods that only the server port has.
 const INTERNAL: &str = "/hashicorp.consul.internal.";
@@ -44,7 +42,7 @@ async fn exchange(io: DuplexStream, call: &GrpcRequest) -> Result<GrpcReply, Grp
     *request.headers_mut() = call.metadata.clone();
     request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     request.headers_mut().insert(header::TE, HeaderValue::from_static("trailers"));
-    let mut message = BytesMut::with_capacity(PREFIX_BYTES + call.message.len());
+    let mut message = BytesMut::with_capacity(GRPC_PREFIX_BYTES + call.message.len());
     message.put_u8(0);
     message.put_u32(u32::try_from(call.message.len()).map_err(unavailable)?);
     message.put_slice(&call.message);
@@ -87,7 +85,7 @@ fn reply(mut metadata: HeaderMap, mut body: Bytes) -> Result<GrpcReply, GrpcStat
         let message = metadata.get("grpc-message").map(HeaderValue::as_bytes).unwrap_or_default();
         return Err(GrpcStatus::new(code, percent_decode(message).decode_utf8_lossy()));
     }
-    body.advance(PREFIX_BYTES.min(body.len()));
+    body.advance(GRPC_PREFIX_BYTES.min(body.len()));
     Ok(GrpcReply::new(metadata, body))
 }
 

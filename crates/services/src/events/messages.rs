@@ -2,6 +2,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use proconsul_types::GRPC_PREFIX_BYTES;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 /// Largest message with several events, in bytes: the limit of a gRPC client that sets none. Consul's agents accept 8 MiB. A message
@@ -14,9 +15,6 @@ const INDEX_FIELD: u32 = 1;
 const BATCH_FIELD: u32 = 4;
 /// Number of the field `Events` of a batch.
 const EVENTS_FIELD: u32 = 1;
-
-/// Length of the prefix of a gRPC message: a compression flag and the message's length.
-const PREFIX_BYTES: usize = 5;
 /// Most bytes of a message with several events beside the events: two keys, an index and a length.
 const WRAPPER_BYTES_MAX: usize = 2 * (1 + 10);
 
@@ -31,7 +29,7 @@ pub(super) struct Messages {
 impl Messages {
     /// Makes a message of each event.
     pub(super) fn singles(events: &[impl AsRef<[u8]>]) -> Self {
-        let mut framed = Vec::with_capacity(events.iter().map(|event| PREFIX_BYTES + event.as_ref().len()).sum());
+        let mut framed = Vec::with_capacity(events.iter().map(|event| GRPC_PREFIX_BYTES + event.as_ref().len()).sum());
         let mut places = Vec::with_capacity(events.len());
         for event in events.iter().map(AsRef::as_ref) {
             framed.extend_from_slice(&prefix(event.len()));
@@ -51,7 +49,7 @@ impl Messages {
             let (part, behind) = rest.split_at(count);
             rest = behind;
             let length = 2 + encoded_len_varint(index) + encoded_len_varint(batch_length as u64) + batch_length;
-            framed.reserve(PREFIX_BYTES + length);
+            framed.reserve(GRPC_PREFIX_BYTES + length);
             framed.extend_from_slice(&prefix(length));
             encode_key(INDEX_FIELD, WireType::Varint, &mut framed);
             encode_varint(index, &mut framed);
@@ -91,7 +89,7 @@ fn fitting(events: &[impl AsRef<[u8]>], bytes_max: usize) -> (usize, usize) {
 }
 
 /// Prefix of a gRPC message that is not compressed.
-fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
+fn prefix(length: usize) -> [u8; GRPC_PREFIX_BYTES] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [0, a, b, c, d]
 }
@@ -103,13 +101,13 @@ pub(super) fn framed(message: &[u8]) -> Bytes {
 
 /// Removes the prefix of a gRPC message.
 pub(super) fn unframed(framed: &Bytes) -> Bytes {
-    framed.slice(PREFIX_BYTES..)
+    framed.slice(GRPC_PREFIX_BYTES..)
 }
 
 /// Length of the first of several gRPC messages, with its prefix.
 fn first_length(framed: &[u8]) -> usize {
-    let length = framed.first_chunk::<PREFIX_BYTES>().map_or(0, |[_, length @ ..]| u32::from_be_bytes(*length));
-    framed.len().min(PREFIX_BYTES + length as usize)
+    let length = framed.first_chunk::<GRPC_PREFIX_BYTES>().map_or(0, |[_, length @ ..]| u32::from_be_bytes(*length));
+    framed.len().min(GRPC_PREFIX_BYTES + length as usize)
 }
 
 /// True if there is no more than one gRPC message.

@@ -4,12 +4,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use proconsul_grpc_server::EXTERNAL_MESSAGE_BYTES_MAX;
+use proconsul_types::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use super::DeltaResponse;
-
-/// Length of a message's prefix: a compression flag and the message's length.
-const PREFIX_BYTES: usize = 5;
 
 /// The requests of one call. It holds no memory between two messages.
 pub(super) struct Requests {
@@ -28,7 +26,7 @@ impl Requests {
     /// The message is compressed, too large or cut off, or the connection has failed. The texts are grpc-go's.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(&[compressed, a, b, c, d]) = self.buffer.first_chunk::<PREFIX_BYTES>() {
+            if let Some(&[compressed, a, b, c, d]) = self.buffer.first_chunk::<GRPC_PREFIX_BYTES>() {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
                 if compressed != 0 {
                     return Err(Status::internal("grpc: compressed flag set with identity or empty encoding"));
@@ -38,8 +36,8 @@ impl Requests {
                         "grpc: received message larger than max ({length} vs. {EXTERNAL_MESSAGE_BYTES_MAX})"
                     )));
                 }
-                if self.buffer.len() >= PREFIX_BYTES + length {
-                    let message = self.buffer.split_to(PREFIX_BYTES + length).freeze().slice(PREFIX_BYTES..);
+                if self.buffer.len() >= GRPC_PREFIX_BYTES + length {
+                    let message = self.buffer.split_to(GRPC_PREFIX_BYTES + length).freeze().slice(GRPC_PREFIX_BYTES..);
                     if self.buffer.is_empty() {
                         self.buffer = BytesMut::new();
                     }
@@ -60,7 +58,7 @@ impl Requests {
 /// # Errors
 /// A response exceeds the 4 GiB that a prefix can state.
 pub(super) fn encode(responses: &[DeltaResponse]) -> Result<Bytes, Status> {
-    let mut out = Vec::with_capacity(responses.iter().map(|response| PREFIX_BYTES + response.encoded_len()).sum());
+    let mut out = Vec::with_capacity(responses.iter().map(|response| GRPC_PREFIX_BYTES + response.encoded_len()).sum());
     for response in responses {
         let too_large = |_| Status::resource_exhausted("the configuration is too large for a gRPC message");
         out.put_u8(0);
