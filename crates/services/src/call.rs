@@ -3,11 +3,12 @@
 //! [`Methods`] holds one [`Handler`] for each method. Every call takes the same steps in front of its handler: choose the server by the
 //! method's row, confirm leadership for a consistent read, resolve the token. The result is a reply or a [`Failure`], whose type says
 //! whether the call must be forwarded. [`ServerBackend`] is the typed entry, and [`Methods::attempt`] the entry for msgpack bytes.
+mod admission; // the steps in front of every handler
 mod backend; // the typed entry
 pub(crate) mod context; // server state, and the traits that services depend on
 mod decode; // requests from msgpack
 pub(crate) mod echo; // errors that repeat the caller's input
-mod endpoint; // the steps in front of every handler
+mod endpoint; // the part of a call that knows its method's types
 pub(crate) mod faults; // error texts of handlers
 pub(crate) mod features; // settings of ACLs and of the service mesh
 mod handler; // the forms of a handler

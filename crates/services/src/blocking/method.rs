@@ -111,20 +111,20 @@ impl<Q: Query> Form<Q::Method> for Arc<BoundQuery<Q>> {
         self.query.needs_rights(request)
     }
 
-    fn run(&self, call: Admitted<'_>, request: RequestOf<Q>) -> Attempt<Response<ReplyOf<Q>>> {
+    fn run(&self, call: Admitted<'_>, request: RequestOf<Q>) -> Attempt<Response> {
         let response = self.respond(&call, &request).inspect(|_| self.query.count(&request));
         Attempt::Ready(response.map_err(Into::into))
     }
 }
 
 impl<Q: Query> BoundQuery<Q> {
-    fn respond(self: &Arc<Self>, call: &Admitted<'_>, request: &RequestOf<Q>) -> Result<Response<ReplyOf<Q>>, Fault> {
+    fn respond(self: &Arc<Self>, call: &Admitted<'_>, request: &RequestOf<Q>) -> Result<Response, Fault> {
         if let Some(reply) = self.query.instead(&call.rights, request) {
-            return Ok(Response::Typed(reply));
+            return Ok(Response::typed(reply));
         }
         let Some(body) = call.body else {
             let found = self.look(request, &call.rights, &self.context.store.snapshot(), &mut WatchSet::off())?;
-            return Ok(Response::Typed(found.reply));
+            return Ok(Response::typed(found.reply));
         };
         let key = (Q::Method::INDEX, body);
         let answer = match request.query_options().filter(|options| options.min_query_index > 0) {

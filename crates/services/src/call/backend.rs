@@ -1,13 +1,14 @@
 //! The typed entry of a server.
-use std::{convert::identity, sync::Arc, time::Instant};
+use std::{any::Any, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_backend::{Backend, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply, Origin};
 use proconsul_budget::Work;
+use proconsul_msgpack::DecodeError;
 use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
-use proconsul_structs::RpcInfo;
+use proconsul_structs::{Method, RpcInfo};
 use proconsul_types::{CallInfo, MethodRow, Operation, WireText};
 use tokio::sync::oneshot;
 
@@ -68,7 +69,7 @@ async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, body: Bytes) -> 
     let handled = match work.begin(|| attempt_and_encode(methods, info, &body)) {
         Some(Attempt::Ready(result)) => result,
         begun => {
-            let begun = begun.map(|attempt| attempt.outcome().boxed());
+            let begun = begun.map(Attempt::boxed);
             let start = || {
                 let (methods, body) = (Arc::clone(methods), body.clone());
                 async move { attempt_and_encode(&methods, info, &body).outcome().await }.boxed()
@@ -103,51 +104,94 @@ pub(super) async fn call<M: Callable>(
     origin: Origin,
     request: M::Request,
 ) -> Result<M::Reply, Failure> {
-    let (info, request) = (call_info(M::ROW, M::INDEX, origin), Arc::new(request));
-    let answer = match methods {
-        None => calls.through_entrance(info, &encoded(&*request)?).outcome().await?,
-        Some(methods) => match attempt_within_budget::<M>(methods, info, &request).await {
-            Ok(Response::Typed(reply)) => return Ok(reply),
-            Ok(Response::Wire(answer)) => answer,
-            Err(Failure::Forward(target)) => {
-                calls.forward(target, methods, info, &encoded(&*request)?).outcome().await?
-            }
-            Err(refused) => return Err(refused),
+    let request = Arc::new(Typed::<M>(request));
+    match start(calls, methods, call_info(M::ROW, M::INDEX, origin), request).outcome().await? {
+        Replied::Typed(reply) => match reply.downcast() {
+            Ok(reply) => Ok(*reply),
+            Err(_) => Err(Fault::answer("the handler's reply is not of its method's type").into()),
         },
-    };
-    let reply = reply_bytes(answer).await?;
-    Ok(proconsul_msgpack::from_bytes(&reply).map_err(|error| Fault::answer(error.to_string()))?)
+        Replied::Encoded(reply) => Ok(proconsul_msgpack::from_bytes(&reply).map_err(undecodable_reply)?),
+    }
+}
+
+#[cold]
+fn undecodable_reply(error: DecodeError) -> Fault {
+    Fault::answer(error.to_string())
+}
+
+/// A typed request, without its type.
+trait AnyRequest: Send + Sync {
+    fn encoded(&self) -> Result<Bytes, Fault>;
+
+    /// Passes the request to its handler. `None` if the handler needs the encoded request.
+    fn attempt(&self, methods: &Methods, deadline: Option<Instant>) -> Option<Attempt<Response>>;
+}
+
+struct Typed<M: Method>(M::Request);
+
+impl<M: Callable> AnyRequest for Typed<M> {
+    fn encoded(&self) -> Result<Bytes, Fault> {
+        encoded(&self.0)
+    }
+
+    fn attempt(&self, methods: &Methods, deadline: Option<Instant>) -> Option<Attempt<Response>> {
+        let blocks = self.0.query_options().is_some_and(|options| options.min_query_index > 0);
+        let endpoint = methods.typed::<M>().filter(|_| !blocks)?;
+        Some(endpoint.attempt(&|| Ok(self.0.clone()), None, deadline).into_response())
+    }
+}
+
+/// Reply to a typed call.
+enum Replied {
+    Typed(Box<dyn Any + Send>),
+    Encoded(Bytes),
 }
 
 /// Starts the call on the caller's thread. A read that proves costly starts again on the pool.
-async fn attempt_within_budget<M: Callable>(
-    methods: &Arc<Methods>,
+#[inline(never)]
+fn start(
+    calls: &OwnCalls,
+    methods: Option<&Arc<Methods>>,
     info: CallInfo,
-    request: &Arc<M::Request>,
-) -> Result<Response<M::Reply>, Failure> {
-    let mut work = work_of(M::ROW, M::INDEX, 0);
-    let begun = match work.begin(|| attempt::<M>(methods, info, request)) {
-        Some(Attempt::Ready(result)) => return result,
-        Some(Attempt::Pending(future)) => Some(future),
-        None => None,
+    request: Arc<dyn AnyRequest>,
+) -> Attempt<Replied> {
+    let Some(methods) = methods else {
+        let answer = request.encoded().map_or_else(Attempt::failed, |body| calls.through_entrance(info, &body));
+        return Attempt::pending(async { Ok(Replied::Encoded(reply_bytes(answer.outcome().await?).await?)) });
     };
-    let start = || {
-        let (methods, request) = (Arc::clone(methods), Arc::clone(request));
-        async move { attempt::<M>(&methods, info, &request).outcome().await }.boxed()
+    let mut work = work_of(info.method, info.method_index, 0);
+    let begun = match work.begin(|| attempt(methods, info, &*request)) {
+        Some(Attempt::Ready(Ok(Response::Typed(reply)))) => return Attempt::Ready(Ok(Replied::Typed(reply))),
+        begun => begun,
     };
-    // Boxed, because the callers' futures would otherwise grow by a state that few calls reach.
-    Box::pin(work.complete_or_restart(begun, start)).await
+    let (calls, methods) = (calls.clone(), Arc::clone(methods));
+    Attempt::pending(async move {
+        let restart = || {
+            let (methods, request) = (Arc::clone(&methods), Arc::clone(&request));
+            async move { attempt(&methods, info, &*request).outcome().await }.boxed()
+        };
+        let handled = match begun {
+            Some(Attempt::Ready(result)) => result,
+            // Boxed, so that a parked query does not keep the state of this step.
+            begun => Box::pin(work.complete_or_restart(begun.map(Attempt::boxed), restart)).await,
+        };
+        let answer = match handled {
+            Ok(Response::Typed(reply)) => return Ok(Replied::Typed(reply)),
+            Ok(Response::Wire(answer)) => answer,
+            Err(Failure::Forward(target)) => {
+                calls.forward(target, &methods, info, &request.encoded()?).outcome().await?
+            }
+            Err(refused) => return Err(refused),
+        };
+        Ok(Replied::Encoded(reply_bytes(answer).await?))
+    })
 }
 
-fn attempt<M: Callable>(methods: &Methods, info: CallInfo, request: &M::Request) -> Attempt<Response<M::Reply>> {
-    let blocks = request.query_options().is_some_and(|options| options.min_query_index > 0);
-    if let Some(endpoint) = methods.typed::<M>().filter(|_| !blocks) {
-        return endpoint.attempt(|| Ok(request.clone()), None, info.deadline, identity);
-    }
-    match encoded(request) {
+fn attempt(methods: &Methods, info: CallInfo, request: &dyn AnyRequest) -> Attempt<Response> {
+    request.attempt(methods, info.deadline).unwrap_or_else(|| match request.encoded() {
         Ok(body) => methods.attempt(Call { info, body: &body }).map(|answer| answer.map(Response::Wire)),
         Err(fault) => Attempt::failed(fault),
-    }
+    })
 }
 
 pub(super) fn call_info(method: &'static MethodRow, method_index: u16, origin: Origin) -> CallInfo {

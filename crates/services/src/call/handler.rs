@@ -1,9 +1,9 @@
-//! The forms of a handler: [`query`](super::query), [`write()`] and [`future`], with [`immediate`] for a function that never waits.
-use std::{sync::Arc, time::Instant};
+//! The three forms of a handler: [`query`](super::query), [`write()`] and [`future`].
+use std::{any::Any, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use metrics::Histogram;
-use proconsul_netrpc::{Answer, Fault, encoded};
+use proconsul_netrpc::{Answer, Encode, Fault, Reply, encoded};
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{Method, RpcInfo};
 use proconsul_types::metric::Metric;
@@ -66,7 +66,7 @@ pub(crate) trait Form<M: Method>: Send + Sync {
         true
     }
 
-    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response<M::Reply>>;
+    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response>;
 }
 
 /// Call that this server handles.
@@ -79,10 +79,33 @@ pub(crate) struct Admitted<'a> {
 }
 
 /// Successful result of a handler.
-pub(crate) enum Response<Reply> {
-    Typed(Reply),
+///
+/// It does not name the reply's type, so that the code between a handler and its caller is compiled once for all methods.
+pub(crate) enum Response {
+    Typed(Box<dyn AnyReply>),
     /// A reply in the form for net/rpc: cached, parked, or received from another server.
     Wire(Answer),
+}
+
+/// A reply that net/rpc encodes, and that a typed caller takes back as its type.
+pub(crate) trait AnyReply: Encode + Any + Send {}
+
+impl<R: Serialize + Send + 'static> AnyReply for R {}
+
+impl Response {
+    /// Wraps the reply of a handler's method.
+    #[inline]
+    pub(crate) fn typed(reply: impl Serialize + Send + 'static) -> Self {
+        Self::Typed(Box::new(reply))
+    }
+
+    #[inline]
+    pub(super) fn into_answer(self) -> Answer {
+        match self {
+            Self::Typed(reply) => Answer::Now(Reply::Value(reply)),
+            Self::Wire(answer) => answer,
+        }
+    }
 }
 
 impl<M: Servable> Handler<M> {
@@ -140,26 +163,26 @@ pub fn write<M: Servable>(
     finish: fn(Outcome) -> Result<M::Reply, Fault>,
 ) -> Handler<M> {
     write_with(move |caller, request| match prepare(caller, request) {
-        Ok(entry) => authorize::append(caller, entry).map(move |outcome| Ok(Response::Typed(finish(outcome?)?))),
-        Err(refused) => Attempt::Ready(refused.map(Response::Typed).map_err(Failure::from)),
+        Ok(entry) => authorize::append(caller, entry).map(move |outcome| Ok(Response::typed(finish(outcome?)?))),
+        Err(refused) => Attempt::Ready(refused.map(Response::typed).map_err(Failure::from)),
     })
 }
 
 /// Like [`write()`], for a method that appends its entry itself, through [`authorize`].
 pub(crate) fn write_with<M: Servable>(
-    append: impl Fn(Caller<'_>, M::Request) -> Attempt<Response<M::Reply>> + Send + Sync + 'static,
+    append: impl Fn(Caller<'_>, M::Request) -> Attempt<Response> + Send + Sync + 'static,
 ) -> Handler<M> {
     Handler::new(Write(append))
 }
 
 struct Write<F>(F);
 
-impl<M: Method, F: Fn(Caller<'_>, M::Request) -> Attempt<Response<M::Reply>> + Send + Sync> Form<M> for Write<F> {
+impl<M: Method, F: Fn(Caller<'_>, M::Request) -> Attempt<Response> + Send + Sync> Form<M> for Write<F> {
     fn arrive(&self, context: &Context) {
         context.log.guarded().inspect(|log| log.wait_for_turn());
     }
 
-    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response<M::Reply>> {
+    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response> {
         (self.0)(Caller { context: &call.services.context, rights: &call.rights }, request)
     }
 }
@@ -173,36 +196,34 @@ where
     Fut: Future<Output = Result<M::Reply, Error>> + Send + 'static,
     Error: Into<Failure>,
 {
-    Handler::new(Async(run))
+    use futures_util::FutureExt;
+    asynchronous(move |call, request| {
+        let reply = run(Arc::clone(call.services), call.rights, request);
+        Attempt::pending(reply.map(|reply| reply.map(Response::typed).map_err(Into::into)))
+    })
 }
 
-struct Async<F>(F);
-
-impl<M: Servable, F, Fut, Error> Form<M> for Async<F>
-where
-    F: Fn(Arc<Services>, Rights, M::Request) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<M::Reply, Error>> + Send + 'static,
-    Error: Into<Failure>,
-{
-    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response<M::Reply>> {
-        use futures_util::FutureExt;
-        let reply = (self.0)(Arc::clone(call.services), call.rights, request);
-        Attempt::pending(reply.map(|reply| reply.map(Response::Typed).map_err(Into::into)))
-    }
-}
-
-/// Like [`future`], for a function that never waits. The call is answered in its connection's turn, without a future.
+/// Shorthand for a [`future`] that is ready at once. The call is answered in its connection's turn, and no future is allocated.
 pub fn immediate<M: Servable>(
     run: impl Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync + 'static,
 ) -> Handler<M> {
-    Handler::new(Immediate(run))
+    asynchronous(move |call, request| {
+        let reply = run(Caller { context: &call.services.context, rights: &call.rights }, request);
+        Attempt::Ready(reply.map(Response::typed).map_err(Failure::from))
+    })
 }
 
-struct Immediate<F>(F);
+fn asynchronous<M: Servable>(
+    start: impl Fn(Admitted<'_>, M::Request) -> Attempt<Response> + Send + Sync + 'static,
+) -> Handler<M> {
+    Handler::new(Async(start))
+}
 
-impl<M: Method, F: Fn(Caller<'_>, M::Request) -> Result<M::Reply, Fault> + Send + Sync> Form<M> for Immediate<F> {
-    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response<M::Reply>> {
-        let reply = (self.0)(Caller { context: &call.services.context, rights: &call.rights }, request);
-        Attempt::Ready(reply.map(Response::Typed).map_err(Failure::from))
+/// The async form: a function whose attempt is ready or pending.
+struct Async<F>(F);
+
+impl<M: Method, F: Fn(Admitted<'_>, M::Request) -> Attempt<Response> + Send + Sync> Form<M> for Async<F> {
+    fn run(&self, call: Admitted<'_>, request: M::Request) -> Attempt<Response> {
+        (self.0)(call, request)
     }
 }

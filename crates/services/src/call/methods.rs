@@ -2,9 +2,9 @@
 use std::{any::Any, sync::Arc};
 
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{self as netrpc, Answer, Call, Fault, HandlerFuture, Registry, Reply, Unknown};
+use proconsul_netrpc::{self as netrpc, Answer, Call, Fault, HandlerFuture, Registry, Unknown};
 
-use super::{Attempt, Handler, Response, Servable, decode::decode_request, endpoint::Endpoint};
+use super::{Attempt, Handler, Servable, decode::decode_request, endpoint::Endpoint};
 use crate::{Context, Services};
 
 /// The handlers of one server, by the index of their method.
@@ -111,10 +111,7 @@ trait AnyEndpoint: Any + Send + Sync {
 impl<M: Servable> AnyEndpoint for Arc<Endpoint<M>> {
     fn attempt_encoded(&self, Call { info, body }: Call<'_>) -> Attempt<Answer> {
         let decode = || decode_request(M::ROW, M::INDEX, body);
-        self.attempt(decode, Some(body), info.deadline, |response| match response {
-            Response::Typed(reply) => Answer::Now(Reply::value(reply)),
-            Response::Wire(answer) => answer,
-        })
+        self.attempt(&decode, Some(body), info.deadline).into_answer()
     }
 
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {

@@ -126,6 +126,14 @@ impl<T: Send + 'static> Attempt<T> {
         }
     }
 
+    /// Returns the future of a pending attempt, or a future that is ready.
+    pub(super) fn boxed(self) -> BoxFuture<'static, Result<T, Failure>> {
+        match self {
+            Self::Ready(result) => Box::pin(std::future::ready(result)),
+            Self::Pending(future) => future,
+        }
+    }
+
     /// Converts the result, at once if it is ready.
     #[inline]
     pub(crate) fn map<U: Send + 'static>(

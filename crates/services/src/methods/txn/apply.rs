@@ -26,9 +26,9 @@ const RESULTS_DROPPED: &str =
 const RESULTS_IN_TURN_MAX: usize = 1024;
 
 /// Checks every step, appends them as one log entry, and filters the results by the caller's permissions.
-pub(super) fn apply(caller: Caller<'_>, request: TxnRequest) -> Attempt<Response<TxnResponse>> {
+pub(super) fn apply(caller: Caller<'_>, request: TxnRequest) -> Attempt<Response> {
     match append(caller, request) {
-        Err(errors) => Attempt::Ready(Ok(Response::Typed(refused(errors)))),
+        Err(errors) => Attempt::Ready(Ok(Response::typed(refused(errors)))),
         Ok(Attempt::Ready(outcome)) => Attempt::Ready(outcome.and_then(|outcome| finish(caller.rights, outcome))),
         Ok(Attempt::Pending(outcome)) => {
             let rights = caller.rights.clone();
@@ -73,7 +73,7 @@ fn as_session_destroy(caller: Caller<'_>, request: &TxnRequest) -> Option<Sessio
     Some(SessionRequest { datacenter, op: SessionOp::Destroy, session, ..SessionRequest::default() })
 }
 
-fn finish(rights: &Rights, outcome: Outcome) -> Result<Response<TxnResponse>, Failure> {
+fn finish(rights: &Rights, outcome: Outcome) -> Result<Response, Failure> {
     match outcome {
         Outcome::Txn(response) if response.results.is_none() && response.errors.is_none() => {
             tracing::warn!("{RESULTS_DROPPED}");
@@ -81,10 +81,10 @@ fn finish(rights: &Rights, outcome: Outcome) -> Result<Response<TxnResponse>, Fa
         }
         Outcome::Txn(mut response) => {
             filter(rights, &mut response.results);
-            Ok(Response::Typed(*response))
+            Ok(Response::typed(*response))
         }
         // See `as_session_destroy`.
-        Outcome::Nothing => Ok(Response::Typed(TxnResponse { results: Some(Vec::new()), errors: None })),
+        Outcome::Nothing => Ok(Response::typed(TxnResponse { results: Some(Vec::new()), errors: None })),
         Outcome::Error(cause) => Err(WireText::raft_apply_failed(&cause).into()),
         other => Err(Fault::answer(format!("unexpected outcome of a transaction: {other:?}")).into()),
     }
