@@ -61,9 +61,9 @@ impl Leadership for Leader {
 
 fn server(leader: Leader) -> Arc<Context> {
     let store = Arc::new(Store::new());
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(LocalLog { store: Arc::clone(&store), last: Mutex::new(10) });
-    Arc::new(Context::new("dc1".into(), store, lot, log, Arc::new(leader)))
+    Arc::new(Context::new("dc1".into(), store, parked_queries, log, Arc::new(leader)))
 }
 
 /// Leader with an empty store.

@@ -71,7 +71,7 @@ pub struct Server {
     client_backend: ClientBackend,
     /// `None`: no other server is known.
     forwarder: Option<Arc<Forwarder>>,
-    lot: Arc<ParkedQueries>,
+    parked_queries: Arc<ParkedQueries>,
     feed: Arc<Feed>,
     store: Arc<Store>,
     port: Arc<RpcPort>,
@@ -198,9 +198,9 @@ impl Server {
     /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
-        let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
-        let context = Context::new(GoStr::EMPTY, store, lot, Arc::clone(&log) as _, log);
+        let context = Context::new(GoStr::EMPTY, store, parked_queries, Arc::clone(&log) as _, log);
         let services = Services::new(context, Features::default());
         let netrpc = methods::served(&Arc::new(methods::table(&services, "", None, None)));
         let grpc = Surfaces::new(&Deps {
@@ -323,7 +323,7 @@ impl Server {
 
     /// Parked blocking queries.
     pub fn lot(&self) -> &Arc<ParkedQueries> {
-        &self.lot
+        &self.parked_queries
     }
 
     /// The store.
@@ -388,7 +388,7 @@ impl Server {
             mut grpc_accepting,
             background_tasks,
             port,
-            lot,
+            parked_queries,
             feed,
             admins,
             health,
@@ -405,7 +405,7 @@ impl Server {
         health.stop().await;
         stop_accepting.send_replace(true);
         port.stop(Stop::Drain);
-        lot.close();
+        parked_queries.close();
         feed.close();
         admins.stop();
         if let Some(cluster) = &cluster {

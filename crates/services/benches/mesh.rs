@@ -171,8 +171,8 @@ impl Memory {
 
     fn methods(self) -> Dispatch {
         let (store, server) = (Arc::clone(&self.0), Arc::new(self));
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
-        let context = Context::new("dc1".into(), store, lot, Arc::clone(&server) as _, server);
+        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let context = Context::new("dc1".into(), store, parked_queries, Arc::clone(&server) as _, server);
         let [mut rpc, mut insecure] = [Listener::Rpc, Listener::Insecure].map(|on| Registry::new(&METHODS, on));
         Services::new(context, Features::default()).register(&mut rpc, &mut insecure);
         rpc.into_service()

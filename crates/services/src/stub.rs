@@ -30,11 +30,11 @@ impl Leadership for Stub {
 /// Server with an empty store.
 pub(crate) fn context() -> Context {
     let store = Arc::new(Store::new());
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
-    over(store, lot)
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    over(store, parked_queries)
 }
 
 /// Server over this store.
-pub(crate) fn over(store: Arc<Store>, lot: Arc<ParkedQueries>) -> Context {
-    Context::new("dc1".into(), store, lot, Arc::new(Stub), Arc::new(Stub))
+pub(crate) fn over(store: Arc<Store>, parked_queries: Arc<ParkedQueries>) -> Context {
+    Context::new("dc1".into(), store, parked_queries, Arc::new(Stub), Arc::new(Stub))
 }

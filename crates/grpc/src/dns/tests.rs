@@ -87,8 +87,8 @@ fn with_features(with_rules: bool, features: Features) -> Dns {
         };
         store.apply(index as u64 + 2, &Entry::Register(Box::new(request)));
     }
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
-    let context = Context::new("dc1".into(), store, lot, Arc::new(Nobody), Arc::new(Nobody));
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    let context = Context::new("dc1".into(), store, parked_queries, Arc::new(Nobody), Arc::new(Nobody));
     let context = if with_rules { context.with_authorizers(Arc::new(Some_)) } else { context };
     Dns::new(&Services::new(context, features), &Arc::new(Settings::default()))
 }

@@ -99,8 +99,8 @@ impl Leadership for InstantLog {
 fn server_over(store: Store, features: &Features) -> (Arc<InstantLog>, Methods) {
     let store = Arc::new(store);
     let log = Arc::new(InstantLog { store: Arc::clone(&store), index: 10.into(), changes: watch::Sender::new(0) });
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
-    let context = Context::new("dc1".into(), store, lot, Arc::clone(&log) as _, Arc::clone(&log) as _);
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    let context = Context::new("dc1".into(), store, parked_queries, Arc::clone(&log) as _, Arc::clone(&log) as _);
     (log, Methods::standard(&Services::new(context, features.clone()), None))
 }
 

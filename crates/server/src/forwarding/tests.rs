@@ -79,10 +79,10 @@ fn server_with(
     register: impl FnOnce(&mut Methods),
 ) -> Server {
     let store = Arc::new(Store::new());
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::from(LEADER)));
     let role = Arc::new(Role { leads: AtomicBool::new(leads), leader: Mutex::new(leader.into()) });
-    let context = proconsul_services::Context::new("dc1".into(), store, lot, log, Arc::clone(&role) as _);
+    let context = proconsul_services::Context::new("dc1".into(), store, parked_queries, log, Arc::clone(&role) as _);
     let mut methods = Methods::standard(&Services::new(adjust(context), Features::default()), None);
     register(&mut methods);
     let methods = Arc::new(methods);

@@ -85,7 +85,7 @@ impl Server {
             client_backend: ClientBackend::new(backend.entry.clone(), Arc::clone(&backend.request_limits)),
             forwarder: backend.forwarder,
             backend: backend.entry,
-            lot: storage.lot,
+            parked_queries: storage.parked_queries,
             store: storage.store,
             port,
             registry,

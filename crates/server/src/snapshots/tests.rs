@@ -15,9 +15,10 @@ use crate::sole_log::SoleLog;
 /// Serves a store that is larger than the buffers between it and a client that reads nothing.
 fn snapshots() -> Arc<Snapshots> {
     let store = Arc::new(Store::new());
-    let lot = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
+    let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
     let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
-    let context = Arc::new(Context::new("dc1".into(), store, lot, Arc::clone(&log) as _, Arc::clone(&log) as _));
+    let context =
+        Arc::new(Context::new("dc1".into(), store, parked_queries, Arc::clone(&log) as _, Arc::clone(&log) as _));
     let mut noise = 1_u64; // incompressible
     for key in 0..8 {
         let value: Vec<u8> = (0..250_000)

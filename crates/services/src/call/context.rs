@@ -152,7 +152,7 @@ impl Context {
     pub fn new(
         datacenter: GoStr,
         store: Arc<Store>,
-        lot: Arc<ParkedQueries>,
+        parked_queries: Arc<ParkedQueries>,
         log: Arc<dyn Log>,
         leadership: Arc<dyn Leadership>,
     ) -> Self {
@@ -161,7 +161,7 @@ impl Context {
             datacenter,
             feed: Feed::new(&store),
             store,
-            lot,
+            lot: parked_queries,
             node: GoStr::EMPTY,
             coordinates: Arc::default(),
             log,

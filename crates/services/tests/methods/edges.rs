@@ -72,7 +72,7 @@ async fn an_index_from_the_future_waits_however_long_the_wait_is_said_to_be() {
                 }
                 waits += 1;
             }
-            // Closing the lot answers each of them.
+            // Closing the parked queries answers each of them.
             server.close().await;
             server.assert_lives().await;
         }

@@ -164,7 +164,7 @@ async fn a_partial_argument_is_answered_or_refused() {
                 assert!(name.starts_with("Operator.RaftRemovePeer"), "{name} refuses what it should take: {fault}");
             }
             for argument in mutate::variants(&request) {
-                // Any answer will do. Parked calls are kept, so that the lot evaluates them once more.
+                // Any answer will do. Parked calls are kept, so that they are evaluated once more.
                 if let Called::Parked(hold) = server.send(name, &argument).await {
                     server.keep(hold);
                 }

@@ -170,14 +170,14 @@ impl Server {
         authorizers: Arc<dyn Authorizers>,
     ) -> Self {
         let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
         let session_clock = SessionClock::new(Arc::clone(&store), SESSION_TTL_MIN);
         store.follow(&session_clock);
-        store.follow(&lot);
+        store.follow(&parked_queries);
         let log = Arc::new(ImmediateLog { store: Arc::clone(&store), index: AtomicU64::new(10), slow });
-        let evaluator = tokio::spawn(Arc::clone(&lot).run());
+        let evaluator = tokio::spawn(Arc::clone(&parked_queries).run());
         tokio::spawn(Arc::clone(&session_clock).run(Arc::clone(&log) as Arc<dyn Log>));
-        let context = Context::new("dc1".into(), store, lot, log, Arc::new(SingleServer))
+        let context = Context::new("dc1".into(), store, parked_queries, log, Arc::new(SingleServer))
             .with_authorizers(authorizers)
             .with_session_clock(session_clock);
         let context = Arc::new(context);
@@ -276,7 +276,7 @@ impl Server {
         self.counts().await.evaluations
     }
 
-    /// Counters of the lot, once all tasks had a turn.
+    /// Counters of the parked queries, once all tasks had a turn.
     pub(crate) async fn counts(&self) -> Counts {
         for _ in 0..TURNS {
             tokio::task::yield_now().await;

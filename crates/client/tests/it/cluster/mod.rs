@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
 
 struct ImmediateLog {
     store: Arc<Store>,
-    lot: Arc<Lot>,
+    parked_queries: Arc<Lot>,
     session_clock: Arc<SessionClock>,
     index: AtomicU64,
 }
@@ -52,7 +52,7 @@ impl Log for ImmediateLog {
     fn append(&self, entry: Entry) -> Appended {
         let applied = self.store.apply(self.index.fetch_add(1, SeqCst) + 1, &entry);
         self.session_clock.applied(&applied);
-        self.lot.changed(&applied.changes);
+        self.parked_queries.changed(&applied.changes);
         Appended::Done(Ok(applied.outcome))
     }
 }
@@ -83,18 +83,18 @@ impl SendAnswer for OneAnswer {
 impl Cluster {
     pub(crate) fn new() -> Arc<Self> {
         let store = Arc::new(Store::new());
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
         let session_clock = SessionClock::new(Arc::clone(&store), SESSION_TTL_MIN);
         let log: Arc<dyn Log> = Arc::new(ImmediateLog {
             store: Arc::clone(&store),
-            lot: Arc::clone(&lot),
+            parked_queries: Arc::clone(&parked_queries),
             session_clock: Arc::clone(&session_clock),
             index: AtomicU64::new(10),
         });
-        tokio::spawn(Arc::clone(&lot).run());
+        tokio::spawn(Arc::clone(&parked_queries).run());
         tokio::spawn(Arc::clone(&session_clock).run(Arc::clone(&log)));
-        let context =
-            Context::new("dc1".into(), store, lot, log, Arc::new(SoleLeader)).with_session_clock(session_clock);
+        let context = Context::new("dc1".into(), store, parked_queries, log, Arc::new(SoleLeader))
+            .with_session_clock(session_clock);
         let mut registry = Registry::new(&METHODS, Listener::Rpc);
         proconsul_services::register(&mut registry, &Arc::new(context));
         Arc::new(Self { methods: registry.into_service() })

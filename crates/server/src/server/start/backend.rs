@@ -87,9 +87,15 @@ impl Backend {
 }
 
 fn context(here: &Here, storage: &Storage, membership: &Membership) -> Context {
-    let Storage { store, lot, session_clock, log, .. } = storage;
+    let Storage { store, parked_queries, session_clock, log, .. } = storage;
     let (writer, leadership) = (Arc::clone(log), Arc::clone(log));
-    let context = Context::new(here.datacenter.as_str().into(), Arc::clone(store), Arc::clone(lot), writer, leadership);
+    let context = Context::new(
+        here.datacenter.as_str().into(),
+        Arc::clone(store),
+        Arc::clone(parked_queries),
+        writer,
+        leadership,
+    );
     let mut context = context.with_node(here.node.as_str().into()).with_session_clock(Arc::clone(session_clock));
     context.datacenters = membership.pools.as_deref().map(|Pools { router, lan, wan, .. }| {
         Arc::new(KnownDatacenters { router: router.clone(), lan: lan.clone(), wan: wan.clone() }) as _

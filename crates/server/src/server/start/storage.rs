@@ -21,7 +21,7 @@ pub(super) struct Storage {
     /// Node id, as Raft and gossip have it.
     pub(super) id: String,
     pub(super) store: Arc<Store>,
-    pub(super) lot: Arc<ParkedQueries>,
+    pub(super) parked_queries: Arc<ParkedQueries>,
     pub(super) session_clock: Arc<SessionClock>,
     pub(super) log: Arc<dyn ServerLog>,
     pub(super) catalog_origin: CatalogOrigin,
@@ -52,11 +52,11 @@ impl Storage {
         };
 
         let store = Arc::new(Store::new());
-        let lot = ParkedQueries::new(Arc::clone(&store), config.query_times);
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), config.query_times);
         let session_clock = SessionClock::new(Arc::clone(&store), config.session_ttl_min);
         // The session clock comes first: a lock delay holds before a query shows that its key is free.
         store.follow(&session_clock);
-        store.follow(&lot);
+        store.follow(&parked_queries);
         let sole = || Arc::new(SoleLog::new(Arc::clone(&store), advertised.to_string().into()));
         let (log, replica, catalog_origin): (Arc<dyn ServerLog>, _, _) = match (cluster.zip(identity), restore) {
             (Some(_), Some(_)) => return Err(StartError::RestoreInCluster),
@@ -76,7 +76,7 @@ impl Storage {
                 (log, None, CatalogOrigin::Own)
             }
         };
-        Ok((Self { id, store, lot, session_clock, log, catalog_origin }, replica))
+        Ok((Self { id, store, parked_queries, session_clock, log, catalog_origin }, replica))
     }
 }
 

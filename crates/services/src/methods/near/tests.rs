@@ -31,8 +31,8 @@ fn server(nodes: &[(&str, &str, f64)]) -> Context {
         };
         apply(Entry::Coordinates(Box::new(Some(vec![coordinate]))));
     }
-    let lot = blocking::ParkedQueries::new(Arc::clone(&store), blocking::QueryTimes::default());
-    stub::over(store, lot)
+    let parked_queries = blocking::ParkedQueries::new(Arc::clone(&store), blocking::QueryTimes::default());
+    stub::over(store, parked_queries)
 }
 
 /// Names in the order of their distance from `from`. A peer follows its name after a slash.

@@ -97,10 +97,10 @@ pub(super) fn may_write(resource: &str, name: &str) -> String {
 impl Harness {
     pub(super) fn new() -> Self {
         let (store, log) = (Arc::new(Store::new()), Arc::new(HeldLog::default()));
-        let lot = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
         let mut features = Features::default();
         (features.acl.enabled, features.acl.default_allow) = (true, false);
-        let context = Context::new("dc1".into(), store, lot, Arc::clone(&log) as _, Arc::clone(&log) as _);
+        let context = Context::new("dc1".into(), store, parked_queries, Arc::clone(&log) as _, Arc::clone(&log) as _);
         let services = Services::new(context, features);
         let mut registry = Registry::new(&METHODS, Listener::Rpc);
         proconsul_services::register(&mut registry, &services.context);
