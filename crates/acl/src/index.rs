@@ -21,8 +21,9 @@ fn group_of(resource: Resource, is_prefix: bool) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     slots: Box<[Slot]>,
-    /// Position of each group's first slot, and the end of the last group.
-    starts: [usize; GROUPS + 1],
+    /// Position of each group's first slot, and the end of the last group. Positions have 32 bits, because every node identity and every
+    /// service identity has an index, and a policy of 2 MiB has fewer than a million rules.
+    starts: [u32; GROUPS + 1],
 }
 
 #[derive(Debug)]
@@ -31,7 +32,7 @@ struct Slot {
     /// [`Name::head`] of the rule.
     head: u64,
     /// Position in its group of the longest other rule whose name this one's begins with.
-    within: Option<usize>,
+    within: Option<u32>,
 }
 
 impl Slot {
@@ -80,12 +81,13 @@ impl Index {
             }
             is_repeated
         });
-        let starts =
-            std::array::from_fn(|group| rules.partition_point(|rule| group_of(rule.resource, rule.is_prefix) < group));
+        let start = |group| rules.partition_point(|rule| group_of(rule.resource, rule.is_prefix) < group) as u32;
+        let starts = std::array::from_fn(start);
         let mut slots = Vec::with_capacity(rules.len());
         for rule in rules {
             let name = Name::new(rule.name.as_bytes());
-            let within = covering(&slots[starts[group_of(rule.resource, rule.is_prefix)]..], name);
+            let within =
+                covering(&slots[starts[group_of(rule.resource, rule.is_prefix)] as usize..], name).map(|at| at as u32);
             slots.push(Slot { head: name.head, rule, within });
         }
         Self { slots: slots.into(), starts }
@@ -129,7 +131,7 @@ impl Index {
 
     fn group(&self, resource: Resource, is_prefix: bool) -> &[Slot] {
         let group = group_of(resource, is_prefix);
-        &self.slots[self.starts[group]..self.starts[group + 1]]
+        &self.slots[self.starts[group] as usize..self.starts[group + 1] as usize]
     }
 }
 
@@ -142,7 +144,8 @@ fn exact<'a>(group: &'a [Slot], name: Name<'_>) -> Option<&'a Rule> {
 #[inline]
 fn covering(before: &[Slot], name: Name<'_>) -> Option<usize> {
     let shared = before.last()?.shared(name);
-    std::iter::successors(Some(before.len() - 1), |at| before[*at].within).find(|at| before[*at].name().len() <= shared)
+    let enclosing = |at: &usize| before[*at].within.map(|at| at as usize);
+    std::iter::successors(Some(before.len() - 1), enclosing).find(|at| before[*at].name().len() <= shared)
 }
 
 #[cfg(test)]
