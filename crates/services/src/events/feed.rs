@@ -225,7 +225,7 @@ impl Feed {
             }
         }
         if work.rights {
-            state.tokens.end_changed(&work.published, &work.newest);
+            state.tokens.end_changed(&compared);
         }
         work.newest
     }
@@ -240,7 +240,8 @@ impl Feed {
     fn prune(&self) {
         let mut state = self.state.lock();
         let forgotten = state.publisher.prune(Instant::now().into_std());
-        state.tokens.prune();
+        let open = state.publisher.counts().subscribers;
+        state.tokens.prune_to(open);
         let mut pending = self.pending.lock();
         forgotten.iter().for_each(|subject| pending.forget(subject));
     }
