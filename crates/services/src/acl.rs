@@ -20,8 +20,9 @@ mod settings; // the `acl` block
 mod stored; // records as callers see them
 mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
-pub(crate) mod token_writer;
-pub(crate) mod visible; // ACL filters for the catalog // creation, change and deletion of tokens
+pub(crate) mod token_writer; // creation, change and deletion of tokens
+pub(crate) mod transcript; // the questions of a read to the permissions of its caller
+pub(crate) mod visible; // ACL filters for the catalog
 
 pub use expanded::synthetic_policy;
 pub use identity::{Identity, Source};

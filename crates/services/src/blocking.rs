@@ -9,11 +9,15 @@
 //! matches no watch and wakes nothing. A write to `a` at index 9 marks the entry. A worker then evaluates it once on the newest snapshot,
 //! encodes the reply once, and sends the same bytes to all 1,000 connections.
 //!
+//! Agents with different tokens have different entries. For lists, these entries still share one evaluation if the tokens' permissions
+//! agree on every item (`shared`).
+//!
 //! A method takes part by implementing [`Query`].
 mod cache; // cache of encoded answers
 mod guard; // guard of a parked query
 mod method; // handler of a query
 mod parked; // parked queries
+mod shared; // evaluations that queries with different tokens share
 mod times; // wait times
 
 pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};

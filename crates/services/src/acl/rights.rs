@@ -312,6 +312,11 @@ impl Rights {
         if allows { Ok(()) } else { Err(self.refusal(Access::ServiceRead(prefix))) }
     }
 
+    /// The authorizer that decides; `None` if ACLs are off.
+    pub(crate) fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
+        self.0.as_ref()
+    }
+
     /// Permissions of a caller whose token was not resolved: none.
     pub(crate) fn none() -> Self {
         Self::new(Arc::new(DenyAll))

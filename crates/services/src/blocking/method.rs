@@ -12,7 +12,10 @@ use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-use super::parked::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking};
+use super::{
+    parked::{Cost, ErasedQuery, Evaluated, FirstEvaluation, Parking, Version},
+    shared::{Key, Moment, Need},
+};
 use crate::{
     Context, Leadership, Rights, View,
     call::{Admitted, Attempt, Form, Handler, Response, Servable},
@@ -75,6 +78,12 @@ pub trait Query: Send + Sync + 'static {
         Box::new(reply)
     }
 
+    /// True if the answer depends only on the snapshot, on the questions that [`evaluate`](Self::evaluate) asks of the permissions, and on
+    /// the request without its token, index and wait time. Blocking queries with different tokens then share evaluations.
+    fn is_shareable(&self) -> bool {
+        false
+    }
+
     /// Index of the answer, if it can be found without making the answer, and if the answer depends only on its watches and this
     /// index. Answers of such queries are cached until a watch fires or the index changes.
     fn index(&self, _: View<'_>, _: &<Self::Method as Method>::Request) -> Option<u64> {
@@ -130,38 +139,40 @@ impl<Q: Query> BoundQuery<Q> {
         let answer = match request.query_options().filter(|options| options.min_query_index > 0) {
             None => Answer::Now(self.answer_now(request, &call.rights, key)?),
             Some(options) => {
+                let evaluate = |at: &Moment, need: Need<'_>, watches: &mut WatchSet| {
+                    self.evaluate_request((request, body), at, need, watches)
+                };
                 let until = wait_until(call.deadline, self.context.lot.times().wait_for(options.max_query_time));
-                self.answer_or_park(request, key, options.min_query_index, until)?
+                answer_or_park(&self.context, Arc::clone(self) as _, key, (options.min_query_index, until), &evaluate)?
             }
         };
         Ok(Response::Wire(answer))
     }
+}
 
-    /// Replies if the query's index is above `past`, the client's `MinQueryIndex`. Otherwise parks the query until then.
-    fn answer_or_park(
-        self: &Arc<Self>,
-        request: &RequestOf<Q>,
-        (method, body): (u16, &[u8]),
-        past: u64,
-        until: Instant,
-    ) -> Result<Answer, Fault> {
-        let lot = &self.context.lot;
-        if let Some(parking) = lot.join(method, body, until) {
-            return Ok(Answer::Later(Box::new(parking)));
-        }
-        let mut watches = WatchSet::new();
-        let snapshot = self.context.store.snapshot();
-        let rights = self.watch_rights(request, &snapshot, &mut watches)?;
-        let (cost, found) = Cost::of(|| self.look(request, &rights, &snapshot, &mut watches));
-        let found = found?;
-        if found.reply.meta().index > past {
-            return Ok(Answer::Now(Reply::Value(self.query.encodable(request, found.reply))));
-        }
-        let (content, also) = (self.content(&found), found.also.unwrap_or(0));
-        let first = FirstEvaluation { at: snapshot.index, content, also, watches, cost };
-        let erased: Arc<dyn ErasedQuery> = Arc::clone(self) as _;
-        Ok(Answer::Later(Box::new(Parking::new(Arc::clone(lot), erased, (method, body), past, until, first))))
+/// Evaluates one request on a snapshot.
+type Evaluate<'a> = &'a dyn Fn(&Moment, Need<'_>, &mut WatchSet) -> Result<Evaluated, Fault>;
+
+/// Replies if the query's index is above `past`, the client's `MinQueryIndex`. Otherwise parks the query until then.
+fn answer_or_park(
+    context: &Context,
+    query: Arc<dyn ErasedQuery>,
+    (method, body): (u16, &[u8]),
+    (past, until): (u64, Instant),
+    evaluate: Evaluate<'_>,
+) -> Result<Answer, Fault> {
+    let lot = &context.lot;
+    if let Some(parking) = lot.join(method, body, until) {
+        return Ok(Answer::Later(Box::new(parking)));
     }
+    let (moment, mut watches) = (lot.shared().now(&context.store), WatchSet::new());
+    let need = Need { is_news: &|version| version.index > past, always_replies: false, news_since: None };
+    let Evaluated { version: Version { content, also, .. }, cost, reply } = evaluate(&moment, need, &mut watches)?;
+    if let Some(reply) = reply {
+        return Ok(Answer::Now(reply));
+    }
+    let first = FirstEvaluation { at: moment.snapshot.index, content, also, watches, cost };
+    Ok(Answer::Later(Box::new(Parking::new(Arc::clone(lot), query, (method, body), past, until, first))))
 }
 
 /// End of the wait. The caller's own deadline may come first.
@@ -177,6 +188,40 @@ impl<Q: Query> BoundQuery<Q> {
             self.query.fingerprint(&found.reply).and_then(NonZeroU64::new)
         } else {
             Some(NonZeroU64::MAX)
+        }
+    }
+
+    /// Evaluates a query that may wait, or takes another token's evaluation. `body` is the encoded `request`.
+    fn evaluate_request(
+        &self,
+        (request, body): (&RequestOf<Q>, &[u8]),
+        at: &Moment,
+        need: Need<'_>,
+        watches: &mut WatchSet,
+    ) -> Result<Evaluated, Fault> {
+        let rights = self.watch_rights(request, &at.snapshot, watches)?;
+        if let Some(reply) = self.query.instead(&rights, request) {
+            // The caller has lost its access, which ends the wait.
+            let version = Version { index: u64::MAX, content: None, also: 0 };
+            return Ok(Evaluated { version, cost: Cost::Cheap, reply: Some(Reply::value(reply)) });
+        }
+        let evaluate = |rights: &Rights, watches: &mut WatchSet| {
+            let (cost, found) = Cost::of(|| self.look(request, rights, &at.snapshot, watches));
+            let found = found?;
+            let version = Version {
+                index: found.reply.meta().index,
+                content: self.content(&found),
+                also: found.also.unwrap_or(0),
+            };
+            let reply = need.replies(version).then(|| Reply::Value(self.query.encodable(request, found.reply)));
+            Ok(Evaluated { version, cost, reply })
+        };
+        // With ACLs off, equal queries are one entry anyway. A dry run must report the accesses of each token.
+        let is_shared =
+            self.query.is_shareable() && rights.authorizer().is_some() && !self.context.authorizers.reports_accesses();
+        match is_shared.then(|| Key::new(Q::Method::INDEX, body, is_anonymous(request.token()))).flatten() {
+            Some(key) => self.context.lot.shared().find_or_evaluate(key, (at, need), (&rights, watches), &evaluate),
+            None => evaluate(&rights, watches),
         }
     }
 
@@ -239,27 +284,19 @@ pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, token:
         meta.known_leader = !leadership.facts().leader.is_empty();
         meta.last_contact = leadership.last_contact().unwrap_or_default().into();
     }
-    // Anonymous callers do not learn that something was hidden, also if they send the anonymous token's well-known secret.
-    meta.results_filtered_by_acls &=
-        token.is_some_and(|token| !token.is_anonymous() && token.reveal() != ANONYMOUS_SECRET);
+    // Anonymous callers do not learn that something was hidden.
+    meta.results_filtered_by_acls &= !is_anonymous(token);
     // A client would repeat a query with an index of zero at once, forever.
     meta.index = meta.index.max(1);
 }
 
+/// True without a token, and for the anonymous token's well-known secret.
+fn is_anonymous(token: Option<&Token>) -> bool {
+    token.is_none_or(|token| token.is_anonymous() || token.reveal() == ANONYMOUS_SECRET)
+}
+
 impl<Q: Query> ErasedQuery for BoundQuery<Q> {
-    fn evaluate(&self, body: &[u8], at: &Snapshot, watches: &mut WatchSet) -> Result<Evaluated, Fault> {
-        let request: RequestOf<Q> = decode(body)?;
-        let rights = self.watch_rights(&request, at, watches)?;
-        if let Some(reply) = self.query.instead(&rights, &request) {
-            // The caller has lost its access, which ends the wait.
-            return Ok(Evaluated { index: u64::MAX, content: None, also: 0, reply: Box::new(reply) });
-        }
-        let found = self.look(&request, &rights, at, watches)?;
-        Ok(Evaluated {
-            index: found.reply.meta().index,
-            content: self.content(&found),
-            also: found.also.unwrap_or(0),
-            reply: self.query.encodable(&request, found.reply),
-        })
+    fn evaluate(&self, body: &[u8], at: &Moment, need: Need<'_>, watches: &mut WatchSet) -> Result<Evaluated, Fault> {
+        self.evaluate_request((&decode(body)?, body), at, need, watches)
     }
 }

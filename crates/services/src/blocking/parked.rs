@@ -19,12 +19,12 @@ use proconsul_state::{Applied, Changes, Follower, Store, WatchSet};
 use proconsul_types::{WireText, metric};
 use tokio::{sync::Notify, time::Instant};
 
-use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard};
+use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard, shared::SharedEvaluations};
 pub(super) use cost::Cost;
 pub use entries::PARKED_LARGE_BYTES_MAX;
 pub(super) use entries::Ticket;
 use entries::{Entry, Flag, Flags, State};
-pub(super) use erased::{ErasedQuery, Evaluated};
+pub(super) use erased::{ErasedQuery, Evaluated, Version};
 use one_or_many::Waiters;
 pub(super) use parking::{FirstEvaluation, Parking};
 use parking::{Gone, sparse};
@@ -76,6 +76,7 @@ pub struct ParkedQueries {
     queries: Counter,
     blocking: Gauge,
     cache: AnswerCache,
+    shared: SharedEvaluations,
 }
 
 impl Follower for ParkedQueries {
@@ -98,6 +99,7 @@ impl ParkedQueries {
     pub fn bounded(store: Arc<Store>, times: QueryTimes, parked_max: usize) -> Arc<Self> {
         Arc::new(Self {
             cache: AnswerCache::new(Arc::clone(&store)),
+            shared: SharedEvaluations::default(),
             store,
             origin: Instant::now(),
             times,
@@ -135,6 +137,11 @@ impl ParkedQueries {
         &self.cache
     }
 
+    /// Recent evaluations, which queries with different tokens share.
+    pub(super) fn shared(&self) -> &SharedEvaluations {
+        &self.shared
+    }
+
     /// Counts a new query.
     pub fn count_query(&self) {
         self.queries.increment(1);
@@ -158,17 +165,19 @@ impl ParkedQueries {
             return;
         }
         self.cache.changed(changes);
+        self.shared.prune();
         let mut state = self.state.lock();
         if state.watches.is_empty() {
             return;
         }
         let mut found = Vec::new();
         state.watches.affected(changes, &mut found);
+        let index = self.store.snapshot().index;
         for entry in found {
             if changes.took_tree() {
                 state.end_list(entry);
             }
-            state.mark(entry);
+            state.mark_changed(entry, index);
         }
         self.wake_workers(&state);
     }
@@ -184,6 +193,7 @@ impl ParkedQueries {
     /// back, and a waiter could wait forever for one to be exceeded.
     pub fn changed_entirely(&self) {
         self.cache.clear();
+        self.shared.clear();
         self.end_all(&mut self.state.lock());
     }
 
@@ -241,7 +251,10 @@ impl ParkedQueries {
             return Box::new(Gone);
         }
         let key = match state.find(method, &body) {
-            Some(key) => key,
+            Some(key) => {
+                state.need_newest(key);
+                key
+            }
             None => {
                 let (at, watches) = looked.map_or_else(|| (None, WatchSet::off()), |(at, set)| (Some(at), set));
                 let watches = state.watched(&watches);

@@ -1,5 +1,6 @@
 mod fairness; // order in which parked queries are evaluated
 mod server; // server with one query of the test's own, and a connection that records its answers
+mod tokens; // evaluations that queries with different tokens share
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering::SeqCst},

@@ -71,6 +71,10 @@ struct EveryNode;
 impl Query for EveryNode {
     type Method = ListNodes;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         View { at, rights, context }: View<'_>,

@@ -104,6 +104,10 @@ struct ListEntries;
 impl Query for ListEntries {
     type Method = List;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         View { context, at, rights }: View<'_>,
@@ -124,6 +128,10 @@ struct ListNames;
 
 impl Query for ListNames {
     type Method = ListKeys;
+
+    fn is_shareable(&self) -> bool {
+        true
+    }
 
     fn evaluate(
         &self,

@@ -60,6 +60,8 @@ pub(super) enum Flag {
     Evaluating = 2,
     /// The wait is over for all waiters, even if nothing has changed.
     WaitEnded = 4,
+    /// The entry was woken by a change, and nothing else has happened to it since. Any snapshot that shows the change can answer it.
+    OnlyChanged = 8,
 }
 
 /// A set of [`Flag`]s.
@@ -107,8 +109,10 @@ pub(super) struct State {
     pub(super) watches: WatchIndex<u32>,
     /// Every wait, by its end.
     pub(super) waits: BTreeSet<(u64, u32, u32)>,
-    /// For each [`Cost`], the slots and generations of the entries to evaluate again, oldest first.
-    queues: [VecDeque<(u32, u32)>; Cost::ALL.len()],
+    /// For each [`Cost`], the entries to evaluate again, oldest first: slot, generation, and the store's index when the entry was queued.
+    queues: [VecDeque<(u32, u32, u64)>; Cost::ALL.len()],
+    /// Index of the store at the last change that was reported.
+    index: u64,
     /// Waiters whose wait is over, by entry. They get the result of its next evaluation.
     pub(super) expired: HashMap<u32, Vec<Ticket>, RandomState>,
     /// Length of the entries' requests that are longer than [`SMALL_REQUEST_BYTES_MAX`].
@@ -165,12 +169,27 @@ impl State {
         self.large_request_bytes + large_bytes(body) <= PARKED_LARGE_BYTES_MAX
     }
 
-    /// Marks an entry for evaluation. An entry that is marked already keeps its place in its queue.
+    /// Marks an entry for evaluation on the newest snapshot. An entry that is marked already keeps its place in its queue.
     pub(super) fn mark(&mut self, key: u32) {
+        self.mark_changed(key, self.index);
+        self.need_newest(key);
+    }
+
+    /// Makes the next evaluation of an entry use the newest snapshot.
+    pub(super) fn need_newest(&mut self, key: u32) {
+        if let Some(entry) = self.entries.get_mut(key as usize) {
+            entry.flags.clear(Flag::OnlyChanged);
+        }
+    }
+
+    /// Like [`mark`](Self::mark), for a change that the store shows at `index`.
+    pub(super) fn mark_changed(&mut self, key: u32, index: u64) {
+        self.index = index;
         if let Some(entry) = self.entries.get_mut(key as usize)
             && !entry.flags.has(Flag::Dirty)
         {
             entry.flags.set(Flag::Dirty);
+            entry.flags.set(Flag::OnlyChanged);
             if !entry.flags.has(Flag::Evaluating) {
                 self.enqueue(key);
             }
@@ -182,9 +201,11 @@ impl State {
         let queue = &mut self.queues[entry.cost as usize];
         // Entries whose callers have gone stay in the queue. Removing them now and then bounds it while its worker is busy.
         if queue.len() > 2 * entries.len() + ROOM_MIN {
-            queue.retain(|(key, generation)| entries.get(*key as usize).is_some_and(|it| it.generation == *generation));
+            queue.retain(|(key, generation, _)| {
+                entries.get(*key as usize).is_some_and(|it| it.generation == *generation)
+            });
         }
-        queue.push_back((key, entry.generation));
+        queue.push_back((key, entry.generation, self.index));
     }
 
     /// Returns true if entries of this class wait for their evaluation.
@@ -192,14 +213,15 @@ impl State {
         !self.queues[cost as usize].is_empty()
     }
 
-    /// Takes the oldest entry of a class out of its queue. [`end_evaluation`](Self::end_evaluation) must follow.
-    pub(super) fn begin_evaluation(&mut self, cost: Cost) -> Option<u32> {
+    /// Takes the oldest entry of a class out of its queue. [`end_evaluation`](Self::end_evaluation) must follow. With the entry comes
+    /// the index of the oldest snapshot that can answer it, unless only the newest can.
+    pub(super) fn begin_evaluation(&mut self, cost: Cost) -> Option<(u32, Option<u64>)> {
         loop {
-            let (key, generation) = self.queues[cost as usize].pop_front()?;
+            let (key, generation, index) = self.queues[cost as usize].pop_front()?;
             if let Some(entry) = self.entries.get_mut(key as usize).filter(|entry| entry.generation == generation) {
                 entry.flags.clear(Flag::Dirty);
                 entry.flags.set(Flag::Evaluating);
-                return Some(key);
+                return Some((key, entry.flags.has(Flag::OnlyChanged).then_some(index)));
             }
         }
     }
@@ -293,14 +315,14 @@ impl State {
 #[cfg(test)]
 mod tests {
     use proconsul_netrpc::Fault;
-    use proconsul_state::Snapshot;
 
     use super::{super::erased::Evaluated, *};
+    use crate::blocking::shared::{Moment, Need};
 
     struct Failing;
 
     impl ErasedQuery for Failing {
-        fn evaluate(&self, _: &[u8], _: &Snapshot, _: &mut WatchSet) -> Result<Evaluated, Fault> {
+        fn evaluate(&self, _: &[u8], _: &Moment, _: Need<'_>, _: &mut WatchSet) -> Result<Evaluated, Fault> {
             Err(Fault::answer("not evaluated"))
         }
     }

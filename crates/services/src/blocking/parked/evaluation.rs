@@ -7,14 +7,15 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::within;
-use proconsul_netrpc::{Encode, Fault, ReplyTo, encoded};
+use proconsul_netrpc::{Fault, Reply, ReplyTo};
 use proconsul_state::WatchSet;
 use proconsul_types::Rejected;
 
 use super::{
-    Cost, ErasedQuery, Evaluated, ParkedQueries, Ticket,
+    Cost, ErasedQuery, Evaluated, ParkedQueries, Ticket, Version,
     entries::{Flag, State, Waiter},
 };
+use crate::blocking::shared::{Need, into_bytes};
 
 /// Collected answers. Several entries' answers are sent together, so that a connection wakes once and writes them at once.
 #[derive(Default)]
@@ -41,6 +42,8 @@ struct Job {
     is_over: bool,
     /// Waiters whose own wait is over.
     expired: Vec<Ticket>,
+    /// Index of the oldest snapshot whose news can answer the waiters. `None`: only the newest snapshot can.
+    news_since: Option<u64>,
 }
 
 /// State of an answer that the waiters know. The fields are an entry's.
@@ -61,7 +64,7 @@ enum Outcome {
 
 impl Job {
     fn begin(state: &mut State, cost: Cost) -> Option<Self> {
-        let key = state.begin_evaluation(cost)?;
+        let (key, news_since) = state.begin_evaluation(cost)?;
         let entry = &state.entries[key as usize];
         Some(Self {
             key,
@@ -71,13 +74,14 @@ impl Job {
             seen: Seen { past: entry.past, content: entry.content, also: entry.also },
             is_over: entry.flags.has(Flag::WaitEnded),
             expired: state.expired.remove(&key).unwrap_or_default(),
+            news_since: news_since.filter(|_| !entry.flags.has(Flag::WaitEnded)),
         })
     }
 }
 
 impl Seen {
     /// Returns the state after an evaluation that has nothing new for the waiters. `None` if it has.
-    fn if_unchanged(self, evaluated: &Evaluated) -> Option<Self> {
+    fn if_unchanged(self, evaluated: Version) -> Option<Self> {
         // The resource is still missing, or still the same: a new index of its table does not end the wait.
         let is_same = evaluated.content.is_some() && evaluated.content == self.content;
         let past = if is_same { self.past.max(evaluated.index) } else { self.past };
@@ -93,7 +97,7 @@ impl ParkedQueries {
     /// Evaluates the oldest entry of a class, and adds its answers to `answers`. False if there is none.
     pub(super) fn evaluate_oldest(&self, class: Cost, answers: &mut Answers) -> bool {
         let Some(job) = Job::begin(&mut self.state.lock(), class) else { return false };
-        let finished = unless_it_panics(|| within(class.limit(), || Cost::of(|| self.outcome_of(&job))));
+        let finished = unless_it_panics(|| within(class.limit(), || self.outcome_and_cost(&job)));
         let finished = finished.unwrap_or_else(|fault| Some((class, Outcome::Changed(Err(fault)))));
         let (key, mut state) = (job.key, self.state.lock());
         if state.entries.get(key as usize).is_none_or(|entry| entry.generation != job.generation) {
@@ -126,21 +130,29 @@ impl ParkedQueries {
         true
     }
 
-    fn outcome_of(&self, job: &Job) -> Outcome {
-        let (snapshot, mut watches) = (self.store.snapshot(), WatchSet::new());
-        let evaluated = job.query.evaluate(&job.body, &snapshot, &mut watches);
+    fn outcome_and_cost(&self, job: &Job) -> (Cost, Outcome) {
+        let (own_cost, (cost, outcome)) = Cost::of(|| self.outcome_of(job));
+        (cost.max(own_cost), outcome)
+    }
+
+    fn outcome_of(&self, job: &Job) -> (Cost, Outcome) {
+        let (moment, mut watches) = (self.shared.now(&self.store), WatchSet::new());
+        let unchanged = |version| job.seen.if_unchanged(version).filter(|_| !job.is_over);
+        let is_news = |version| unchanged(version).is_none();
+        let need = Need { is_news: &is_news, always_replies: !job.expired.is_empty(), news_since: job.news_since };
+        let evaluated = job.query.evaluate(&job.body, &moment, need, &mut watches);
         self.evaluations.fetch_add(1, Relaxed);
-        let evaluated = match evaluated {
+        let Evaluated { version, cost, reply } = match evaluated {
             Ok(evaluated) => evaluated,
-            Err(fault) => return Outcome::Changed(Err(fault)),
+            Err(fault) => return (Cost::Cheap, Outcome::Changed(Err(fault))),
         };
-        match job.seen.if_unchanged(&evaluated).filter(|_| !job.is_over) {
-            None => Outcome::Changed(self.encode(&*evaluated.reply)),
-            Some(seen) => {
-                let answer = (!job.expired.is_empty()).then(|| self.encode(&*evaluated.reply));
-                Outcome::Unchanged { seen, watches, at: snapshot.index, answer }
+        let outcome = match (unchanged(version), reply.map(|reply| self.encode(reply))) {
+            (None, Some(answer)) => Outcome::Changed(answer),
+            (seen, answer) => {
+                Outcome::Unchanged { seen: seen.unwrap_or(job.seen), watches, at: moment.snapshot.index, answer }
             }
-        }
+        };
+        (cost, outcome)
     }
 
     fn keep_waiting(&self, state: &mut State, key: u32, seen: Seen, watches: &WatchSet, at: u64) {
@@ -165,13 +177,15 @@ impl ParkedQueries {
     ) -> Option<Result<Bytes, Fault>> {
         let answer = || {
             self.evaluations.fetch_add(1, Relaxed);
-            self.encode(&*query.evaluate(body, &self.store.snapshot(), &mut WatchSet::off())?.reply)
+            let need = Need { is_news: &|_| true, always_replies: true, news_since: None };
+            let evaluated = query.evaluate(body, &self.shared.now(&self.store), need, &mut WatchSet::off());
+            evaluated.map(|evaluated| evaluated.reply).transpose().map(|reply| self.encode(reply?))
         };
-        unless_it_panics(|| within(class.limit(), answer)).unwrap_or_else(|fault| Some(Err(fault)))
+        unless_it_panics(|| within(class.limit(), answer).flatten()).unwrap_or_else(|fault| Some(Err(fault)))
     }
 
-    fn encode(&self, reply: &(dyn Encode + Send)) -> Result<Bytes, Fault> {
-        let answer = encoded(reply)?;
+    fn encode(&self, reply: Reply) -> Result<Bytes, Fault> {
+        let answer = into_bytes(reply)?;
         self.encodings.fetch_add(1, Relaxed);
         Ok(answer)
     }

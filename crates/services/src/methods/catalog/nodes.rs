@@ -17,6 +17,10 @@ pub(crate) struct Nodes;
 impl Query for Nodes {
     type Method = ListNodes;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         view: View<'_>,

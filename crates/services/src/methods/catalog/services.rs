@@ -33,6 +33,10 @@ pub(super) struct Names;
 impl Query for Names {
     type Method = ListServices;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         View { at, rights, .. }: View<'_>,
@@ -71,6 +75,10 @@ pub(super) struct AllNames;
 impl Query for AllNames {
     type Method = ServiceList;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         View { at, rights, .. }: View<'_>,
@@ -104,6 +112,10 @@ impl Instances {
 
 impl Query for Instances {
     type Method = ServiceNodes;
+
+    fn is_shareable(&self) -> bool {
+        true
+    }
 
     fn evaluate(
         &self,

@@ -30,6 +30,10 @@ pub(super) struct InState;
 impl Query for InState {
     type Method = ChecksInState;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         view: View<'_>,
@@ -75,6 +79,10 @@ pub(super) struct OfService;
 
 impl Query for OfService {
     type Method = ServiceChecks;
+
+    fn is_shareable(&self) -> bool {
+        true
+    }
 
     fn evaluate(
         &self,

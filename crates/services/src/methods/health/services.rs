@@ -49,6 +49,10 @@ impl Instances {
 impl Query for Instances {
     type Method = ServiceNodes;
 
+    fn is_shareable(&self) -> bool {
+        true
+    }
+
     fn evaluate(
         &self,
         view: View<'_>,
