@@ -1,7 +1,7 @@
 //! Requests and replies on a stream.
 use std::{io, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -19,21 +19,29 @@ pub const STALL_MAX: Duration = Duration::from_secs(30);
 /// Room for one read, in bytes.
 const READ_BYTES: usize = 16 << 10;
 
+/// Bytes that a buffer keeps after a longer message.
+const BUFFER_BYTES_KEPT: usize = 128 << 10;
+
 /// A connection between two servers. After an error, or a dropped future, it is useless.
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     decoder: Decoder,
+    /// The decoder's buffer is larger than [`BUFFER_BYTES_KEPT`].
+    has_grown: bool,
     out: Vec<u8>,
 }
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, decoder: Decoder::default(), out: Vec::new() }
+        Self { stream, decoder: Decoder::default(), has_grown: false, out: Vec::new() }
     }
 
     /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
     pub(crate) async fn request(&mut self) -> io::Result<Option<Addressed>> {
         if self.decoder.buffer.is_empty() {
+            if std::mem::take(&mut self.has_grown) {
+                self.decoder.buffer = BytesMut::new();
+            }
             match self.fill().await {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
                 filled => filled?,
@@ -65,6 +73,9 @@ impl Connection {
     pub(crate) async fn send(&mut self, request: impl Into<Addressed>) -> io::Result<()> {
         self.out.clear();
         request.into().encode(&mut self.out).map_err(invalid)?;
+        if self.out.len() <= BUFFER_BYTES_KEPT / 2 {
+            self.out.shrink_to(BUFFER_BYTES_KEPT);
+        }
         write(&mut self.stream, &self.out).await
     }
 
@@ -89,6 +100,7 @@ impl Connection {
 
     async fn fill(&mut self) -> io::Result<()> {
         self.decoder.buffer.reserve(READ_BYTES);
+        self.has_grown |= self.decoder.buffer.capacity() > BUFFER_BYTES_KEPT;
         match self.stream.read_buf(&mut self.decoder.buffer).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),

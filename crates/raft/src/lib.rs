@@ -22,6 +22,8 @@ mod peers_file; // peers.json
 #[cfg(feature = "engine")]
 mod raft; // handle of a running server
 #[cfg(feature = "engine")]
+mod runtime; // threads that run a server, its syncs and its entries
+#[cfg(feature = "engine")]
 mod state; // a server's knowledge and decisions
 mod status; // role, leader and positions
 pub mod storage; // log, vote and snapshots on disk
@@ -45,6 +47,8 @@ pub use node::{ENTRY_BYTES_MAX, StartError};
 pub use options::{Options, TaskWrapper};
 #[cfg(feature = "engine")]
 pub use raft::Raft;
+#[cfg(feature = "engine")]
+pub use runtime::RaftRuntime;
 pub use status::{FollowerProgress, Progress, Role, View};
 #[cfg(feature = "engine")]
 pub use tenure::{PROPOSALS_MAX, PROPOSED_BYTES_MAX};

@@ -44,6 +44,7 @@ use crate::{
     Connect, Error, Image, Options, Role, StateMachine, View,
     engine::Engine,
     latch::Latch,
+    runtime::InlineJobs,
     state::State,
     storage::{Disk, Snapshots},
     timing::Timing,
@@ -52,16 +53,22 @@ use crate::{
 
 const PANICKED: &str = "a task of Raft has panicked; start the server again, and please report the panic in its log";
 
+const UNFINISHED: &str = "a disk operation did not finish";
+
 /// Parts that the tasks of a server share.
 pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) timing: Timing,
     pub(crate) view: watch::Sender<View>,
+    /// Signals a change of the view, and that this server has begun to serve as the leader.
+    pub(crate) leader_changes: watch::Sender<()>,
     header: Header,
     disk: Arc<dyn Disk>,
     connect: Arc<dyn Connect>,
     machine: Arc<dyn StateMachine>,
     runtime: Handle,
+    /// `None`: the server does not run on a [`RaftRuntime`](crate::RaftRuntime).
+    inline_jobs: Option<InlineJobs>,
     /// `None` before the start, during a rollback, and after the stop. The latch ends the task that watches the engine.
     engine: Mutex<Option<(Engine, Latch)>>,
     state: Mutex<State>,
@@ -117,12 +124,17 @@ impl Node {
             None if state.is_read_only() => u64::MAX,
             None => 0,
         };
-        self.lease_end.store(lease_end, SeqCst);
-        if std::mem::take(&mut state.view_changed) {
+        let former_end = self.lease_end.swap(lease_end, SeqCst);
+        let begins_serving = lease_end > former_end && former_end <= self.micros(state.now);
+        let view_changed = std::mem::take(&mut state.view_changed);
+        if view_changed {
             self.publish(state.view());
             self.timer.notify_one();
         }
         drop(state);
+        if view_changed || begins_serving {
+            self.leader_changes.send_replace(());
+        }
         self.changed.notify_waiters();
         result
     }
@@ -222,5 +234,5 @@ impl Node {
 async fn offload<T: Send + 'static>(disk: &dyn Disk, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let (done, result) = oneshot::channel();
     disk.offload(Box::new(move || drop(done.send(job()))));
-    result.await.map_err(|_| io::Error::other("a disk operation did not finish"))
+    result.await.map_err(|_| io::Error::other(UNFINISHED))
 }

@@ -30,7 +30,8 @@ pub struct Options {
     pub snapshot_interval: Duration,
     /// Number of entries that the log keeps although a snapshot holds them, for followers that lag.
     pub trailing_logs: u64,
-    /// Bytes of the log's newest entries that stay in memory. Older ones are read from disk.
+    /// Bytes of the log's newest entries that may stay in memory until they are applied and every responsive follower has them. Older
+    /// ones are read from disk.
     pub cache_bytes: usize,
     /// Bytes of a log file after which the next one is begun.
     pub segment_bytes: u64,

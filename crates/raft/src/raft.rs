@@ -17,7 +17,8 @@ pub struct Raft(Arc<Node>);
 
 impl Raft {
     /// Opens the directory, applies the entries that are known to be committed, and starts the server's tasks on the current
-    /// runtime. A `peers.json` in the directory replaces the configuration, and is removed.
+    /// runtime, which is best a [`RaftRuntime`](crate::RaftRuntime). A `peers.json` in the directory replaces the configuration, and
+    /// is removed.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -64,6 +65,12 @@ impl Raft {
     /// Changes of the [`view`](Self::view). The server waits while a value is borrowed: call none of its methods meanwhile.
     pub fn watch(&self) -> watch::Receiver<View> {
         self.0.view.subscribe()
+    }
+
+    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`leads`](Self::leads) has become true. A call that
+    /// waits for a leader need not poll. The end of a lease is not signalled.
+    pub fn leader_changes(&self) -> watch::Receiver<()> {
+        self.0.leader_changes.subscribe()
     }
 
     /// Current positions in the log.

@@ -48,6 +48,10 @@ pub(crate) struct State {
     pub(crate) tenure: Option<Tenure>,
     /// Other server that leads this term, until it falls silent.
     pub(crate) leader: Option<Header>,
+    /// The last leader's process is known to have exited, and no election has begun since.
+    pub(crate) leader_exited: bool,
+    /// Term of the last request that the engine accepted, and the position up to which that request showed the log to match.
+    pub(crate) acknowledged: Option<(u64, Position)>,
     /// Term of the last leader that this server heard while its disk was full.
     overheard_term: u64,
     /// Last time at which a leader was heard, or this server was a confirmed one.
@@ -95,6 +99,8 @@ impl State {
             unapplied_servers: VecDeque::new(),
             tenure: None,
             leader: None,
+            leader_exited: false,
+            acknowledged: None,
             overheard_term: 0,
             contact: None,
             started: now,
@@ -122,10 +128,34 @@ impl State {
         self.granted_lease = self.timing.lease.min(lease);
     }
 
-    /// Records that the leader's process has ended, and its lease with it.
-    pub(crate) fn leader_ended(&mut self) {
-        self.inherited_lease = self.now;
+    /// Records that the process of the leader `id` has ended, and its lease with it, and schedules a campaign.
+    ///
+    /// All followers notice the exit at about the same moment. So that they do not split the vote, they campaign in the order of the
+    /// configuration, a quarter of a step apart. The first waits a little too, as the others deny their votes until they have noticed.
+    pub(crate) fn leader_ended(&mut self, id: &str) {
+        (self.inherited_lease, self.leader_exited) = (self.now, true);
         self.forget_leader();
+        let survivors = self.configuration().voters().filter(|voter| voter.id != id);
+        let (rank, step) = (survivors.take_while(|voter| voter.id != self.own.id).count() as u32, self.timing.step);
+        self.campaign_in(step / 50 + step / 4 * rank, step / 50);
+    }
+
+    /// Highest index that this server has applied and that every responsive follower has. No entry up to it is likely to be read again.
+    pub(crate) fn settled_index(&self) -> u64 {
+        let followers = self.tenure.iter().flat_map(|tenure| tenure.followers.values());
+        let responsive =
+            followers.filter(|it| it.answered.is_some_and(|stamp| self.now < stamp.at + self.timing.timeout));
+        responsive.map(|follower| follower.matched).fold(self.applied.index, u64::min)
+    }
+
+    /// True if a request has no entries and no new commit index, and only asks again for an acknowledgement that the engine has given.
+    /// A leader sends an idle follower ten of these a second.
+    pub(crate) fn is_repetition(&self, request: &AppendEntriesRequest, commit: Option<Position>) -> bool {
+        request.entries.is_empty()
+            && self.acknowledged == Some((request.term, request.previous()))
+            && self.vote.term == request.term
+            && self.tail.has(request.previous())
+            && commit.is_none_or(|commit| commit <= self.committed)
     }
 
     /// Newest configuration in the log. It counts before it is committed.
@@ -206,6 +236,7 @@ impl State {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
         (self.vote, self.decided, self.leader, self.overheard_term) = (vote, decided, None, 0);
+        self.leader_exited = false;
         // A leader of a later term shows that the lease is over. The lease's own holder still counts on it.
         if decided && is_new {
             self.inherited_lease = self.now;
@@ -230,7 +261,7 @@ impl State {
         if self.leader.as_ref() != Some(from) || self.overheard_term > 0 {
             (self.leader, self.overheard_term, self.view_changed) = (Some(from.clone()), 0, true);
         }
-        (self.contact, self.elections) = (Some(self.now), 0);
+        (self.contact, self.elections, self.leader_exited) = (Some(self.now), 0, false);
         self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
         true
     }
@@ -345,7 +376,7 @@ impl State {
         (self.tail, self.committed, self.applied, self.snapshot, self.applied_servers) = Default::default();
         self.unapplied_servers.clear();
         // The next engine must hear of the leader from the leader.
-        (self.decided, self.leader) = (false, None);
+        (self.decided, self.leader, self.acknowledged) = (false, None, None);
         self.inherited_lease = self.inherited_lease.max(self.now + self.timing.promise);
         self.servers_changed();
     }

@@ -3,6 +3,9 @@ use std::{collections::VecDeque, ops::Range};
 
 use crate::{Entry, Position};
 
+/// Room for entries that the cache keeps when it empties.
+const SLOTS_KEPT: usize = 2048;
+
 /// The log as memory has it. It is ahead of the disk by the entries that wait for their sync.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
@@ -83,6 +86,9 @@ impl Tail {
             self.cache_bytes -= entry.size();
             self.cache.pop_front();
         }
+        if self.cache.capacity() > (self.cache.len() * 4).max(SLOTS_KEPT) {
+            self.cache.shrink_to(self.cache.len() * 2);
+        }
     }
 
     /// Returns the first entries of `range`, about `bytes_max` of them; none if the log lacks the first. The error is the range to
@@ -136,6 +142,13 @@ mod tests {
         let mut tail = tail(&[1, 2, 2]);
         tail.purge(at(3, 2));
         assert_eq!((tail.start(), tail.last(), tail.cache_bytes()), (at(3, 2), at(3, 2), 0));
+    }
+
+    #[test]
+    fn the_room_of_a_backlog_is_given_back() {
+        let mut tail = tail(&[1; SLOTS_KEPT * 4]);
+        tail.evict(SLOTS_KEPT as u64 * 4 - 10, 0);
+        assert!(tail.cache.capacity() <= SLOTS_KEPT);
     }
 
     #[test]

@@ -68,8 +68,7 @@ impl RaftLogStorage<Types> for Adapter {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> io::Result<()> {
-        let mut state = self.0.state();
-        state.committed = state.committed.max(committed.map(position).unwrap_or_default());
+        self.0.update(|state| state.committed = state.committed.max(committed.map(position).unwrap_or_default()));
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, log_id, position};
 use crate::{
@@ -24,8 +24,9 @@ use crate::{
     node::{Peer, Replica},
 };
 
-/// Time for which a new commit index waits for the next entries, to travel with them.
-const COMMIT_DELAY: Duration = Duration::from_millis(2);
+/// Time for which a new commit index waits for the next entries, to travel with them. It waits only if the last entries came within
+/// this time: sparse writes reach the followers' state machines at once.
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// One of openraft's links to another server.
 pub(crate) struct Link {
@@ -35,6 +36,12 @@ pub(crate) struct Link {
     term: u64,
     /// Last entry that the follower has acknowledged, by entries or by a snapshot.
     acknowledged: Position,
+    /// Last entry that the current stream of requests has delivered, and reported to openraft.
+    delivered: Option<Position>,
+    /// Time at which the first request without entries came since the last entries.
+    idle_since: Option<Instant>,
+    /// The last entries came within [`COMMIT_DELAY`] of the commit before them.
+    is_busy: bool,
 }
 
 impl RaftNetworkFactory<Types> for Adapter {
@@ -47,27 +54,46 @@ impl RaftNetworkFactory<Types> for Adapter {
             replica: Replica::default(),
             term,
             acknowledged: Position::default(),
+            delivered: None,
+            idle_since: None,
+            is_busy: false,
         }
     }
 }
 
 impl Link {
-    /// Sends the next request, and returns its result. A follower that loses its log meanwhile is a conflict.
+    /// Sends requests until one has a result for openraft. A follower that loses its log meanwhile is a conflict.
     async fn next<S>(&mut self, requests: &mut S) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     {
-        let mut request = loop {
-            if let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await {
-                break request?;
-            } else if let Some(lost) = self.probe().await {
-                return Some(Ok(Err(StreamAppendError::Conflict(log_id(lost)))));
+        loop {
+            let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await else {
+                match self.probe().await {
+                    Some(lost) => return Some(Ok(Err(StreamAppendError::Conflict(log_id(lost))))),
+                    None => continue,
+                }
+            };
+            let mut request = request?;
+            if request.entries.is_empty() {
+                self.idle_since.get_or_insert_with(Instant::now);
+                if self.is_busy {
+                    request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
+                }
             }
-        };
-        if request.entries.is_empty() {
-            request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
+            let last = request.entries.last().map(|entry| position(entry.log_id));
+            if last.is_some() {
+                self.is_busy = self.idle_since.take().is_none_or(|since| since.elapsed() <= COMMIT_DELAY);
+            }
+            let result = self.append(request).await;
+            match result {
+                // The request only carried the commit index, and openraft knows how far this follower's log matches.
+                Ok(Ok(Some(matched))) if self.delivered == Some(position(matched)) => continue,
+                Ok(Ok(Some(_))) => self.delivered = last,
+                _ => self.delivered = None,
+            }
+            return Some(result);
         }
-        Some(self.append(request).await)
     }
 
     /// Sends an idle follower an empty request, as heartbeats tell no commit index. Returns the acknowledged entry if it is lost.
@@ -122,6 +148,7 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
+        self.delivered = None;
         let results = stream::unfold((self, requests.fuse()), |(link, mut requests)| async move {
             Some((link.next(&mut requests).await?, (link, requests)))
         });

@@ -27,14 +27,17 @@
 //! | 1 s | A steps down. Its own pre-votes fail from now on, so its term stays at 8 |
 //! | 1.1 s | B's timer fires first. C grants the pre-vote and then its vote, and B leads term 8 |
 //!
-//! If A's process exits instead, B and C see their connections close and A's port refuse new ones. They then campaign
-//! within 125 ms, without waiting for the timeout: see [`Node::probe_leader`].
-use std::{io, sync::Arc, time::Duration};
+//! If A's process exits instead, B and C see their connections close and A's port refuse new ones. B then campaigns
+//! within 4 ms and C 25 ms later, without waiting for the timeout: see [`Node::probe_leader`].
+use std::{io, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::VoteRequest;
 use proconsul_types::backoff::pause_after;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::{
+    io::AsyncReadExt,
+    time::{Instant, sleep, timeout, timeout_at},
+};
 
 use super::{Node, Peer};
 use crate::{
@@ -46,6 +49,9 @@ use crate::{
 
 /// Placeholder for the candidate when this server enters a term without voting for anybody. No server has this id.
 pub(super) const NOBODY: &str = "";
+
+/// Most dials by which a follower checks whether its leader has exited. The pause between two of them doubles, from none and 1 ms on.
+const PROBES_MAX: u32 = 8;
 
 /// Next action of the election timer.
 enum Due {
@@ -219,21 +225,39 @@ impl Node {
         self.adopt_term(term + 1, NOBODY).await;
     }
 
-    /// Checks whether a leader that has closed a connection has exited, by dialing it. If the connection is refused,
-    /// the process is gone and its lease with it, so this server campaigns without waiting for the heartbeat timeout.
+    /// Checks whether a leader that has closed a connection has exited. If it has, its lease has ended too, so this server campaigns
+    /// without waiting for the heartbeat timeout. The check ends as soon as the leader is heard again.
     pub(super) async fn probe_leader(self: Arc<Self>, leader: Header) {
-        // An exiting process may close its connections before its listener, so the first dial may still succeed.
-        for wait in [Duration::ZERO, self.timing.step / 5] {
-            sleep(wait).await;
-            let probed = timeout(self.timing.lease, self.connect.connect(&leader.id, &leader.addr)).await;
-            if matches!(probed, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused) {
-                return self.update(|state| {
-                    if state.leader.as_ref() == Some(&leader) {
-                        state.leader_ended();
-                        state.campaign_in(self.timing.step / 4, self.timing.step);
-                    }
-                });
-            }
+        let began = Instant::now();
+        let is_moot = |state: &mut State| state.leader.as_ref() != Some(&leader) || state.contact > Some(began);
+        let has_exited = tokio::select! {
+            biased;
+            _ = self.wait_for(is_moot) => false,
+            refused = timeout(self.timing.timeout, self.dial_until_refused(&leader)) => refused.unwrap_or_default(),
+        };
+        if has_exited {
+            self.update(|state| {
+                if state.leader.as_ref() == Some(&leader) {
+                    state.leader_ended(&leader.id);
+                }
+            });
         }
+    }
+
+    /// Returns true once a server's port refuses a connection, and false after [`PROBES_MAX`] other outcomes.
+    ///
+    /// The kernel closes the sockets of an exiting process one by one. With thousands of clients, the listener can outlast Raft's
+    /// connections by hundreds of milliseconds, and a dial succeeds meanwhile. Closing the listener resets that connection, so it is
+    /// held until it ends, and the next dial follows then.
+    async fn dial_until_refused(&self, server: &Header) -> bool {
+        for attempt in 0..PROBES_MAX {
+            match self.connect.connect(&server.id, &server.addr).await {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return true,
+                Err(_) => {}
+                Ok(mut stream) => drop(stream.read(&mut [0]).await),
+            }
+            sleep(self.timing.step / 100 * ((1 << attempt) - 1)).await;
+        }
+        false
     }
 }

@@ -1,5 +1,5 @@
 //! Requests of other servers.
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use openraft::raft::{self as engine, AppendEntriesResponse as Outcome};
 use tokio::time::{Instant, timeout};
@@ -124,7 +124,13 @@ impl Node {
         // A commit index at the end of the entries may have been cut to them. A new leader's is complete once it is of its own term.
         let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
-        let outcome = self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?;
+        let (is_repetition, covered) = (self.state().is_repetition(&request, commit), request.covered());
+        let outcome = if is_repetition {
+            Outcome::Success
+        } else {
+            self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?
+        };
+        self.state().acknowledged = (outcome == Outcome::Success).then_some((request.term, covered));
         // Raft's rule for entries holds for snapshots too: only a commit of the leader's own term counts for what is before it.
         if let Some(commit) = commit.filter(|commit| outcome == Outcome::Success && commit.term == request.term) {
             self.release_up_to(commit.index).await;
@@ -219,6 +225,11 @@ impl Node {
         if granted {
             // Two elections at once would split the vote.
             state.campaign_at = state.campaign_at.max(state.now + self.timing.step / 2);
+        } else if state.leader_exited && state.trusts(&request.header.id) && request.last() < state.tail.last() {
+            // This server will never vote for that candidate, so it need not wait for its own turn.
+            state.leader_exited = false;
+            state.campaign_in(Duration::ZERO, self.timing.step / 50);
+            self.timer.notify_one();
         }
         let term = if granted { request.term } else { state.vote.term };
         VoteResponse { header: self.header.clone(), term, granted }

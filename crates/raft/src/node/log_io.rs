@@ -7,14 +7,19 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Node, offload};
+use super::{Node, UNFINISHED, offload};
 use crate::{
     Entry, Error, Position,
+    runtime::{JobKind, dispatch},
     storage::{Log, LogReader, Vote},
 };
 
 /// Bytes of entries in one read, and so in one request to a follower. The last entry may exceed them.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// Bytes of the newest entries that stay in memory although every server has them and this one has applied them. After an election
+/// they spare the new leader a read from disk.
+const SETTLED_CACHE_BYTES: usize = 64 << 10;
 
 /// A change of the files.
 pub(crate) enum Operation {
@@ -48,6 +53,10 @@ impl LogIo {
 }
 
 impl Operation {
+    fn is_small_append(&self) -> bool {
+        matches!(self, Self::Append { entries, .. } if entries.iter().map(Entry::size).sum::<usize>() <= BATCH_BYTES)
+    }
+
     fn run(&self, log: &mut Log) -> io::Result<()> {
         match self {
             Self::Append { entries, committed } => log.append(entries, *committed),
@@ -93,8 +102,10 @@ impl Node {
                 self.stopped.until(self.log.queued.notified()).await;
                 continue;
             };
-            let (result, operation, returned) =
-                offload(&*self.disk, move || (operation.run(&mut log), operation, log)).await?;
+            let inline = self.inline_jobs.as_ref().filter(|_| operation.is_small_append());
+            let job = move || (operation.run(&mut log), operation, log);
+            let written = dispatch(inline, JobKind::Append, job, |job| self.disk.offload(job)).await;
+            let (result, operation, returned) = written.map_err(|_| io::Error::other(UNFINISHED))?;
             log = returned;
             match result {
                 Ok(()) => {
@@ -117,7 +128,10 @@ impl Node {
             self.update(|state| (state.disk_error, state.view_changed) = (None, true));
         }
         if let Operation::Append { entries, .. } = operation {
-            self.state().tail.evict(entries.last().map_or(0, |entry| entry.index), self.options.cache_bytes);
+            let (mut state, durable) = (self.state(), entries.last().map_or(0, |entry| entry.index));
+            let settled = state.settled_index().min(durable);
+            state.tail.evict(settled, SETTLED_CACHE_BYTES);
+            state.tail.evict(durable, self.options.cache_bytes);
             self.metrics.groups_written.increment(1);
             self.metrics.entries_written.increment(entries.len() as u64);
         }

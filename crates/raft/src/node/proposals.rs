@@ -79,13 +79,24 @@ impl Node {
     }
 }
 
-/// Hands proposals to the engine in their order. It checks role and term in the step in which it appends, so that a deposed leader
-/// appends nothing under a later term.
+/// Hands proposals to the engine in their order. The engine checks role and term in the step in which it appends, so that a deposed
+/// leader appends nothing under a later term.
+///
+/// Proposals wait until the entries before them are committed, and then go as one group. No follower would get them sooner, since
+/// each has one request in flight. But the leader would sync them in several pieces, and wake for each.
 pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>) {
-    while let Some(Proposal { term, entry, responder }) = proposals.recv().await {
-        // Without an engine the responder is dropped, which fails the proposal.
-        if let Ok(engine) = node.engine() {
-            let _ended = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
+    while let Some(first) = proposals.recv().await {
+        let term = first.term;
+        let is_idle =
+            |state: &mut State| state.tenure_of(term).is_none() || state.committed.index >= state.tail.last().index;
+        let _stopped = node.wait_for(is_idle).await;
+        let (engine, waiting) = (node.engine(), proposals.len());
+        let others = std::iter::from_fn(|| proposals.try_recv().ok()).take(waiting);
+        for Proposal { term, entry, responder } in std::iter::once(first).chain(others) {
+            // Without an engine the responder is dropped, which fails the proposal.
+            if let Ok(engine) = &engine {
+                let _ended = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     Configuration, Connect, Entry, Options, PROPOSALS_MAX, Position, StateMachine, View, engine,
     latch::Latch,
     peers_file,
+    runtime::InlineJobs,
     state::{Servers, State},
     storage::{
         Disk, Log, Recovered, Snapshots, StorageError,
@@ -124,6 +125,7 @@ impl Node {
             options,
             timing,
             view: watch::Sender::new(View::default()),
+            leader_changes: watch::Sender::new(()),
             header,
             disk,
             connect,
@@ -131,6 +133,7 @@ impl Node {
             stranger_logged: Mutex::default(),
             machine,
             runtime: Handle::current(),
+            inline_jobs: InlineJobs::current(),
             engine: Mutex::default(),
             state: Mutex::new(state),
             changed: Default::default(),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod bad_input; // bytes that no server would send
 mod durability; // deposed leaders, old snapshots, entries that cannot be applied
+mod economy; // messages, syncs and waits that a server does without
 mod go_rules; // expectations of hashicorp/raft's servers
 mod lab; // the server under test
 mod link; // a peer's end of a connection, and its messages

@@ -10,7 +10,7 @@ use proconsul_raft::{
         encode_reply,
     },
 };
-use tokio::{io::AsyncWriteExt, time::sleep};
+use tokio::{io::AsyncWriteExt, task::AbortHandle, time::sleep};
 
 use crate::{lab::TICK, link::Link};
 
@@ -42,9 +42,17 @@ pub(crate) struct Peer {
     pub(crate) requests: Vec<Request>,
     /// Bytes of the requests.
     pub(crate) received: Vec<u8>,
+    has_exited: bool,
+    connections: Vec<AbortHandle>,
 }
 
 impl Peer {
+    /// Closes its connections, and refuses new ones.
+    pub(crate) fn exit(&mut self) {
+        self.has_exited = true;
+        self.connections.drain(..).for_each(|connection| connection.abort());
+    }
+
     pub(crate) fn store(&mut self, entries: &[Entry]) {
         for entry in entries {
             if self.log.get(&entry.index).is_none_or(|own| own.term != entry.term) {
@@ -153,8 +161,12 @@ impl Peers {
 
 impl Connect for Peers {
     fn connect<'a>(&'a self, _: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        if self.get(address).has_exited {
+            return Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) });
+        }
         let (link, stream) = Link::new();
-        tokio::spawn(serve(Arc::clone(&self.0[address]), Header::new(address, address), link));
+        let serving = tokio::spawn(serve(Arc::clone(&self.0[address]), Header::new(address, address), link));
+        self.get(address).connections.push(serving.abort_handle());
         Box::pin(async { Ok(Box::new(stream) as Box<dyn Stream>) })
     }
 }

@@ -1,0 +1,363 @@
+//! A runtime for Raft that syncs the log and applies entries on its own thread, as long as that is quick.
+//!
+//! Handing a job to another thread and taking its result back wakes two threads, which costs more CPU than the sync of a small
+//! append. But a job that blocks the runtime also blocks heartbeats and votes, and no sync is known to be quick before it is done.
+//!
+//! So two threads share one single-threaded runtime. The *driver* runs its tasks. When they are all waiting and a job is queued, the
+//! driver leaves the runtime, runs the job, and returns. The other thread is the *standby*. If a job lasts [`TAKEOVER_DELAY`], the
+//! standby becomes the driver, and the stalled thread becomes the standby once its job has ended. Jobs of a kind that has been slow
+//! lately go to other threads from the start, so a slow disk or a busy state machine runs in parallel with replication.
+use std::{
+    cell::OnceCell,
+    collections::VecDeque,
+    fmt, io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use parking_lot::{Condvar, Mutex};
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    sync::{Notify, oneshot},
+    task::{spawn_blocking, yield_now},
+};
+
+/// Longest time for which a job keeps the runtime's tasks waiting. It is a quarter of the shortest interval between Consul's heartbeats.
+const TAKEOVER_DELAY: Duration = Duration::from_millis(25);
+
+/// Average duration above which jobs of one kind go to other threads.
+const BRIEF_MAX: Duration = Duration::from_millis(2);
+
+thread_local! {
+    /// Set on both threads of a [`RaftRuntime`].
+    static CURRENT: OnceCell<InlineJobs> = const { OnceCell::new() };
+}
+
+/// A single-threaded tokio runtime for one server. Its tasks end when this is dropped.
+///
+/// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log without a hand-over to another thread, and
+/// so applies the entries that its state machine calls [brief](crate::StateMachine::is_brief). A sync or an entry that takes long
+/// delays the runtime's tasks by 25 ms at most: a second thread then takes them over.
+pub struct RaftRuntime {
+    handle: Handle,
+    jobs: InlineJobs,
+}
+
+impl RaftRuntime {
+    /// Starts two threads with this name. The threads for blocking work are named `NAME-disk`.
+    ///
+    /// # Errors
+    /// A thread or the runtime's poller cannot be created.
+    pub fn start(name: &str) -> io::Result<Self> {
+        let runtime = Arc::new(Builder::new_current_thread().enable_all().thread_name(format!("{name}-disk")).build()?);
+        let started = Self { handle: runtime.handle().clone(), jobs: InlineJobs::default() };
+        for (runtime, is_driver) in [(Arc::clone(&runtime), true), (runtime, false)] {
+            let jobs = started.jobs.clone();
+            thread::Builder::new().name(name.to_owned()).spawn(move || {
+                CURRENT.with(|current| drop(current.set(jobs.clone())));
+                jobs.0.run_thread(&runtime, is_driver);
+            })?;
+        }
+        Ok(started)
+    }
+
+    /// Handle for spawning tasks and registering sockets.
+    pub fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Returns a function that reports the time spent in tasks and jobs since the start.
+    pub fn busy_time(&self) -> impl Fn() -> Duration + Send + use<> {
+        let (metrics, jobs) = (self.handle.metrics(), self.jobs.clone());
+        move || metrics.worker_total_busy_duration(0) + jobs.0.turns.lock().time_in_jobs
+    }
+}
+
+impl Drop for RaftRuntime {
+    fn drop(&mut self) {
+        let shared = &self.jobs.0;
+        let abandoned = {
+            let mut turns = shared.turns.lock();
+            turns.is_closed = true;
+            std::mem::take(&mut turns.queue)
+        };
+        drop(abandoned);
+        shared.queued.notify_one();
+        shared.standby.notify_all();
+    }
+}
+
+impl fmt::Debug for RaftRuntime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RaftRuntime").finish_non_exhaustive()
+    }
+}
+
+/// Kind of a job. Each kind has its own average duration.
+#[derive(Clone, Copy)]
+pub(crate) enum JobKind {
+    Append,
+    Apply,
+}
+
+/// A job for another thread, or the delivery of a job's result.
+type Action = Box<dyn FnOnce() + Send>;
+
+/// A job that returns the delivery of its result. The driver delivers it inside the runtime, where waking a task needs no system call.
+type Job = Box<dyn FnOnce() -> Action + Send>;
+
+/// The job queue of a [`RaftRuntime`].
+#[derive(Clone, Default)]
+pub(crate) struct InlineJobs(Arc<Shared>);
+
+impl InlineJobs {
+    /// Returns the queue of the runtime that the calling thread belongs to, if that is a [`RaftRuntime`].
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.with(|current| current.get().cloned())
+    }
+}
+
+/// Runs a blocking job: on the driver of `inline` if jobs of its kind have been brief, and otherwise wherever `elsewhere` puts it. The
+/// receiver fails if the job panics or is dropped.
+pub(crate) fn dispatch<T: Send + 'static>(
+    inline: Option<&InlineJobs>,
+    kind: JobKind,
+    job: impl FnOnce() -> T + Send + 'static,
+    elsewhere: impl FnOnce(Action),
+) -> oneshot::Receiver<T> {
+    let (done, result) = oneshot::channel();
+    let Some(InlineJobs(shared)) = inline else {
+        elsewhere(Box::new(move || drop(done.send(job()))));
+        return result;
+    };
+    let timing = Arc::clone(shared);
+    let timed: Job = Box::new(move || {
+        let (began, output) = (Instant::now(), job());
+        timing.averages[kind as usize].record(began.elapsed());
+        Box::new(move || drop(done.send(output)))
+    });
+    if shared.averages[kind as usize].is_brief() {
+        shared.enqueue(timed);
+    } else {
+        elsewhere(Box::new(move || timed()()));
+    }
+    result
+}
+
+/// Moving average of the durations of jobs, in microseconds.
+#[derive(Default)]
+struct AverageDuration(AtomicU64);
+
+impl AverageDuration {
+    /// Adds a duration with a weight of one eighth. It is capped, so that it takes three slow jobs in a row to exceed [`BRIEF_MAX`].
+    fn record(&self, duration: Duration) {
+        let micros = duration.min(BRIEF_MAX * 4).as_micros() as u64;
+        self.0.store((self.0.load(Relaxed) * 7 + micros) / 8, Relaxed);
+    }
+
+    fn is_brief(&self) -> bool {
+        Duration::from_micros(self.0.load(Relaxed)) <= BRIEF_MAX
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    turns: Mutex<Turns>,
+    /// Wakes the driver for a job.
+    queued: Notify,
+    /// Wakes a standby that waits without a deadline.
+    standby: Condvar,
+    /// By [`JobKind`].
+    averages: [AverageDuration; 2],
+}
+
+#[derive(Default)]
+struct Turns {
+    /// Bounded by the senders: a server has one job of each kind at a time.
+    queue: VecDeque<Job>,
+    /// Time at which the driver last began a job.
+    began: Option<Instant>,
+    activity: Activity,
+    /// The standby waits without a deadline, as no job has begun for [`TAKEOVER_DELAY`].
+    standby_sleeps: bool,
+    time_in_jobs: Duration,
+    is_closed: bool,
+}
+
+/// At most one of the two threads runs a job.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Activity {
+    #[default]
+    NoJob,
+    /// The driver runs a job, and nobody runs the tasks.
+    DriverInJob,
+    /// The former driver still runs its job, so there is no standby.
+    TakenOver,
+}
+
+impl Shared {
+    fn enqueue(&self, job: Job) {
+        let mut turns = self.turns.lock();
+        if !turns.is_closed {
+            turns.queue.push_back(job);
+            self.queued.notify_one();
+        }
+    }
+
+    /// Takes turns as driver and as standby until the runtime is closed.
+    fn run_thread(&self, runtime: &Runtime, mut is_driver: bool) {
+        let mut delivery = None;
+        while is_driver || self.stand_by() {
+            let Some(job) = runtime.block_on(self.next_job(delivery.take())) else { return };
+            let _runtime = runtime.enter();
+            delivery = catch_unwind(AssertUnwindSafe(job)).ok();
+            let mut turns = self.turns.lock();
+            is_driver = std::mem::take(&mut turns.activity) == Activity::DriverInJob;
+            if is_driver {
+                let time_in_job = turns.began.map(|began| began.elapsed()).unwrap_or_default();
+                turns.time_in_jobs += time_in_job;
+            } else if let Some(deliver) = delivery.take() {
+                drop(turns);
+                deliver();
+            }
+        }
+    }
+
+    /// Delivers the result of the last job, and waits for the next; `None`: the runtime is closed. tokio polls this future only after
+    /// the tasks that are ready, so a leader has sent its entries to the followers before it syncs them.
+    async fn next_job(&self, delivery: Option<Action>) -> Option<Job> {
+        if let Some(deliver) = delivery {
+            deliver();
+            // The tasks that the result has woken come before a job that is queued already.
+            if !self.turns.lock().queue.is_empty() {
+                yield_now().await;
+            }
+        }
+        loop {
+            {
+                let mut turns = self.turns.lock();
+                if turns.is_closed {
+                    return None;
+                }
+                while let Some(job) = turns.queue.pop_front() {
+                    if turns.activity == Activity::TakenOver {
+                        spawn_blocking(move || job()());
+                        continue;
+                    }
+                    (turns.activity, turns.began) = (Activity::DriverInJob, Some(Instant::now()));
+                    if std::mem::take(&mut turns.standby_sleeps) {
+                        self.standby.notify_one();
+                    }
+                    return Some(job);
+                }
+            }
+            self.queued.notified().await;
+        }
+    }
+
+    /// Waits until the driver has been in one job for [`TAKEOVER_DELAY`]. False: the runtime is closed.
+    fn stand_by(&self) -> bool {
+        let mut turns = self.turns.lock();
+        while !turns.is_closed {
+            match turns.began.map(|began| began + TAKEOVER_DELAY).filter(|deadline| Instant::now() < *deadline) {
+                Some(deadline) => {
+                    self.standby.wait_until(&mut turns, deadline);
+                }
+                None if turns.activity == Activity::DriverInJob => {
+                    turns.activity = Activity::TakenOver;
+                    return true;
+                }
+                None => {
+                    turns.standby_sleeps = true;
+                    self.standby.wait(&mut turns);
+                }
+            }
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+
+    use super::*;
+
+    /// Runs a test as a task of a new runtime.
+    fn on_runtime<F: Future<Output = ()> + Send>(test: impl FnOnce(InlineJobs) -> F + Send + 'static) {
+        let (runtime, (done, ended)) = (RaftRuntime::start("lane").unwrap(), sync_channel(1));
+        runtime.handle().spawn(async move {
+            test(InlineJobs::current().unwrap()).await;
+            done.send(()).unwrap();
+        });
+        ended.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
+
+    fn run<T: Send + 'static>(
+        jobs: &InlineJobs,
+        kind: JobKind,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        dispatch(Some(jobs), kind, job, |job| drop(thread::Builder::new().name("other".into()).spawn(job).unwrap()))
+    }
+
+    fn thread_name() -> String {
+        thread::current().name().unwrap().to_owned()
+    }
+
+    #[test]
+    fn a_job_runs_on_the_thread_of_the_task_that_queued_it() {
+        on_runtime(|jobs| async move {
+            let own = thread::current().id();
+            assert_eq!(run(&jobs, JobKind::Append, || thread::current().id()).await, Ok(own));
+        });
+    }
+
+    #[test]
+    fn tasks_and_jobs_go_on_while_a_job_is_stalled() {
+        on_runtime(|jobs| async move {
+            // Each thread stalls once, so the first must have become the standby.
+            for _ in 0..2 {
+                let (release, released) = sync_channel(1);
+                let stalled = run(&jobs, JobKind::Append, move || released.recv().map(|()| thread_name()));
+                assert_eq!(run(&jobs, JobKind::Apply, thread_name).await.unwrap(), "lane-disk");
+                release.send(()).unwrap();
+                assert_eq!(stalled.await.unwrap().unwrap(), "lane");
+            }
+        });
+    }
+
+    #[test]
+    fn slow_jobs_go_to_other_threads_until_they_are_brief_again() {
+        on_runtime(|jobs| async move {
+            (0..3).for_each(|_| jobs.0.averages[JobKind::Append as usize].record(TAKEOVER_DELAY));
+            assert_eq!(run(&jobs, JobKind::Append, thread_name).await.unwrap(), "other");
+            assert_eq!(run(&jobs, JobKind::Apply, thread_name).await.unwrap(), "lane");
+            while run(&jobs, JobKind::Append, thread_name).await.unwrap() != "lane" {}
+        });
+    }
+
+    #[test]
+    fn a_job_that_panics_fails_alone() {
+        on_runtime(|jobs| async move {
+            assert!(run::<()>(&jobs, JobKind::Apply, || panic!("a bug in the state machine")).await.is_err());
+            assert_eq!(run(&jobs, JobKind::Apply, || 7).await, Ok(7));
+        });
+    }
+
+    #[test]
+    fn tasks_end_with_the_runtime() {
+        let (runtime, (alive, ended)) = (RaftRuntime::start("lane").unwrap(), sync_channel::<()>(1));
+        runtime.handle().spawn(async move {
+            let _alive = alive;
+            std::future::pending::<()>().await;
+        });
+        drop(runtime);
+        assert_eq!(ended.recv_timeout(Duration::from_secs(60)), Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
+    }
+}

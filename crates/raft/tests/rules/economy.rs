@@ -1,0 +1,98 @@
+//! Messages, syncs and waits that a server does without.
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use proconsul_raft::wire::{AppendEntriesResponse, Request, VoteResponse};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    lab::{Lab, TICK, TIMEOUT, soon, until},
+    link::{candidacy, heartbeat, log},
+    peer::Script,
+};
+
+const MS: Duration = Duration::from_millis(1);
+
+#[tokio::test(start_paused = true)]
+async fn writes_that_arrive_during_a_round_are_appended_together_after_it() {
+    let lab = Lab::leader().await;
+    lab.script(&Script::StallDisk);
+    let mut writes = Vec::new();
+    for _ in 0..10 {
+        writes.push(lab.raft.propose("write".into(), Bytes::new()));
+        sleep(TICK).await;
+    }
+    assert_eq!(lab.raft.progress().last.index, 5, "only the first is in the log");
+    lab.script(&Script::Follow);
+    soon(try_join_all(writes)).await.unwrap();
+    assert_eq!(lab.peers.get("a").appends().map(|request| request.entries.len()).max(), Some(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_learn_the_commit_of_a_sparse_write_without_a_delay() {
+    let lab = Lab::leader().await;
+    for _ in 0..3 {
+        sleep(TICK * 2).await;
+        let index = lab.write("sparse").await;
+        // The other tasks run, and the clock stands still.
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        assert!(["a", "b"].iter().any(|id| lab.peers.get(id).committed == index));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commit_index_of_dense_writes_travels_with_the_next_entries() {
+    let lab = Lab::leader().await;
+    lab.write("first").await;
+    lab.write("second").await;
+    lab.write("third").await;
+    lab.peers.get("a").requests.clear();
+    for _ in 0..20 {
+        lab.write("dense").await;
+    }
+    let empty = lab.peers.get("a").appends().filter(|it| it.entries.is_empty() && !it.is_heartbeat()).count();
+    assert_eq!(empty, 0);
+    timeout(TICK * 3, lab.replicated_to("a")).await.expect("the last commit index travels alone");
+}
+
+/// Lets the leader `a` close its connection, and returns at that moment.
+async fn follower_whose_leader_hangs_up() -> Lab {
+    let lab = Lab::follower(log(3), 3).await;
+    let (mut link, _) = lab.dial();
+    assert!(link.call::<AppendEntriesResponse>(Request::AppendEntries(heartbeat(2))).await.success);
+    lab.peers.each(|peer| peer.grants_votes = true);
+    lab
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exit_is_noticed_although_the_listener_closes_long_after_the_connections() {
+    let lab = follower_whose_leader_hangs_up().await;
+    let mut changes = lab.raft.leader_changes();
+    sleep(TIMEOUT / 4).await;
+    assert!(lab.raft.view().leader.is_some(), "a port that accepts may be a living leader's");
+    lab.peers.get("a").exit();
+    let exited = Instant::now();
+    while !lab.raft.leads() {
+        soon(changes.changed()).await.unwrap();
+    }
+    assert!(exited.elapsed() <= MS * 20, "{:?}", exited.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_campaigns_before_its_turn_if_a_candidate_has_a_shorter_log() {
+    let mut entries = log(3);
+    let mut servers = crate::link::founders();
+    servers.servers.reverse();
+    entries[0].data = servers.encode();
+    let lab = Lab::follower(entries, 3).await;
+    lab.peers.get("a").exit();
+    until(|| lab.raft.view().leader.is_none()).await;
+    sleep(TICK).await;
+    assert!(lab.peers.get("b").requests.is_empty(), "it is the turn of b");
+    assert!(!lab.dial().0.call::<VoteResponse>(Request::PreVote(candidacy("b", 3, 2))).await.granted);
+    sleep(TICK).await;
+    assert!(matches!(lab.peers.get("b").requests[..], [Request::PreVote(_)]));
+}
