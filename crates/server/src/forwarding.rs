@@ -38,7 +38,7 @@ use tower_service::Service;
 use self::addressed::{Addressed, without_token};
 pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, servers::OtherServers};
 
-/// Interval at which a held call checks for a new leader.
+/// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
@@ -194,12 +194,19 @@ impl Forwarder {
                 return Err(failure);
             };
             tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
-            let changed = async {
-                while self.leader() == leader {
-                    sleep(LEADER_POLL).await;
-                }
-            };
-            let _unchanged = timeout(after, changed).await;
+            let _unchanged = timeout(after, self.leader_differs_from(&leader)).await;
+        }
+    }
+
+    /// Waits until [`leader`](Self::leader) has another result than `known`.
+    async fn leader_differs_from(&self, known: &Result<SocketAddr, Failure>) {
+        let mut changes = self.raft.as_ref().map(Raft::leader_changes);
+        while self.leader() == *known {
+            match &mut changes {
+                // The channel stays open for as long as `self.raft` exists.
+                Some(changes) => changes.changed().await.unwrap_or_default(),
+                None => sleep(LEADER_POLL).await,
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use proconsul_types::metric;
 use tokio::{
     sync::mpsc::channel,
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use super::Cluster;
@@ -22,6 +22,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time between two updates of the health service.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time between two updates of the health service on a follower that has a leader. Raft signals the loss of that leader.
+const FOLLOWER_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Runs the leader tasks in each term that this server leads, until the future is dropped.
@@ -61,14 +64,15 @@ impl Cluster {
 
     /// Keeps the gRPC health service up to date, until the future is dropped. Leases end by the clock, so it looks at intervals.
     pub(crate) async fn report_health(self: Arc<Self>, health: Health) {
-        let mut told = None;
+        let (mut told, mut changes) = (None, self.raft().leader_changes());
         loop {
             let leads = self.raft().leads();
             let is_ready = self.raft().has_caught_up() && !self.replicated.log.facts().leader.is_empty();
             if told.replace((leads, is_ready)) != told {
                 health.tell(leads, is_ready).await;
             }
-            sleep(HEALTH_INTERVAL).await;
+            let interval = if is_ready && !leads { FOLLOWER_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
+            let _unchanged = timeout(interval, changes.changed()).await;
         }
     }
 

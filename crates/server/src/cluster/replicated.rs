@@ -5,7 +5,7 @@ use proconsul_mux::{
     Reason,
     driver::{Accepted, Reserve},
 };
-use proconsul_raft::{Configuration, Options, Raft, Server, storage::FileSystem};
+use proconsul_raft::{Configuration, Options, Raft, RaftRuntime, Server, storage::FileSystem};
 use proconsul_router::TcpConnect;
 use proconsul_state::Store;
 use proconsul_tls::Tls;
@@ -19,7 +19,7 @@ use super::{
     apply_thread::OnApplyThread,
     log::RaftLog,
     machine::StoreMachine,
-    runtime::DedicatedRuntime,
+    runtime::{DedicatedRuntime, report_saturation},
     transport::{Addresses, Transport},
 };
 use crate::StartError;
@@ -33,7 +33,7 @@ pub(crate) struct Replicated {
     pub(super) machine: Arc<StoreMachine>,
     pub(super) addresses: Arc<Addresses>,
     /// Runs Raft, and watches its sockets.
-    lane: DedicatedRuntime,
+    lane: RaftRuntime,
     /// Accepts on the server port, and does the handshakes of servers.
     accepts: DedicatedRuntime,
 }
@@ -49,14 +49,14 @@ impl Replicated {
     ) -> Result<Self, StartError> {
         let failed = |source: io::Error| StartError::Raft { source: source.into() };
         let (lane, accepts) =
-            (DedicatedRuntime::start("raft").map_err(failed)?, DedicatedRuntime::start("accept").map_err(failed)?);
-        lane.report_saturation(&metric::RAFT_THREAD_MAIN_SATURATION);
+            (RaftRuntime::start("raft").map_err(failed)?, DedicatedRuntime::start("accept").map_err(failed)?);
+        report_saturation(&lane);
         let (machine, addresses) = (Arc::new(StoreMachine::new(Arc::clone(store))), Arc::default());
         let tcp = TcpConnect::new(datacenter, Some(tls.clone()));
         let transport = Arc::new(Transport { tcp, datacenter: datacenter.into(), addresses: Arc::clone(&addresses) });
         let applier = Arc::new(OnApplyThread::start(Arc::clone(&machine)).map_err(failed)?);
         let starting = Raft::start(options(config, &own), Arc::new(FileSystem), transport, applier);
-        let started = lane.handle.spawn(starting).await.map_err(|panic| failed(panic.into()))?;
+        let started = lane.handle().spawn(starting).await.map_err(|panic| failed(panic.into()))?;
         let raft = started.map_err(|source| StartError::Raft { source })?;
         if config.bootstrap == Bootstrap::Alone && !raft.has_state() {
             raft.bootstrap(Configuration { servers: vec![own] }).await.map_err(|error| failed(error.into()))?;
@@ -86,9 +86,9 @@ impl Replicated {
     /// Serves a connection of type byte 1 on Raft's thread, until it ends or the future is dropped.
     pub(crate) async fn serve(&self, Accepted { mut io, entry, .. }: Accepted) -> Reason {
         metrics::counter!(metric::RPC_RAFT_HANDOFF.name).increment(1);
-        let _works_where_it_is = io.move_to(&self.lane.handle);
+        let _works_where_it_is = io.move_to(self.lane.handle());
         let (raft, mut task) = (self.raft().clone(), JoinSet::new());
-        task.spawn_on(async move { raft.serve(io).await }.in_current_span(), &self.lane.handle);
+        task.spawn_on(async move { raft.serve(io).await }.in_current_span(), self.lane.handle());
         let error = match task.join_next().await {
             Some(Ok(Ok(()))) => return Reason::PeerClosed,
             Some(Ok(Err(error))) => error,

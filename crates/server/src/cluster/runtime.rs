@@ -4,7 +4,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_types::metric::Metric;
+use proconsul_raft::RaftRuntime;
+use proconsul_types::metric::{self, Metric};
 use tokio::{
     runtime::{Builder, Handle},
     sync::oneshot,
@@ -31,20 +32,20 @@ impl DedicatedRuntime {
         thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(dropped))?;
         Ok(Self { handle, _alive: alive })
     }
+}
 
-    /// Records the thread's saturation for as long as it runs.
-    pub(super) fn report_saturation(&self, metric: &'static Metric) {
-        let runtime = self.handle.metrics();
-        self.handle.spawn(async move {
-            loop {
-                let (began, busy_before) = (Instant::now(), runtime.worker_total_busy_duration(0));
-                tokio::time::sleep(SATURATION_PERIOD).await;
-                record_saturation(
-                    metric,
-                    runtime.worker_total_busy_duration(0).saturating_sub(busy_before),
-                    began.elapsed(),
-                );
-            }
-        });
-    }
+/// Records the saturation of Raft's thread for as long as it runs.
+pub(super) fn report_saturation(runtime: &RaftRuntime) {
+    let busy_time = runtime.busy_time();
+    runtime.handle().spawn(async move {
+        loop {
+            let (began, busy_before) = (Instant::now(), busy_time());
+            tokio::time::sleep(SATURATION_PERIOD).await;
+            record_saturation(
+                &metric::RAFT_THREAD_MAIN_SATURATION,
+                busy_time().saturating_sub(busy_before),
+                began.elapsed(),
+            );
+        }
+    });
 }
