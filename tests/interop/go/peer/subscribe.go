@@ -125,6 +125,11 @@ func SubscribeRequest(topic uint64, name string, index uint64) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(request, 10, protowire.BytesType), subject)
 }
 
+// WithToken adds an ACL token to a request of SubscribeRequest.
+func WithToken(request []byte, token string) []byte {
+	return protowire.AppendString(protowire.AppendTag(request, 3, protowire.BytesType), token)
+}
+
 // Subscribe makes a request of SubscribeRequest.
 func Subscribe(ctx context.Context, c *grpc.ClientConn, request []byte) (*Subscription, error) {
 	stream, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, SubscribePath, grpc.ForceCodec(rawCodec{}))

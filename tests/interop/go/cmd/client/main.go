@@ -102,7 +102,7 @@ func main() {
 	t.certs = peer.Certs(*certs)
 
 	if *makeInto != "" {
-		must(makeCerts(peer.Certs(*makeInto)))
+		must(peer.MakeCerts(peer.Certs(*makeInto)))
 		return
 	}
 	if *through || *rotate {

@@ -101,11 +101,11 @@ func (r *rotation) replaced(tell bool) error {
 	if err != nil {
 		return err
 	}
-	signer, err := loadAuthority(r.t.certs)
+	signer, err := peer.LoadSigner(r.t.certs)
 	if err != nil {
 		return err
 	}
-	if err := signer.issue(r.t.certs, "server", peer.ServerName); err != nil {
+	if err := signer.Issue(r.t.certs, "server", peer.ServerName); err != nil {
 		return err
 	}
 	limit := watchBound
@@ -211,7 +211,7 @@ func (r *rotation) unharmed() error {
 
 // newAuthority replaces all: the authority, the server's pair, the client's pair.
 func (r *rotation) newAuthority() error {
-	if err := makeCerts(r.t.certs); err != nil {
+	if err := peer.MakeCerts(r.t.certs); err != nil {
 		return err
 	}
 	if err := r.signal(); err != nil {

@@ -57,14 +57,14 @@ func acceptOne(d *dialer, serial int, ping []byte) error {
 		return err
 	}
 	var buf [256]byte
-	var w walker
-	w.await(2)
+	var w peer.Walker
+	w.Await(2)
 	for {
 		n, err := c.Read(buf[:])
 		if err != nil {
 			return err
 		}
-		if _, done := w.feed(buf[:n]); done {
+		if _, done := w.Feed(buf[:n]); done {
 			return nil
 		}
 	}

@@ -58,7 +58,7 @@ func frame(b []byte, kind byte, flags uint16, id, n uint32) []byte {
 type rawStream struct {
 	frame   []byte // the request, in its data frame
 	serial  []byte // the part of it that is another each time, if any
-	walker  walker
+	walker  peer.Walker
 	head    [96]byte // how the answer begins
 	headLen int
 	sent    time.Time
@@ -107,7 +107,7 @@ func (c *rawConn) open(request []byte) *rawStream {
 
 // send queues a stream's request once more.
 func (c *rawConn) send(s *rawStream) {
-	s.walker.await(2) // header and body
+	s.walker.Await(2) // header and body
 	s.headLen, s.waiting = 0, true
 	for n, i := serials.Add(1), len(s.serial)-1; i >= 0; i-- {
 		s.serial[i] = '0' + byte(n%10)
@@ -205,7 +205,7 @@ func (c *rawConn) data(p []byte, now time.Time) {
 			return
 		}
 		s.headLen += copy(s.head[s.headLen:], p)
-		used, done := s.walker.feed(p)
+		used, done := s.walker.Feed(p)
 		p = p[used:]
 		if !done {
 			return

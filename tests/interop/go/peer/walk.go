@@ -1,10 +1,10 @@
-package main
+package peer
 
 import "encoding/binary"
 
-// walker follows msgpack as it comes in pieces and says when so many whole values have passed. It looks at nothing
+// Walker follows msgpack as it comes in pieces and says when so many whole values have passed. It looks at nothing
 // but lengths, and so costs next to nothing.
-type walker struct {
+type Walker struct {
 	values  int64 // still to begin
 	payload int64 // bytes of the present value still to pass
 	head    [5]byte
@@ -12,11 +12,11 @@ type walker struct {
 	need    int
 }
 
-// await starts over: n values are to pass.
-func (w *walker) await(n int64) { *w = walker{values: n} }
+// Await starts over: n values are to pass.
+func (w *Walker) Await(n int64) { *w = Walker{values: n} }
 
-// feed takes from p what belongs to the awaited values. Once done is true, the rest of p is of what follows.
-func (w *walker) feed(p []byte) (used int, done bool) {
+// Feed takes from p what belongs to the awaited values. Once done is true, the rest of p is of what follows.
+func (w *Walker) Feed(p []byte) (used int, done bool) {
 	for {
 		if w.payload > 0 {
 			n := min(w.payload, int64(len(p)-used))
@@ -37,7 +37,7 @@ func (w *walker) feed(p []byte) (used int, done bool) {
 	}
 }
 
-func (w *walker) byte(b byte) {
+func (w *Walker) byte(b byte) {
 	if w.have == 0 {
 		w.values--
 		if w.need = headBytes(b); w.need == 1 {
@@ -66,7 +66,7 @@ func headBytes(b byte) int {
 	return 1
 }
 
-func (w *walker) short(b byte) {
+func (w *Walker) short(b byte) {
 	switch {
 	case b < 0x80 || b >= 0xe0:
 	case b < 0x90:
@@ -88,7 +88,7 @@ func (w *walker) short(b byte) {
 	}
 }
 
-func (w *walker) long() {
+func (w *Walker) long() {
 	var wide [4]byte
 	copy(wide[4-(w.need-1):], w.head[1:w.need])
 	n := int64(binary.BigEndian.Uint32(wide[:]))

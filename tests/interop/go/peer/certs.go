@@ -1,4 +1,4 @@
-package main
+package peer
 
 import (
 	"crypto/ecdsa"
@@ -12,18 +12,16 @@ import (
 	"net"
 	"os"
 	"time"
-
-	"proconsul.test/interop/peer"
 )
 
-// authority signs certificates with Consul's names.
-type authority struct {
+// Signer signs certificates with Consul's names.
+type Signer struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// makeCerts fills a folder with pairs: ca, a server's, a client's, and rogue, a client's that another authority signed.
-func makeCerts(dir peer.Certs) error {
+// MakeCerts fills a folder with pairs: ca, a server's, a client's, and rogue, a client's that another authority signed.
+func MakeCerts(dir Certs) error {
 	ca, err := newAuthority(dir, "ca")
 	if err != nil {
 		return err
@@ -32,16 +30,16 @@ func makeCerts(dir peer.Certs) error {
 	if err != nil {
 		return err
 	}
-	if err := ca.issue(dir, "server", peer.ServerName); err != nil {
+	if err := ca.Issue(dir, "server", ServerName); err != nil {
 		return err
 	}
-	if err := ca.issue(dir, "client", "client.dc1.consul"); err != nil {
+	if err := ca.Issue(dir, "client", "client.dc1.consul"); err != nil {
 		return err
 	}
-	return other.issue(dir, "rogue", "client.dc1.consul")
+	return other.Issue(dir, "rogue", "client.dc1.consul")
 }
 
-func newAuthority(dir peer.Certs, name string) (*authority, error) {
+func newAuthority(dir Certs, name string) (*Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -57,11 +55,11 @@ func newAuthority(dir peer.Certs, name string) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &authority{cert, key}, writePair(dir, name, der, key)
+	return &Signer{cert, key}, writePair(dir, name, der, key)
 }
 
-// loadAuthority reads what makeCerts made.
-func loadAuthority(dir peer.Certs) (*authority, error) {
+// LoadSigner reads what MakeCerts made.
+func LoadSigner(dir Certs) (*Signer, error) {
 	pair, err := dir.Pair("ca")
 	if err != nil {
 		return nil, err
@@ -70,11 +68,11 @@ func loadAuthority(dir peer.Certs) (*authority, error) {
 	if !ok {
 		return nil, fmt.Errorf("the authority's key is a %T", pair.PrivateKey)
 	}
-	return &authority{pair.Leaf, key}, nil
+	return &Signer{pair.Leaf, key}, nil
 }
 
-// issue makes a certificate and its key.
-func (a *authority) issue(dir peer.Certs, file, name string) error {
+// Issue makes a certificate and its key.
+func (a *Signer) Issue(dir Certs, file, name string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -92,7 +90,7 @@ func (a *authority) issue(dir peer.Certs, file, name string) error {
 }
 
 // writePair replaces a name's two files, one after the other.
-func writePair(dir peer.Certs, file string, der []byte, key *ecdsa.PrivateKey) error {
+func writePair(dir Certs, file string, der []byte, key *ecdsa.PrivateKey) error {
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return err
