@@ -1,15 +1,9 @@
 //! Answers and refusals of calls, as the layers see them.
-use std::{
-    future::Future,
-    pin::Pin,
-    task::{Context, Poll},
-    time::Instant,
-};
+use std::{pin::Pin, task::Context, time::Instant};
 
-use bytes::Bytes;
 use http::{HeaderMap, Response};
-use http_body::{Frame, SizeHint};
 use proconsul_types::{Outcome, Rejected};
+use tokio::time::{Sleep, sleep_until};
 use tonic::{Code, Status, body::Body};
 
 /// Answer of a service that did not refuse the call: complete, or a stream of messages.
@@ -29,30 +23,11 @@ impl Answer {
         Self { response, streams, deadline, finish: Vec::new() }
     }
 
-    /// Makes the response that goes to the client. A stream of messages ends at its deadline, or when `stopped` is ready. `guard` is
-    /// dropped after the last byte, or when the client disconnects.
-    pub(crate) fn into_response(
-        self,
-        stopped: impl Future<Output = ()> + Send + 'static,
-        guard: impl Send + 'static,
-    ) -> Response<Body> {
-        if !self.streams {
-            return self.response;
-        }
-        let (finish, guard, deadline) = (self.finish, Box::new(guard), self.deadline);
-        let ended = Box::pin(async move {
-            let expired = async {
-                match deadline {
-                    Some(at) => tokio::time::sleep_until(at.into()).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                () = expired => deadline_exceeded(),
-                () = stopped => Status::unavailable("the server stops"),
-            }
-        });
-        self.response.map(|inner| Body::new(Streaming { inner, finish, ended, done: false, _guard: guard }))
+    /// Returns the response that goes to the client and, for a stream of messages, what belongs to the stream's end.
+    pub(crate) fn into_parts(self) -> (Response<Body>, Option<StreamEnd>) {
+        let Self { response, streams, deadline, finish } = self;
+        let end = || StreamEnd { finish, deadline: deadline.map(|at| Box::pin(sleep_until(at.into()))) };
+        (response, streams.then(end))
     }
 }
 
@@ -71,61 +46,26 @@ impl Outcome for Answer {
     }
 }
 
-/// Body of a stream of messages, with callbacks for its end.
-struct Streaming<G> {
-    inner: Body,
+/// Deadline of a stream of messages, and the callbacks for its end.
+pub(crate) struct StreamEnd {
     finish: Vec<Finish>,
-    /// Ready when the stream ends before its last message, with the status that says why.
-    ended: Pin<Box<dyn Future<Output = Status> + Send>>,
-    done: bool,
-    _guard: Box<G>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl<G> Streaming<G> {
-    fn end(&mut self, trailers: &HeaderMap) {
-        self.done = true;
+impl StreamEnd {
+    /// Returns the status of a stream that ends before its last message: at its deadline, or because the server stops.
+    pub(crate) fn poll_early(&mut self, is_stopping: bool, cx: &mut Context<'_>) -> Option<Status> {
+        if self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready()) {
+            return Some(deadline_exceeded());
+        }
+        is_stopping.then(|| Status::unavailable("the server stops"))
+    }
+
+    /// Shortens the status in the stream's trailers, and runs the callbacks.
+    pub(crate) fn finish(self, trailers: &mut HeaderMap) {
+        crate::long_status::shorten(trailers);
         let ok = trailers.get(Status::GRPC_STATUS).is_some_and(|status| status == "0");
-        self.finish.drain(..).for_each(|finish| finish(ok));
-    }
-}
-
-impl<G: Send> http_body::Body for Streaming<G> {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.done {
-            return Poll::Ready(None);
-        }
-        let mut polled = Pin::new(&mut self.inner).poll_frame(cx);
-        match &mut polled {
-            Poll::Ready(Some(Ok(frame))) => {
-                if let Some(trailers) = frame.trailers_mut() {
-                    crate::long_status::shorten(trailers);
-                    self.end(trailers);
-                }
-            }
-            Poll::Ready(Some(Err(_)) | None) => self.done = true,
-            Poll::Pending => {
-                if let Poll::Ready(status) = self.ended.as_mut().poll(cx) {
-                    let mut trailers = HeaderMap::new();
-                    if let Err(error) = status.add_header(&mut trailers) {
-                        return Poll::Ready(Some(Err(error)));
-                    }
-                    self.end(&trailers);
-                    return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
-                }
-            }
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.done
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        self.finish.into_iter().for_each(|finish| finish(ok));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Shortens the text of a status that repeats a large request.
 //!
-//! A status travels in headers, which the connection's thread compresses byte by byte: 50 MiB would stall it for a second.
+//! A status travels in headers, which flow control does not hold back: 50 MiB would stall the connection's other calls.
 use http::{HeaderMap, HeaderValue};
 use tonic::Status;
 

@@ -9,12 +9,15 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool};
 use tonic::{Status, body::Body};
 
-use crate::unfinished::{UnfinishedMessage, UnfinishedMessages};
+use crate::{
+    driver::BodyReader,
+    unfinished::{UnfinishedMessage, UnfinishedMessages},
+};
 
 /// Longest message, in bytes, that is passed on in pieces as they come. A longer one is buffered until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
@@ -117,13 +120,13 @@ impl MessageBuffer {
 
 /// Request body behind a [`MessageBuffer`].
 pub(crate) struct BufferedBody {
-    inner: Body,
+    inner: BodyReader,
     buffer: MessageBuffer,
     unfinished: UnfinishedMessage,
 }
 
 impl BufferedBody {
-    pub(crate) fn wrap(inner: Body, max: usize, unfinished: &Arc<UnfinishedMessages>) -> Body {
+    pub(crate) fn wrap(inner: BodyReader, max: usize, unfinished: &Arc<UnfinishedMessages>) -> Body {
         Body::new(Self { inner, buffer: MessageBuffer::new(max), unfinished: UnfinishedMessage::new(unfinished) })
     }
 }
@@ -144,16 +147,13 @@ impl http_body::Body for BufferedBody {
                 return Poll::Ready(None);
             }
             self.unfinished.check()?;
-            match std::task::ready!(Pin::new(&mut self.inner).poll_frame(cx)) {
+            match std::task::ready!(self.inner.poll_bytes(cx)) {
                 None => self.buffer.end(),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                Some(Ok(frame)) => {
-                    // gRPC has no request trailers.
-                    if let Ok(mut bytes) = frame.into_data() {
-                        self.buffer.push(bytes.copy_to_bytes(bytes.remaining()));
-                        let buffered = self.buffer.buffered();
-                        self.unfinished.set_bytes(buffered, cx.waker());
-                    }
+                Some(Ok(bytes)) => {
+                    self.buffer.push(bytes);
+                    let buffered = self.buffer.buffered();
+                    self.unfinished.set_bytes(buffered, cx.waker());
                 }
             }
         }

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::{Request, Response};
+use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_budget::Work;
 use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, stack};
@@ -21,10 +21,7 @@ use tower_service::Service;
 use crate::{
     Answer, EXTERNAL_KEEPALIVE_TIMEOUT, GrpcCall, Handler, KEEPALIVE_TIMEOUT, MethodFilter, Peer, Refusal,
     go_status::{in_gos_words, malformed_method, unknown_method, unknown_service},
-    long_status,
-    message_buffer::BufferedBody,
-    request_headers,
-    unfinished::UnfinishedMessages,
+    long_status, request_headers,
 };
 
 /// Largest message of a client on the internal surface, in bytes: grpc-go's default.
@@ -45,9 +42,12 @@ pub struct Surface {
     rows: Vec<&'static GrpcRow>,
     methods: HashMap<&'static str, Method>,
     services: HashSet<&'static str>,
-    stack: Stack<Dispatch>,
+    stack: Layers,
     pub(crate) counts: Counts,
 }
+
+/// The layers, and behind them the handlers.
+pub(crate) type Layers = Stack<Dispatch>;
 
 /// Registered method.
 struct Method {
@@ -214,27 +214,26 @@ impl Surface {
     /// The headers are invalid, there is no such method, or `filter` refuses it. The response says so.
     pub(crate) fn begin(
         &self,
-        request: Request<Body>,
+        parts: Parts,
+        body: Body,
         peer: SocketAddr,
         filter: &dyn MethodFilter,
-        unfinished: &Arc<UnfinishedMessages>,
     ) -> Result<GrpcCall, Box<Response<Body>>> {
         self.counts.requests.increment(1);
         let received = Instant::now();
-        let (parts, body) = request.into_parts();
         let timeout = request_headers::read(&parts).map_err(|invalid| Box::new(invalid.into_response()))?;
         let method = self.find(parts.uri.path()).and_then(|method| filter.check(method.row).map(|()| method));
         let method = method.map_err(|status| Box::new(status.into_http()))?;
         let deadline = timeout.and_then(|timeout| received.checked_add(timeout));
-        let mut request = Request::from_parts(parts, BufferedBody::wrap(body, self.message_bytes_max(), unfinished));
+        let mut request = Request::from_parts(parts, body);
         request.extensions_mut().insert(Peer { address: peer, deadline });
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };
         Ok(GrpcCall { info, row: method.row, request, handler: Arc::clone(&method.handler) })
     }
 
-    /// Answers a call, through the layers.
-    pub(crate) fn answer(&self, call: GrpcCall) -> impl Future<Output = Result<Answer, Refusal>> + Send + use<> {
-        self.stack.clone().call(call)
+    /// Returns the layers through which calls are answered. A connection keeps its clone, so that no call pays for cloning them.
+    pub(crate) fn layers(&self) -> Layers {
+        self.stack.clone()
     }
 }
 

@@ -1,7 +1,6 @@
 //! gRPC connections of the server port, the gRPC ports and their unix sockets.
 use std::{
     collections::HashMap,
-    error::Error as _,
     io,
     net::SocketAddr,
     sync::{
@@ -12,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_admin::Proxies;
-use proconsul_grpc::{Connection, End, Handler, Reach, Surface, Surfaces, XdsRoute};
+use proconsul_grpc::{Connection, ConnectionError, Handler, Reach, Surface, Surfaces, XdsRoute};
 use proconsul_mux::{
     HTTP2_PREFACE, Reason, Route,
     driver::{Accepted, Entry, Serve},
@@ -161,7 +160,7 @@ impl GrpcRoutes {
         };
         let served = tokio::select! {
             biased;
-            served = Arc::clone(&guard.connection).serve(Arc::clone(surface), io, &begun) => served,
+            served = Arc::clone(&guard.connection).run(Arc::clone(surface), io, &begun) => served,
             () = no_preface, if route == Route::ExternalGrpc => {
                 entry.note(format!("no HTTP/2 preface came on the gRPC port within {GRPC_HANDSHAKE_TIMEOUT:?}"));
                 return Reason::PrefaceTimeout;
@@ -201,11 +200,9 @@ impl GrpcRoutes {
 
     /// Serves a connection that the port's registry does not list.
     async fn serve_unlisted(&self, io: impl Transport, connection: Arc<Connection>, surface: &Arc<Surface>) {
-        // Boxed, so that the HTTP/2 server is compiled once for all these kinds of connection.
-        let io: Box<dyn Transport> = Box::new(io);
         // The port's registry numbers its connections from the low end.
         let guard = self.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
-        if let Err(end) = Arc::clone(&guard.connection).serve(Arc::clone(surface), io, is_begun).await {
+        if let Err(end) = Arc::clone(&guard.connection).run(Arc::clone(surface), io, is_begun).await {
             tracing::debug!(%end, "a local gRPC connection ended");
         }
     }
@@ -255,24 +252,13 @@ impl Drop for ConnectionGuard<'_> {
 }
 
 /// Maps the end of a connection to the reason that the port reports.
-fn close_reason(end: &End) -> Reason {
-    let error = match end {
-        End::Stopped => return Reason::Stopped,
-        End::TooManyPings => return Reason::Http2Pings,
-        End::Http(error) => error,
-    };
-    if error.is_timeout() {
-        return Reason::Http2Keepalive;
+fn close_reason(error: &ConnectionError) -> Reason {
+    match error {
+        ConnectionError::Stopped => Reason::Stopped,
+        ConnectionError::TooManyPings => Reason::Http2Pings,
+        ConnectionError::KeepaliveTimeout => Reason::Http2Keepalive,
+        ConnectionError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => Reason::PeerClosed,
+        ConnectionError::Io(_) => Reason::Reset,
+        _ => Reason::Http2Violation,
     }
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        if let Some(error) = error.downcast_ref::<io::Error>() {
-            return match error.kind() {
-                io::ErrorKind::UnexpectedEof => Reason::PeerClosed,
-                _ => Reason::Reset,
-            };
-        }
-        cause = error.source();
-    }
-    if error.is_incomplete_message() || error.is_closed() { Reason::PeerClosed } else { Reason::Http2Violation }
 }

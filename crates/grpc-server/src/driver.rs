@@ -1,0 +1,317 @@
+//! The task of a connection: it moves bytes between the socket and the [`Session`], and runs the calls.
+//!
+//! Each time the task is polled is a turn, and a turn consists of rounds. A round reads once, advances every call that can go on, and
+//! writes once. The buffers belong to the thread, so an idle connection holds none.
+mod calls; // calls of one connection
+mod request_body; // bodies of requests
+mod response; // sending of a response
+mod wakeups; // wake-ups of calls
+
+use std::{
+    cell::Cell,
+    future::poll_fn,
+    io,
+    mem::{replace, take},
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use proconsul_budget::{Account, connection_turn_is_over};
+use proconsul_types::Stop;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::coop,
+    time::{Instant, Sleep, sleep_until},
+};
+
+use crate::{Connection, ConnectionError, Surface, http2::Session};
+use calls::Calls;
+pub(crate) use {request_body::BodyReader, wakeups::Wakeups};
+
+/// Size of a thread's read buffer.
+const READ_BYTES: usize = 64 * 1024;
+/// Unwritten bytes from which on no call is advanced.
+const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
+/// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
+const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
+/// Rounds of one turn at most. Then the task yields to others.
+const ROUNDS_MAX: usize = 16;
+/// Steps of calls in one turn at most.
+const STEPS_MAX: usize = 1024;
+/// Time that a client has to read the last frames and close its side.
+const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
+
+/// Byte stream of a connection. The driver is compiled once for all kinds.
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
+
+impl<IO: AsyncRead + AsyncWrite + Unpin> Transport for IO {}
+
+/// Buffers that a connection borrows for its turn.
+struct Buffers {
+    input: Box<[u8]>,
+    /// Empty between turns.
+    output: Vec<u8>,
+}
+
+thread_local! {
+    static BUFFERS: Cell<Option<Buffers>> = const { Cell::new(None) };
+}
+
+/// State of a connection's task.
+pub(crate) struct Driver {
+    session: Session,
+    calls: Calls,
+    account: Account,
+    /// Bytes that were read, and that the session has left for the next turn.
+    unprocessed: Vec<u8>,
+    needs_flush: bool,
+    timer: Timer,
+    closing: Option<Box<Closing>>,
+}
+
+/// Lingering close. TCP resets a connection that is closed with unread bytes, and the client may lose the last frames. So the server
+/// shuts down writing, and drops what it reads until the client closes too.
+struct Closing {
+    result: Result<(), ConnectionError>,
+    until: Instant,
+    is_shut_down: bool,
+}
+
+impl Driver {
+    pub(crate) fn new(connection: Arc<Connection>, surface: Arc<Surface>) -> Self {
+        let session = Session::new(surface.streams_max(), surface.keepalive_timeout(), Instant::now().into_std());
+        let wakeups = Arc::default();
+        connection.notify_of_stops(&wakeups);
+        Self {
+            session,
+            calls: Calls::new(connection, surface, wakeups),
+            account: Account::default(),
+            unprocessed: Vec::new(),
+            needs_flush: false,
+            timer: Timer::default(),
+            closing: None,
+        }
+    }
+
+    /// Runs one turn. `begun` returns true once the client has sent its preface.
+    pub(crate) fn poll(
+        &mut self,
+        io: &mut dyn Transport,
+        begun: &dyn Fn() -> bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ConnectionError>> {
+        let new = || Buffers { input: vec![0; READ_BYTES].into(), output: Vec::new() };
+        let mut buffers = BUFFERS.take().unwrap_or_else(new);
+        // A connection with a backlog appends to its own buffer.
+        let borrows_output = self.session.output().is_empty();
+        if borrows_output {
+            *self.session.output() = take(&mut buffers.output);
+        }
+        let serving = self.account.begin_turn();
+        let polled = self.turn(io, &mut buffers.input, begun, cx);
+        self.account = serving.end();
+        let output = self.session.output();
+        if borrows_output {
+            let backlog = output.clone();
+            buffers.output = replace(output, backlog);
+            buffers.output.clear();
+            buffers.output.shrink_to(2 * BACKLOG_BYTES_STOP_SERVING);
+        } else if output.is_empty() {
+            *output = Vec::new();
+        }
+        BUFFERS.set(Some(buffers));
+        polled
+    }
+
+    fn turn(
+        &mut self,
+        io: &mut dyn Transport,
+        input: &mut [u8],
+        begun: &dyn Fn() -> bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ConnectionError>> {
+        self.calls.wakeups().begin_turn();
+        if self.closing.is_none() {
+            let result = ready!(self.serve(io, input, begun, cx));
+            self.calls.clear();
+            let lingers = match &result {
+                Ok(()) => self.session.is_finished(),
+                Err(ConnectionError::Protocol(_) | ConnectionError::TooManyPings) => true,
+                Err(ConnectionError::KeepaliveTimeout) => false,
+                Err(ConnectionError::Stopped | ConnectionError::Io(_)) => return Poll::Ready(result),
+            };
+            // A client that has closed or is unresponsive gets one attempt.
+            let until = Instant::now() + if lingers { LINGERING_CLOSE_MAX } else { Duration::ZERO };
+            self.closing = Some(Box::new(Closing { result, until, is_shut_down: false }));
+        }
+        ready!(self.poll_close(io, input, cx));
+        Poll::Ready(self.closing.take().map_or(Ok(()), |closing| closing.result))
+    }
+
+    /// Runs the rounds of a turn. It is ready when the connection is to be closed.
+    fn serve(
+        &mut self,
+        io: &mut dyn Transport,
+        input: &mut [u8],
+        begun: &dyn Fn() -> bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ConnectionError>> {
+        let (mut is_readable, mut steps) = (true, 0);
+        for _ in 0..ROUNDS_MAX {
+            self.check_stop(begun)?;
+            if is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING {
+                match self.poll_receive(io, input, cx)? {
+                    Poll::Ready(0) => return Poll::Ready(Ok(())),
+                    Poll::Ready(_) => {}
+                    Poll::Pending => is_readable = false,
+                }
+            }
+            // The timer comes after the read: if this process was stalled, the client's response may have arrived long ago.
+            let has_expired = self.session.poll_timeout().is_some_and(|at| self.timer.poll(at.into(), cx));
+            if has_expired {
+                self.calls.shrink();
+                self.session.handle_timeout(Instant::now().into_std())?;
+            }
+            self.calls.take_wakeups(&mut self.session);
+            while self.can_serve() && !is_turn_over(steps) {
+                self.calls.step(&mut self.session);
+                steps += 1;
+            }
+            if self.poll_write(io, cx)?.is_ready() && self.session.is_finished() {
+                return Poll::Ready(Ok(()));
+            }
+            let can_read = is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING;
+            if !can_read && !has_expired && !self.can_serve() && self.calls.wakeups().park(cx.waker()) {
+                return Poll::Pending;
+            }
+            if is_turn_over(steps) || !self.unprocessed.is_empty() {
+                break;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    fn check_stop(&mut self, begun: &dyn Fn() -> bool) -> Result<(), ConnectionError> {
+        match self.calls.connection().requested_stop() {
+            Stop::No => {}
+            Stop::Drain if begun() => {
+                self.session.shut_down();
+                self.calls.stop_streams();
+            }
+            Stop::Drain | Stop::Now => return Err(ConnectionError::Stopped),
+        }
+        Ok(())
+    }
+
+    fn backlog(&mut self) -> usize {
+        self.session.output().len()
+    }
+
+    fn can_serve(&mut self) -> bool {
+        self.backlog() < BACKLOG_BYTES_STOP_SERVING && self.calls.has_work(&self.session)
+    }
+
+    /// Passes the next bytes of the client to the session, and returns their number. Zero: the client has closed the connection.
+    fn poll_receive(
+        &mut self,
+        io: &mut dyn Transport,
+        input: &mut [u8],
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<usize, ConnectionError>> {
+        let (unprocessed, mut buffer) = (take(&mut self.unprocessed), ReadBuf::new(input));
+        if unprocessed.is_empty() {
+            ready!(Pin::new(io).poll_read(cx, &mut buffer))?;
+        }
+        let bytes = if unprocessed.is_empty() { buffer.filled() } else { &unprocessed };
+        let taken = self.session.receive(bytes, Instant::now().into_std(), &mut |event| self.calls.handle(event))?;
+        self.unprocessed = bytes[taken..].to_vec();
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    /// Writes and flushes the session's output.
+    fn poll_write(&mut self, io: &mut dyn Transport, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let (output, needs_flush, mut written) = (self.session.output(), &mut self.needs_flush, 0);
+        let write = poll_fn(|cx| {
+            while written < output.len() {
+                match ready!(Pin::new(&mut *io).poll_write(cx, &output[written..]))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    count => written += count,
+                }
+                *needs_flush = true;
+            }
+            if *needs_flush {
+                ready!(Pin::new(&mut *io).poll_flush(cx))?;
+                *needs_flush = false;
+            }
+            Poll::Ready(Ok(()))
+        });
+        // Calls may have used up the task's budget with the runtime. Their responses are written nevertheless.
+        let polled = pin!(coop::unconstrained(write)).poll(cx);
+        output.drain(..written);
+        polled
+    }
+
+    /// Closes the connection step by step. It is ready when the connection may be dropped.
+    fn poll_close(&mut self, io: &mut dyn Transport, input: &mut [u8], cx: &mut Context<'_>) -> Poll<()> {
+        if self.poll_linger(io, input, cx).is_ready() || self.calls.connection().requested_stop() == Stop::Now {
+            return Poll::Ready(());
+        }
+        let Some(until) = self.closing.as_ref().map(|closing| closing.until) else { return Poll::Ready(()) };
+        if Instant::now() >= until {
+            return Poll::Ready(());
+        }
+        self.calls.take_wakeups(&mut self.session);
+        if self.timer.poll(until, cx) || !self.calls.wakeups().park(cx.waker()) {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+
+    fn poll_linger(&mut self, io: &mut dyn Transport, input: &mut [u8], cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.closing.as_ref().is_some_and(|closing| !closing.is_shut_down) {
+            ready!(self.poll_write(io, cx))?;
+            ready!(Pin::new(&mut *io).poll_shutdown(cx))?;
+            self.closing.iter_mut().for_each(|closing| closing.is_shut_down = true);
+        }
+        for _ in 0..ROUNDS_MAX {
+            let mut buffer = ReadBuf::new(input);
+            ready!(Pin::new(&mut *io).poll_read(cx, &mut buffer))?;
+            if buffer.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+/// Returns true if the task should yield. Without a budget with the runtime, calls that use its channels could only return `Pending`.
+fn is_turn_over(steps: usize) -> bool {
+    steps >= STEPS_MAX || connection_turn_is_over() || !coop::has_budget_remaining()
+}
+
+/// A connection's only timer.
+#[derive(Default)]
+struct Timer {
+    sleep: Option<Pin<Box<Sleep>>>,
+    has_expired: bool,
+}
+
+impl Timer {
+    /// Returns true when the timer has expired, which is at `next` at the latest. An earlier deadline stays armed: every read moves the
+    /// keepalive's deadline, and one needless wake-up costs less than arming the timer in every turn.
+    fn poll(&mut self, next: Instant, cx: &mut Context<'_>) -> bool {
+        let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(next)));
+        if self.has_expired || next < sleep.deadline() {
+            sleep.as_mut().reset(next);
+        }
+        self.has_expired = sleep.as_mut().poll(cx).is_ready();
+        self.has_expired
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,272 @@
+//! Calls of one connection, which run in the connection's task.
+//!
+//! A call that need not wait is answered where its request was read, without a task and without waking another thread. Only a call that
+//! waits is stored. All calls end with the connection.
+use std::{
+    collections::VecDeque,
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use foldhash::HashMap;
+use proconsul_types::GrpcRow;
+use tonic::body::Body;
+use tower_service::Service;
+
+use super::{
+    request_body::{self, BodyWriter, WholeBody},
+    response::{Progress, ResponseBody},
+    wakeups::{CallWaker, Wakeups},
+};
+use crate::{
+    Connection, GrpcCall, Surface,
+    http2::{ErrorCode, Event, NewRequest, Session},
+    message_buffer::BufferedBody,
+    surface::Layers,
+};
+
+/// Longest complete request that goes to its handler without flow control. Longer requests count as unread until they are read.
+const WHOLE_BODY_BYTES_MAX: usize = 4 * 1024;
+
+/// Calls of one connection.
+pub(super) struct Calls {
+    shared: Shared,
+    /// The connection's clone of the surface's layers.
+    layers: Layers,
+    /// Calls that have had a step and are not done, by their streams.
+    pending: HashMap<u32, Box<Call>>,
+    /// Streams of calls that can go on, in the order of their turns.
+    runnable: VecDeque<u32>,
+}
+
+/// What every call of the connection needs.
+struct Shared {
+    connection: Arc<Connection>,
+    surface: Arc<Surface>,
+    wakeups: Arc<Wakeups>,
+    is_stopping: bool,
+}
+
+struct Call {
+    stream: u32,
+    row: &'static GrpcRow,
+    received: Instant,
+    stage: Stage,
+    /// `Some` while the client may send more of the request.
+    request: Option<BodyWriter>,
+    wake: Arc<CallWaker>,
+    /// `wake` as a waker.
+    waker: Waker,
+    /// Key in the connection's list of calls. A call that is done in its first step is never listed.
+    listed: Option<usize>,
+    /// The call is a stream of messages, and its response has begun.
+    streams: bool,
+}
+
+enum Stage {
+    Handling(<Layers as Service<GrpcCall>>::Future),
+    Responding(ResponseBody),
+}
+
+impl Calls {
+    pub(super) fn new(connection: Arc<Connection>, surface: Arc<Surface>, wakeups: Arc<Wakeups>) -> Self {
+        surface.counts.connections.increment(1);
+        surface.counts.connections_now.increment(1.0);
+        let layers = surface.layers();
+        let shared = Shared { connection, surface, wakeups, is_stopping: false };
+        Self { shared, layers, pending: HashMap::default(), runnable: VecDeque::new() }
+    }
+
+    pub(super) fn connection(&self) -> &Connection {
+        &self.shared.connection
+    }
+
+    pub(super) fn wakeups(&self) -> &Wakeups {
+        &self.shared.wakeups
+    }
+
+    /// Passes request bytes to a call, or drops a call that is cancelled. So a cancelled call ends before any later call begins; a
+    /// subscription may depend on there being no other.
+    pub(super) fn handle(&mut self, event: Event<'_>) {
+        match event {
+            Event::Data { stream, bytes, is_last } => {
+                let Some(call) = self.pending.get_mut(&stream) else { return };
+                let is_read = call.request.as_ref().is_some_and(|request| request.write(bytes, is_last));
+                if !is_read && !bytes.is_empty() {
+                    self.shared.wakeups.report_read(stream, bytes.len());
+                }
+                if is_last {
+                    call.request = None;
+                }
+            }
+            Event::Reset { stream } => self.remove(stream),
+        }
+    }
+
+    /// Queues the calls that were woken, and reopens the windows of requests that were read.
+    pub(super) fn take_wakeups(&mut self, session: &mut Session) {
+        self.shared.wakeups.take(&mut self.runnable, |stream, bytes| session.release(stream, bytes));
+    }
+
+    /// Returns true if [`step`](Self::step) may have something to do.
+    pub(super) fn has_work(&self, session: &Session) -> bool {
+        !self.runnable.is_empty() || session.has_work()
+    }
+
+    /// Advances one response that waited for its turn to send, one woken call and one new call, so that no kind starves another.
+    pub(super) fn step(&mut self, session: &mut Session) {
+        if let Some(stream) = session.next_sender() {
+            self.resume(stream, false, session);
+        }
+        if let Some(stream) = self.runnable.pop_front() {
+            self.resume(stream, true, session);
+        }
+        if let Some(request) = session.next_request() {
+            self.start(*request, session);
+        }
+    }
+
+    /// Makes all streams of messages end with `UNAVAILABLE`, including later ones.
+    pub(super) fn stop_streams(&mut self) {
+        if !std::mem::replace(&mut self.shared.is_stopping, true) {
+            self.pending.values().for_each(|call| call.waker.wake_by_ref());
+        }
+    }
+
+    /// Drops all calls.
+    pub(super) fn clear(&mut self) {
+        self.pending.drain().for_each(|(_, call)| self.shared.retire(&call));
+    }
+
+    /// Frees the memory of calls that are gone.
+    pub(super) fn shrink(&mut self) {
+        self.pending.shrink_to_fit();
+        self.runnable.shrink_to_fit();
+        self.shared.wakeups.shrink();
+    }
+
+    fn start(&mut self, request: NewRequest, session: &mut Session) {
+        let stream = request.stream;
+        let Some(Some(mut call)) = isolated(stream, session, |session| self.begin(request, session)) else { return };
+        let progress = call.step(&self.shared, session);
+        if progress == Progress::Done {
+            return self.shared.retire(&call);
+        }
+        if progress == Progress::Yields && call.wake.mark_queued() {
+            self.runnable.push_back(stream);
+        }
+        call.listed = Some(self.shared.connection.list_call(call.row, call.received, call.streams));
+        self.pending.insert(stream, Box::new(call));
+    }
+
+    /// Passes a request to the layers. `None`: it was refused before them.
+    fn begin(&mut self, request: NewRequest, session: &mut Session) -> Option<Call> {
+        let NewRequest { stream, head, body, is_complete } = request;
+        let Shared { connection, surface, wakeups, .. } = &self.shared;
+        connection.count_call();
+        let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX {
+            session.release(stream, body.len());
+            (None, Body::new(WholeBody(body.into())))
+        } else {
+            let (writer, reader) = request_body::pipe(stream, body, is_complete, wakeups);
+            let body = BufferedBody::wrap(reader, surface.message_bytes_max(), &connection.unfinished);
+            ((!is_complete).then_some(writer), body)
+        };
+        let call = match surface.begin(head, body, connection.peer, &*connection.filter) {
+            Ok(call) => call,
+            Err(response) => {
+                connection.count_refusal();
+                session.send_head(stream, response.status(), response.headers(), true);
+                return None;
+            }
+        };
+        let (row, received, wake) = (call.row, call.info.received, CallWaker::new(stream, wakeups));
+        let (stage, waker) = (Stage::Handling(self.layers.call(call)), Waker::from(Arc::clone(&wake)));
+        if is_counted_as_stream(row) {
+            surface.counts.streams.increment(1);
+            surface.counts.streams_now.increment(1.0);
+        }
+        Some(Call { stream, row, received, stage, request: writer, wake, waker, listed: None, streams: false })
+    }
+
+    fn resume(&mut self, stream: u32, was_runnable: bool, session: &mut Session) {
+        let Some(call) = self.pending.get_mut(&stream) else { return };
+        if was_runnable {
+            call.wake.mark_dequeued();
+        }
+        match call.step(&self.shared, session) {
+            Progress::Done => self.remove(stream),
+            Progress::Yields if call.wake.mark_queued() => self.runnable.push_back(stream),
+            Progress::Yields | Progress::Waits => {}
+        }
+    }
+
+    fn remove(&mut self, stream: u32) {
+        if let Some(call) = self.pending.remove(&stream) {
+            self.shared.retire(&call);
+        }
+    }
+}
+
+impl Drop for Calls {
+    fn drop(&mut self) {
+        self.clear();
+        self.shared.surface.counts.connections_now.decrement(1.0);
+    }
+}
+
+impl Shared {
+    /// Takes a call out of the connection's list and the surface's metrics.
+    fn retire(&self, call: &Call) {
+        if let Some(key) = call.listed {
+            self.connection.unlist_call(key);
+        }
+        if is_counted_as_stream(call.row) {
+            self.surface.counts.streams_now.decrement(1.0);
+        }
+    }
+}
+
+impl Call {
+    fn step(&mut self, shared: &Shared, session: &mut Session) -> Progress {
+        isolated(self.stream, session, |session| self.advance(shared, session)).unwrap_or(Progress::Done)
+    }
+
+    fn advance(&mut self, shared: &Shared, session: &mut Session) -> Progress {
+        let mut cx = Context::from_waker(&self.waker);
+        loop {
+            let (response, end) = match &mut self.stage {
+                Stage::Responding(body) => return body.step(self.stream, session, shared.is_stopping, &mut cx),
+                Stage::Handling(future) => match Pin::new(future).poll(&mut cx) {
+                    Poll::Pending => return Progress::Waits,
+                    Poll::Ready(Ok(answer)) => answer.into_parts(),
+                    Poll::Ready(Err(refusal)) => {
+                        shared.connection.count_refusal();
+                        (*refusal.0, None)
+                    }
+                },
+            };
+            self.streams = end.is_some();
+            if let Some(key) = self.listed.filter(|_| self.streams) {
+                shared.connection.mark_streaming(key);
+            }
+            match ResponseBody::begin(response, end, self.stream, session) {
+                Some(body) => self.stage = Stage::Responding(body),
+                None => return Progress::Done,
+            }
+        }
+    }
+}
+
+fn is_counted_as_stream(row: &GrpcRow) -> bool {
+    row.client_streaming || row.server_streaming
+}
+
+/// Runs a step of a call. A panic that the layers do not catch, as in a response's body, resets only that call's stream.
+fn isolated<T>(stream: u32, session: &mut Session, step: impl FnOnce(&mut Session) -> T) -> Option<T> {
+    let result = catch_unwind(AssertUnwindSafe(|| step(session)));
+    result.inspect_err(|_| session.send_reset(stream, ErrorCode::Internal)).ok()
+}

@@ -1,0 +1,204 @@
+//! Wake-ups of a connection's calls, from any thread.
+//!
+//! A call's waker queues the call's stream, so that the connection polls only the calls that can go on. During the connection's turn it
+//! does nothing else: the runtime would put the task at the end of its queue, and wake another thread to help.
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::AcqRel},
+    },
+    task::{Wake, Waker},
+};
+
+use parking_lot::{Mutex, MutexGuard};
+
+/// Request bytes that handlers may have read before the task is woken to reopen the windows. It is far less than a window, so no client
+/// waits for the bytes below it.
+const UNREPORTED_BYTES_MAX: usize = 64 * 1024;
+
+/// Work that others have for one connection's task.
+#[derive(Debug, Default)]
+pub(crate) struct Wakeups(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Streams of woken calls, each at most once.
+    woken: Vec<u32>,
+    /// Streams whose handlers have read request bytes, with the number of bytes.
+    read: Vec<(u32, usize)>,
+    read_bytes: usize,
+    is_interrupted: bool,
+    /// `None` during a turn, and once the task has been woken.
+    task: Option<Waker>,
+}
+
+impl Wakeups {
+    /// Makes the task run another round, for a reason other than a call.
+    pub(crate) fn interrupt(&self) {
+        let mut state = self.0.lock();
+        state.is_interrupted = true;
+        wake_task(state);
+    }
+
+    /// Reports request bytes that a handler has read or dropped.
+    pub(super) fn report_read(&self, stream: u32, bytes: usize) {
+        let mut state = self.0.lock();
+        state.read.push((stream, bytes));
+        state.read_bytes += bytes;
+        if state.read_bytes >= UNREPORTED_BYTES_MAX {
+            wake_task(state);
+        }
+    }
+
+    /// Begins a turn. Until [`park`](Self::park), nothing wakes the task.
+    pub(super) fn begin_turn(&self) {
+        self.0.lock().task = None;
+    }
+
+    /// Moves the streams of woken calls to `runnable`, and passes the reports of read bytes to `release`.
+    pub(super) fn take(&self, runnable: &mut VecDeque<u32>, mut release: impl FnMut(u32, usize)) {
+        let mut state = self.0.lock();
+        runnable.extend(state.woken.drain(..));
+        state.read.drain(..).for_each(|(stream, bytes)| release(stream, bytes));
+        state.read_bytes = 0;
+    }
+
+    /// Ends the turn, after which wake-ups go to `task`. Returns false, and ends nothing, if there is more work already.
+    pub(super) fn park(&self, task: &Waker) -> bool {
+        let mut state = self.0.lock();
+        let is_interrupted = std::mem::take(&mut state.is_interrupted);
+        let is_idle = !is_interrupted && state.woken.is_empty() && state.read_bytes < UNREPORTED_BYTES_MAX;
+        if is_idle {
+            state.task = Some(task.clone());
+        }
+        is_idle
+    }
+
+    /// Frees the memory of past bursts.
+    pub(super) fn shrink(&self) {
+        let mut state = self.0.lock();
+        state.woken.shrink_to_fit();
+        state.read.shrink_to_fit();
+    }
+}
+
+fn wake_task(mut state: MutexGuard<'_, State>) {
+    let task = state.task.take();
+    drop(state);
+    if let Some(task) = task {
+        task.wake();
+    }
+}
+
+/// Waker of one call.
+pub(super) struct CallWaker {
+    stream: u32,
+    is_queued: AtomicBool,
+    wakeups: Arc<Wakeups>,
+}
+
+impl CallWaker {
+    pub(super) fn new(stream: u32, wakeups: &Arc<Wakeups>) -> Arc<Self> {
+        Arc::new(Self { stream, is_queued: AtomicBool::new(false), wakeups: Arc::clone(wakeups) })
+    }
+
+    /// Marks the call as queued. Returns false if it is queued already.
+    pub(super) fn mark_queued(&self) -> bool {
+        !self.is_queued.swap(true, AcqRel)
+    }
+
+    /// Notes that the call has left the queue. This comes before its poll, so that no later wake-up is lost.
+    pub(super) fn mark_dequeued(&self) {
+        self.is_queued.swap(false, AcqRel);
+    }
+}
+
+impl Wake for CallWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.mark_queued() {
+            let mut state = self.wakeups.0.lock();
+            state.woken.push(self.stream);
+            wake_task(state);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        future::poll_fn,
+        sync::atomic::{AtomicUsize, Ordering::SeqCst},
+        task::Poll,
+        time::Duration,
+    };
+
+    use tokio::{task::yield_now, time::timeout};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Counts(AtomicUsize);
+
+    impl Wake for Counts {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+
+    #[test]
+    fn a_wake_up_within_a_turn_causes_another_round_and_wakes_no_task() {
+        let (wakeups, counts) = (Arc::new(Wakeups::default()), Arc::new(Counts::default()));
+        let (task, call) = (Waker::from(Arc::clone(&counts)), CallWaker::new(7, &wakeups));
+        assert!(wakeups.park(&task));
+        wakeups.begin_turn();
+        call.wake_by_ref();
+        call.wake_by_ref();
+        assert!(!wakeups.park(&task));
+        let mut runnable = VecDeque::new();
+        wakeups.take(&mut runnable, |_, _| {});
+        assert_eq!((runnable, counts.0.load(SeqCst)), (VecDeque::from([7]), 0));
+        call.mark_dequeued();
+        assert!(wakeups.park(&task));
+        call.wake_by_ref();
+        assert_eq!(counts.0.load(SeqCst), 1, "a wake-up between turns wakes the task");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_wake_up_from_another_thread_is_lost() {
+        let (wakeups, due) = (Arc::new(Wakeups::default()), Arc::new(AtomicUsize::new(0)));
+        let call = CallWaker::new(1, &wakeups);
+        let waking = tokio::spawn({
+            let (due, call) = (Arc::clone(&due), Arc::clone(&call));
+            async move {
+                for _ in 0..10_000 {
+                    due.fetch_add(1, SeqCst);
+                    call.wake_by_ref();
+                    yield_now().await;
+                }
+            }
+        });
+        let all = poll_fn(|cx| {
+            wakeups.begin_turn();
+            loop {
+                let mut runnable = VecDeque::new();
+                wakeups.take(&mut runnable, |_, _| {});
+                if !runnable.is_empty() {
+                    call.mark_dequeued();
+                    if due.load(SeqCst) == 10_000 {
+                        return Poll::Ready(());
+                    }
+                }
+                if wakeups.park(cx.waker()) {
+                    return Poll::Pending;
+                }
+            }
+        });
+        timeout(Duration::from_secs(60), all).await.expect("every wake-up comes through");
+        waking.await.expect("no panic");
+    }
+}

@@ -1,0 +1,151 @@
+//! Reasons for the end of a connection.
+use std::{
+    error::Error,
+    fmt, io,
+    pin::{Pin, pin},
+    task::{Context, Poll, Waker},
+};
+
+use hyper::rt::{Read, ReadBufCursor, Write};
+
+use crate::http2::{KeepaliveTimeout, Violation};
+
+/// Reason why [`Connection::run`](crate::Connection::run) closed a connection that its client did not close.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ConnectionError {
+    /// The server stops.
+    Stopped,
+    /// The client sent too many pings.
+    TooManyPings,
+    /// The client did not respond to a keepalive ping.
+    KeepaliveTimeout,
+    /// The client violated HTTP/2, exceeded a limit of the connection, or reported an error. The text says which.
+    Protocol(&'static str),
+    /// The byte stream failed.
+    Io(io::Error),
+}
+
+impl fmt::Display for ConnectionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped => f.write_str("the server stops"),
+            Self::TooManyPings => f.write_str("got too many pings from the client"),
+            Self::KeepaliveTimeout => f.write_str("the client did not respond to a keepalive ping"),
+            Self::Protocol(reason) => write!(f, "HTTP/2 error: {reason}"),
+            Self::Io(error) => write!(f, "connection error: {error}"),
+        }
+    }
+}
+
+impl Error for ConnectionError {}
+
+impl From<io::Error> for ConnectionError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+#[doc(hidden)]
+impl From<Violation> for ConnectionError {
+    fn from(violation: Violation) -> Self {
+        if violation == Violation::TOO_MANY_PINGS { Self::TooManyPings } else { Self::Protocol(violation.reason) }
+    }
+}
+
+#[doc(hidden)]
+impl From<KeepaliveTimeout> for ConnectionError {
+    fn from(_: KeepaliveTimeout) -> Self {
+        Self::KeepaliveTimeout
+    }
+}
+
+/// Reason why [`Connection::serve`](crate::Connection::serve) closed a connection that its client did not close.
+#[derive(Debug)]
+pub enum End {
+    /// The server stops.
+    Stopped,
+    /// The client sent too many pings.
+    TooManyPings,
+    /// The client violated HTTP/2, or the network failed. The error's source is an [`io::Error`]: of the kind `InvalidData` for a
+    /// violation, and `TimedOut` for a keepalive ping without a response.
+    Http(hyper::Error),
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped => ConnectionError::Stopped.fmt(f),
+            Self::TooManyPings => ConnectionError::TooManyPings.fmt(f),
+            Self::Http(error) => match error.source() {
+                Some(cause) => write!(f, "{error}: {cause}"),
+                None => error.fmt(f),
+            },
+        }
+    }
+}
+
+impl Error for End {}
+
+impl End {
+    pub(crate) fn new(error: ConnectionError) -> Self {
+        let cause = match error {
+            ConnectionError::Stopped => return Self::Stopped,
+            ConnectionError::TooManyPings => return Self::TooManyPings,
+            ConnectionError::KeepaliveTimeout => io::Error::new(io::ErrorKind::TimedOut, error),
+            ConnectionError::Protocol(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+            ConnectionError::Io(cause) => cause,
+        };
+        hyper_error(cause).map_or(Self::Stopped, Self::Http)
+    }
+}
+
+/// Wraps an error in the type that [`End::Http`] has in the released API. That type has no public constructor, so this polls a hyper
+/// connection once, over a stream whose first read fails with `cause`.
+fn hyper_error(cause: io::Error) -> Option<hyper::Error> {
+    let mut cx = Context::from_waker(Waker::noop());
+    let handshake = hyper::client::conn::http1::handshake::<_, String>(FailingStream(Some(cause)));
+    let Poll::Ready(Ok((_sender, connection))) = pin!(handshake).poll(&mut cx) else { return None };
+    let Poll::Ready(result) = pin!(connection).poll(&mut cx) else { return None };
+    result.err()
+}
+
+struct FailingStream(Option<io::Error>);
+
+impl Read for FailingStream {
+    fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, _: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.0.take().map_or(Ok(()), Err))
+    }
+}
+
+impl Write for FailingStream {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_released_error_has_the_cause_as_its_source() {
+        for (error, kind) in [
+            (ConnectionError::KeepaliveTimeout, io::ErrorKind::TimedOut),
+            (ConnectionError::Protocol("a reason"), io::ErrorKind::InvalidData),
+            (ConnectionError::Io(io::ErrorKind::ConnectionReset.into()), io::ErrorKind::ConnectionReset),
+            (ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()), io::ErrorKind::UnexpectedEof),
+        ] {
+            let End::Http(error) = End::new(error) else { panic!("{kind} is no error of HTTP") };
+            assert_eq!(error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind), Some(kind));
+        }
+    }
+}

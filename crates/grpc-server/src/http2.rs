@@ -1,0 +1,19 @@
+//! The server's side of HTTP/2 as a pure core: bytes and an instant go in, events and bytes come out.
+//!
+//! Start at [`Session`]. It is public for the fuzz target only, and no stable interface. Not here: sockets, clocks, tasks and gRPC.
+//! Source: RFC 9113 and RFC 7541.
+mod frame; // frames, decoded and encoded
+mod hpack; // header compression
+mod limits; // limits on what a client can order
+mod liveness; // keepalive pings, and acknowledgements of the client's pings
+mod pings; // limit on the pings of a client
+mod request; // validation of a request's header fields
+mod session; // streams and flow control of one connection
+#[cfg(test)]
+pub(crate) mod test_frames; // frames of a client, for tests
+
+pub use frame::{ErrorCode, PREFACE, Violation};
+pub use limits::{HEADER_LIST_BYTES_MAX, PENDING_RESETS_MAX};
+pub use liveness::{KEEPALIVE_INTERVAL, KeepaliveTimeout};
+pub use pings::{CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX};
+pub use session::{Event, NewRequest, Session};

@@ -1,0 +1,260 @@
+//! Frames: the checks that need no connection state, and their encoding.
+//!
+//! Source: RFC 9113, 4.1, 6 and 7.
+
+/// First bytes of a client.
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Length of a frame's header.
+pub(super) const HEADER_BYTES: usize = 9;
+/// Longest payload of a frame in either direction: the protocol's initial value, which every peer accepts.
+pub(super) const PAYLOAD_BYTES_MAX: usize = 16 * 1024;
+/// Largest stream identifier, window and window increment.
+pub(super) const U31_MAX: u32 = (1 << 31) - 1;
+
+/// Frame types.
+pub(crate) mod kind {
+    pub(crate) const DATA: u8 = 0;
+    pub(crate) const HEADERS: u8 = 1;
+    pub(crate) const PRIORITY: u8 = 2;
+    pub(crate) const RST_STREAM: u8 = 3;
+    pub(crate) const SETTINGS: u8 = 4;
+    pub(crate) const PUSH_PROMISE: u8 = 5;
+    pub(crate) const PING: u8 = 6;
+    pub(crate) const GOAWAY: u8 = 7;
+    pub(crate) const WINDOW_UPDATE: u8 = 8;
+    pub(crate) const CONTINUATION: u8 = 9;
+}
+
+/// Frame flags.
+pub(crate) mod flag {
+    pub(crate) const ACK: u8 = 0x1;
+    pub(crate) const END_STREAM: u8 = 0x1;
+    pub(crate) const END_HEADERS: u8 = 0x4;
+    pub(crate) const PADDED: u8 = 0x8;
+    pub(crate) const HAS_PRIORITY: u8 = 0x20;
+}
+
+/// Identifiers of settings.
+pub(crate) mod setting {
+    pub(crate) const HEADER_TABLE_SIZE: u16 = 1;
+    pub(crate) const ENABLE_PUSH: u16 = 2;
+    pub(crate) const MAX_CONCURRENT_STREAMS: u16 = 3;
+    pub(crate) const INITIAL_WINDOW_SIZE: u16 = 4;
+    pub(crate) const MAX_FRAME_SIZE: u16 = 5;
+    pub(crate) const MAX_HEADER_LIST_SIZE: u16 = 6;
+}
+
+/// Error code of a `RST_STREAM` or `GOAWAY` that the server sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    NoError = 0x0,
+    Protocol = 0x1,
+    Internal = 0x2,
+    FlowControl = 0x3,
+    StreamClosed = 0x5,
+    FrameSize = 0x6,
+    RefusedStream = 0x7,
+    Compression = 0x9,
+    EnhanceYourCalm = 0xb,
+}
+
+/// Connection error: the client gets a `GOAWAY` with the code, and with the reason as debug data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Violation {
+    pub code: ErrorCode,
+    pub reason: &'static str,
+}
+
+impl Violation {
+    /// grpc-go's clients match on this reason, and ping less often after it.
+    pub(crate) const TOO_MANY_PINGS: Self = Self::new(ErrorCode::EnhanceYourCalm, "too_many_pings");
+
+    pub(super) const fn new(code: ErrorCode, reason: &'static str) -> Self {
+        Self { code, reason }
+    }
+
+    pub(super) const fn protocol(reason: &'static str) -> Self {
+        Self::new(ErrorCode::Protocol, reason)
+    }
+}
+
+/// Frame of a client, without its padding.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Frame<'a> {
+    /// `flow_bytes` is the length that counts for flow control, which includes the padding.
+    Data {
+        stream: u32,
+        bytes: &'a [u8],
+        flow_bytes: u32,
+        ends_stream: bool,
+    },
+    Headers {
+        start: BlockStart,
+        fragment: &'a [u8],
+        ends_block: bool,
+    },
+    Continuation {
+        stream: u32,
+        fragment: &'a [u8],
+        ends_block: bool,
+    },
+    /// Priorities are ignored, but an invalid frame is a stream error.
+    Priority {
+        stream: u32,
+        error: Option<ErrorCode>,
+    },
+    Reset {
+        stream: u32,
+    },
+    Settings(&'a [[u8; 6]]),
+    Ping([u8; 8]),
+    PingAck([u8; 8]),
+    GoAway {
+        is_error: bool,
+    },
+    WindowUpdate {
+        stream: u32,
+        increment: u32,
+    },
+    SettingsAck,
+    Unknown,
+}
+
+/// Facts of the `HEADERS` frame that begins a header block.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockStart {
+    pub(super) stream: u32,
+    pub(super) ends_stream: bool,
+    pub(super) depends_on_itself: bool,
+}
+
+/// Returns the length of the frame that `bytes` begin with, header included, or the header's length while the header is incomplete.
+pub(super) fn length(bytes: &[u8]) -> usize {
+    let payload = |&[a, b, c, ..]: &[u8; HEADER_BYTES]| u32::from_be_bytes([0, a, b, c]) as usize;
+    HEADER_BYTES + bytes.first_chunk().map_or(0, payload)
+}
+
+/// Decodes the first frame, and returns it with the bytes after it. `None`: the frame is incomplete.
+pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, &[u8])>, Violation> {
+    let Some((&[_, _, _, kind, flags, stream @ ..], rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
+        return Ok(None);
+    };
+    let payload_bytes = length(bytes) - HEADER_BYTES;
+    if payload_bytes > PAYLOAD_BYTES_MAX {
+        return Err(Violation::new(ErrorCode::FrameSize, "a frame exceeds SETTINGS_MAX_FRAME_SIZE"));
+    }
+    let Some((payload, rest)) = rest.split_at_checked(payload_bytes) else { return Ok(None) };
+    Ok(Some((decode_payload(kind, flags, u31(stream), payload)?, rest)))
+}
+
+const WRONG_SIZE: Violation = Violation::new(ErrorCode::FrameSize, "a frame has the wrong length for its type");
+
+fn decode_payload(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Result<Frame<'_>, Violation> {
+    use kind::*;
+    let has = |flag: u8| flags & flag != 0;
+    Ok(match kind {
+        DATA | HEADERS | PRIORITY | RST_STREAM | CONTINUATION if stream == 0 => {
+            return Err(Violation::protocol("a frame that needs a stream has none"));
+        }
+        SETTINGS | PING | GOAWAY if stream != 0 => {
+            return Err(Violation::protocol("a frame of the connection names a stream"));
+        }
+        DATA => {
+            let (_, bytes) = unpad(payload, has(flag::PADDED), 0)?;
+            Frame::Data { stream, bytes, flow_bytes: payload.len() as u32, ends_stream: has(flag::END_STREAM) }
+        }
+        HEADERS => {
+            let (priority, fragment) = unpad(payload, has(flag::PADDED), if has(flag::HAS_PRIORITY) { 5 } else { 0 })?;
+            let depends_on_itself = priority.first_chunk().is_some_and(|parent| u31(*parent) == stream);
+            let start = BlockStart { stream, ends_stream: has(flag::END_STREAM), depends_on_itself };
+            Frame::Headers { start, fragment, ends_block: has(flag::END_HEADERS) }
+        }
+        CONTINUATION => Frame::Continuation { stream, fragment: payload, ends_block: has(flag::END_HEADERS) },
+        PRIORITY => {
+            let error = match exactly::<5>(payload) {
+                Ok([parent @ .., _weight]) => (u31(parent) == stream).then_some(ErrorCode::Protocol),
+                Err(_) => Some(ErrorCode::FrameSize),
+            };
+            Frame::Priority { stream, error }
+        }
+        RST_STREAM => exactly::<4>(payload).map(|_code| Frame::Reset { stream })?,
+        SETTINGS if has(flag::ACK) => exactly::<0>(payload).map(|_| Frame::SettingsAck)?,
+        SETTINGS => match payload.as_chunks() {
+            (settings, []) => Frame::Settings(settings),
+            _ => return Err(WRONG_SIZE),
+        },
+        PUSH_PROMISE => return Err(Violation::protocol("a client sent PUSH_PROMISE")),
+        PING if has(flag::ACK) => Frame::PingAck(exactly(payload)?),
+        PING => Frame::Ping(exactly(payload)?),
+        GOAWAY => {
+            let &[_, _, _, _, code @ ..] = payload.first_chunk::<8>().ok_or(WRONG_SIZE)?;
+            Frame::GoAway { is_error: code != [0; 4] }
+        }
+        WINDOW_UPDATE => Frame::WindowUpdate { stream, increment: u31(exactly(payload)?) },
+        _ => Frame::Unknown,
+    })
+}
+
+/// Removes the padding, and splits the rest after `fixed_bytes`.
+fn unpad(payload: &[u8], is_padded: bool, fixed_bytes: usize) -> Result<(&[u8], &[u8]), Violation> {
+    let (&padding, payload) = if is_padded { payload.split_first().ok_or(WRONG_SIZE)? } else { (&0, payload) };
+    let (fixed, rest) = payload.split_at_checked(fixed_bytes).ok_or(WRONG_SIZE)?;
+    let length = rest.len().checked_sub(padding.into()).ok_or(Violation::protocol("padding exceeds its frame"))?;
+    Ok((fixed, &rest[..length]))
+}
+
+fn exactly<const N: usize>(payload: &[u8]) -> Result<[u8; N], Violation> {
+    payload.try_into().map_err(|_| WRONG_SIZE)
+}
+
+/// Decodes a number without its reserved bit.
+fn u31(bytes: [u8; 4]) -> u32 {
+    u32::from_be_bytes(bytes) & U31_MAX
+}
+
+/// Encodes the header of a frame.
+pub(super) fn header(kind: u8, flags: u8, stream: u32, payload_bytes: usize) -> [u8; HEADER_BYTES] {
+    let ([_, a, b, c], [s0, s1, s2, s3]) = ((payload_bytes as u32).to_be_bytes(), stream.to_be_bytes());
+    [a, b, c, kind, flags, s0, s1, s2, s3]
+}
+
+/// Appends a frame.
+pub(super) fn put(output: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+    output.reserve(HEADER_BYTES + payload.len());
+    output.extend_from_slice(&header(kind, flags, stream, payload.len()));
+    output.extend_from_slice(payload);
+}
+
+/// Appends a `SETTINGS` frame.
+pub(super) fn put_settings(output: &mut Vec<u8>, settings: &[(u16, u32)]) {
+    output.extend_from_slice(&header(kind::SETTINGS, 0, 0, 6 * settings.len()));
+    for (id, value) in settings {
+        output.extend_from_slice(&id.to_be_bytes());
+        output.extend_from_slice(&value.to_be_bytes());
+    }
+}
+
+/// Appends a `GOAWAY` frame.
+pub(super) fn put_go_away(output: &mut Vec<u8>, last_stream: u32, code: ErrorCode, debug: &str) {
+    let payload = [&last_stream.to_be_bytes(), &(code as u32).to_be_bytes(), debug.as_bytes()].concat();
+    put(output, kind::GOAWAY, 0, 0, &payload);
+}
+
+/// Appends the header block that `encode` writes, as a `HEADERS` frame and as many `CONTINUATION` frames as it needs.
+pub(super) fn put_block(output: &mut Vec<u8>, stream: u32, ends_stream: bool, encode: impl FnOnce(&mut Vec<u8>)) {
+    let start = output.len();
+    output.extend_from_slice(&[0; HEADER_BYTES]);
+    encode(output);
+    let first_bytes = (output.len() - start - HEADER_BYTES).min(PAYLOAD_BYTES_MAX);
+    let rest = output.split_off(start + HEADER_BYTES + first_bytes);
+    let flags = if ends_stream { flag::END_STREAM } else { 0 } | if rest.is_empty() { flag::END_HEADERS } else { 0 };
+    output[start..start + HEADER_BYTES].copy_from_slice(&header(kind::HEADERS, flags, stream, first_bytes));
+    let mut fragments = rest.chunks(PAYLOAD_BYTES_MAX).peekable();
+    while let Some(fragment) = fragments.next() {
+        let flags = if fragments.peek().is_none() { flag::END_HEADERS } else { 0 };
+        put(output, kind::CONTINUATION, flags, stream, fragment);
+    }
+}

@@ -1,0 +1,76 @@
+//! Limits on the memory and the work that a client can order.
+use std::time::{Duration, Instant};
+
+use super::frame::{ErrorCode, Violation};
+
+/// Size of a request's headers at most, in bytes, metadata included.
+pub const HEADER_LIST_BYTES_MAX: u32 = 1024 * 1024;
+/// Calls that a client may open and reset before the server sees them. One more ends the connection with `ENHANCE_YOUR_CALM`.
+pub const PENDING_RESETS_MAX: usize = 1024;
+
+/// Size of a header block, encoded or decoded, beyond which the connection is closed. A smaller block that exceeds
+/// [`HEADER_LIST_BYTES_MAX`] is decoded for its effect on the dynamic table, and only its request is rejected.
+pub(super) const HEADER_BLOCK_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Decoded header bytes of each request that do not count towards [`LARGE_HEADERS_BYTES_MAX`].
+pub(super) const SMALL_HEADERS_BYTES: usize = 4 * 1024;
+/// Decoded header bytes of all open streams. HPACK expands one byte to 4 KiB, so the bytes received do not limit them.
+pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Decoded header bytes after which `Session::receive` returns, so that other connections get their turn.
+pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
+
+/// Receive window of the connection and of each stream.
+pub(super) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
+/// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
+pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
+
+/// Frames a second that advance no call: settings, priorities, empty and unknown frames, and frames that cause a stream error.
+pub(super) const WASTED_FRAMES_MAX: usize = 10_000;
+/// Streams that are remembered after the server has reset them, so that frames that were under way are ignored.
+pub(super) const REMEMBERED_RESETS_MAX: usize = 256;
+
+/// Period after which the counts of a [`FloodMeter`] start again.
+const FLOOD_PERIOD: Duration = Duration::from_secs(1);
+
+/// Counts the frames that cost the server work and advance no call.
+#[derive(Debug)]
+pub(super) struct FloodMeter {
+    since: Instant,
+    wasted_frames: usize,
+    pending_resets: usize,
+}
+
+impl FloodMeter {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { since: now, wasted_frames: 0, pending_resets: 0 }
+    }
+
+    /// Starts a new period if the current period is over.
+    pub(super) fn advance(&mut self, now: Instant) {
+        if now.saturating_duration_since(self.since) >= FLOOD_PERIOD {
+            *self = Self::new(now);
+        }
+    }
+
+    /// Counts frames towards [`WASTED_FRAMES_MAX`].
+    pub(super) fn waste(&mut self, frames: usize) -> Result<(), Violation> {
+        self.wasted_frames += frames;
+        if self.wasted_frames > WASTED_FRAMES_MAX {
+            return Err(Violation::new(ErrorCode::EnhanceYourCalm, "too many frames that advance no call"));
+        }
+        Ok(())
+    }
+
+    /// Counts a stream that the client has reset before its call began.
+    pub(super) fn reset_pending(&mut self) -> Result<(), Violation> {
+        self.pending_resets += 1;
+        if self.pending_resets > PENDING_RESETS_MAX {
+            return Err(Violation::new(ErrorCode::EnhanceYourCalm, "too_many_resets"));
+        }
+        Ok(())
+    }
+
+    /// Forgives the resets so far, because a call begins.
+    pub(super) fn call_begins(&mut self) {
+        self.pending_resets = 0;
+    }
+}

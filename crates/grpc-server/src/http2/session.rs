@@ -1,0 +1,311 @@
+//! State of one connection: its streams, its windows, and its shutdown.
+mod receive; // frames of the client
+mod send; // responses
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use foldhash::HashMap;
+use http::request::Parts;
+
+use super::{
+    frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
+    hpack,
+    limits::{FloodMeter, HEADER_LIST_BYTES_MAX, RECEIVE_WINDOW_BYTES, REMEMBERED_RESETS_MAX, UNREAD_BYTES_MAX},
+    liveness::{KeepaliveTimeout, Liveness},
+};
+
+/// Size of every window before any setting or update.
+const INITIAL_WINDOW_BYTES: u32 = 65_535;
+/// Payload of the ping that follows the first `GOAWAY` of a graceful shutdown.
+const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
+
+/// Server's side of one HTTP/2 connection.
+///
+/// The caller passes the client's bytes to [`receive`](Self::receive), takes requests with [`next_request`](Self::next_request),
+/// responds with the `send` methods, and writes [`output`](Self::output) to the client. Streams are named by their identifiers. Methods
+/// ignore a stream that is closed.
+#[derive(Debug)]
+pub struct Session {
+    output: Vec<u8>,
+    /// Part of the preface that is still to come.
+    preface: &'static [u8],
+    has_settings: bool,
+    /// Beginning of a frame whose rest is still to come.
+    partial_frame: Vec<u8>,
+    partial_block: Option<Box<PartialBlock>>,
+    decoder: hpack::Decoder,
+    server_table: ServerTable,
+    /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions.
+    streams: HashMap<u32, Stream>,
+    streams_max: usize,
+    /// Highest stream identifier of the client.
+    last_stream: u32,
+    /// Streams whose requests have not been taken, oldest first.
+    new_requests: VecDeque<u32>,
+    /// Streams that have more to send and room in their own windows, in the order of their turns.
+    senders: VecDeque<u32>,
+    /// Streams that the server has reset, oldest first.
+    recent_resets: VecDeque<u32>,
+    send_window: u32,
+    /// The client's `SETTINGS_INITIAL_WINDOW_SIZE`.
+    initial_send_window: u32,
+    receive_window: ReceiveWindow,
+    /// Sum of [`Stream::large_header_bytes`].
+    large_header_bytes: usize,
+    /// Header bytes that the current call of `receive` has decoded.
+    decoded_bytes: usize,
+    flood: FloodMeter,
+    liveness: Liveness,
+    shutdown: Shutdown,
+    client_goes_away: bool,
+}
+
+/// Request that no caller has seen yet.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NewRequest {
+    pub stream: u32,
+    pub head: Parts,
+    /// Bytes of the body so far. They count as unread until they are [released](Session::release).
+    pub body: Vec<u8>,
+    pub is_complete: bool,
+}
+
+/// Change of a stream whose request has been taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event<'a> {
+    /// More of the request's body. The bytes count as unread until they are [released](Session::release).
+    Data { stream: u32, bytes: &'a [u8], is_last: bool },
+    /// The stream is closed: the client has reset it, or has caused a stream error.
+    Reset { stream: u32 },
+}
+
+#[derive(Debug)]
+struct Stream {
+    /// The request, until it is taken.
+    request: Option<Box<NewRequest>>,
+    /// Negative after the client has reduced its initial window.
+    send_window: i64,
+    sender: Sender,
+    receive_window: ReceiveWindow,
+    /// False once the client has ended its side.
+    is_receiving: bool,
+    /// Bytes still to come by the request's `content-length`.
+    expected_bytes: Option<u64>,
+    /// Size of the request's headers beyond `SMALL_HEADERS_BYTES`.
+    large_header_bytes: usize,
+}
+
+/// What a stream's unsent data waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sender {
+    Idle,
+    /// The stream's own window is used up.
+    Blocked,
+    /// The stream is in [`Session::senders`].
+    Queued,
+}
+
+/// Header block whose `CONTINUATION` frames are still to come.
+#[derive(Debug)]
+struct PartialBlock {
+    start: BlockStart,
+    bytes: Vec<u8>,
+}
+
+/// Size of the dynamic table for responses, as the client knows it. The table is always empty, but a client that reduces
+/// `SETTINGS_HEADER_TABLE_SIZE` expects the next header block to confirm a size within its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ServerTable {
+    Initial,
+    MustShrink,
+    Zero,
+}
+
+/// Progress of a graceful shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shutdown {
+    No,
+    /// The first `GOAWAY` and a ping are under way. Requests that the client sent before it saw them are still served.
+    Announced,
+    /// The final `GOAWAY` has named the last stream that is served.
+    Final {
+        last_stream: u32,
+    },
+}
+
+/// Flow control of the client's data, for one stream or for the connection.
+#[derive(Debug)]
+struct ReceiveWindow {
+    /// Bytes that the client may still send.
+    available: u32,
+    /// Bytes received and not yet released.
+    unread: u32,
+}
+
+impl ReceiveWindow {
+    const FULL: Self = Self { available: RECEIVE_WINDOW_BYTES, unread: 0 };
+
+    /// Reopens the window as far as `unread_max` allows, if that at least doubles it. Small calls rarely cause an update.
+    fn reopen(&mut self, stream: u32, unread_max: u32, output: &mut Vec<u8>) {
+        let target = unread_max.saturating_sub(self.unread).min(RECEIVE_WINDOW_BYTES);
+        let increment = target.saturating_sub(self.available);
+        if increment >= self.available.max(1) {
+            self.available = target;
+            frame::put(output, kind::WINDOW_UPDATE, 0, stream, &increment.to_be_bytes());
+        }
+    }
+}
+
+impl Session {
+    /// Begins a connection with at most `streams_max` concurrent streams. The server's settings are in the output at once.
+    pub fn new(streams_max: u32, keepalive_timeout: Duration, now: Instant) -> Self {
+        let mut output = Vec::new();
+        let settings = [
+            (setting::MAX_CONCURRENT_STREAMS, streams_max),
+            (setting::INITIAL_WINDOW_SIZE, RECEIVE_WINDOW_BYTES),
+            (setting::MAX_FRAME_SIZE, frame::PAYLOAD_BYTES_MAX as u32),
+            (setting::MAX_HEADER_LIST_SIZE, HEADER_LIST_BYTES_MAX),
+        ];
+        frame::put_settings(&mut output, &settings);
+        frame::put(
+            &mut output,
+            kind::WINDOW_UPDATE,
+            0,
+            0,
+            &(RECEIVE_WINDOW_BYTES - INITIAL_WINDOW_BYTES).to_be_bytes(),
+        );
+        Self {
+            output,
+            preface: PREFACE,
+            has_settings: false,
+            partial_frame: Vec::new(),
+            partial_block: None,
+            decoder: hpack::Decoder::default(),
+            server_table: ServerTable::Initial,
+            streams: HashMap::default(),
+            streams_max: streams_max as usize,
+            last_stream: 0,
+            new_requests: VecDeque::new(),
+            senders: VecDeque::new(),
+            recent_resets: VecDeque::new(),
+            send_window: INITIAL_WINDOW_BYTES,
+            initial_send_window: INITIAL_WINDOW_BYTES,
+            receive_window: ReceiveWindow::FULL,
+            large_header_bytes: 0,
+            decoded_bytes: 0,
+            flood: FloodMeter::new(now),
+            liveness: Liveness::new(keepalive_timeout, now),
+            shutdown: Shutdown::No,
+            client_goes_away: false,
+        }
+    }
+
+    /// Returns the bytes for the client. The caller removes what it has written, and may replace an empty buffer with its own.
+    pub fn output(&mut self) -> &mut Vec<u8> {
+        &mut self.output
+    }
+
+    /// Takes the oldest request that has not been taken.
+    pub fn next_request(&mut self) -> Option<Box<NewRequest>> {
+        while let Some(id) = self.new_requests.pop_front() {
+            if let Some(request) = self.streams.get_mut(&id).and_then(|stream| stream.request.take()) {
+                self.flood.call_begins();
+                return Some(request);
+            }
+        }
+        None
+    }
+
+    /// Returns false if neither [`next_request`](Self::next_request) nor [`next_sender`](Self::next_sender) has anything to return.
+    pub fn has_work(&self) -> bool {
+        !self.new_requests.is_empty() || (self.send_window > 0 && !self.senders.is_empty())
+    }
+
+    /// Notes that bytes of a request's body have been read, so that the client may send more.
+    pub fn release(&mut self, id: u32, bytes: usize) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let bytes = bytes.min(stream.receive_window.unread as usize) as u32;
+        stream.receive_window.unread -= bytes;
+        if stream.is_receiving {
+            stream.receive_window.reopen(id, RECEIVE_WINDOW_BYTES, &mut self.output);
+        }
+        self.release_connection(bytes);
+    }
+
+    /// Begins a graceful shutdown. Open streams go on, and so do streams that the client opens before it learns of the shutdown.
+    pub fn shut_down(&mut self) {
+        if self.shutdown == Shutdown::No {
+            self.shutdown = Shutdown::Announced;
+            frame::put_go_away(&mut self.output, U31_MAX, ErrorCode::NoError, "");
+            frame::put(&mut self.output, kind::PING, 0, 0, &SHUTDOWN_PING);
+        }
+    }
+
+    /// Returns true once either side has shut the connection down and its last stream is closed.
+    pub fn is_finished(&self) -> bool {
+        self.streams.is_empty() && (self.client_goes_away || matches!(self.shutdown, Shutdown::Final { .. }))
+    }
+
+    /// Returns the time at which [`handle_timeout`](Self::handle_timeout) is due. There is none before the client's preface.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.preface.is_empty().then(|| self.liveness.poll_timeout())
+    }
+
+    /// Sends the pings that are due, and frees the memory of streams that are gone. It may be called early.
+    ///
+    /// # Errors
+    /// The client is unresponsive. The output has a `GOAWAY`, and the session must not be used further.
+    pub fn handle_timeout(&mut self, now: Instant) -> Result<(), KeepaliveTimeout> {
+        self.streams.shrink_to_fit();
+        self.new_requests.shrink_to_fit();
+        self.senders.shrink_to_fit();
+        self.liveness.handle_timeout(now, &mut self.output).inspect_err(|_| self.go_away(ErrorCode::NoError, ""))
+    }
+
+    /// Sends a final `GOAWAY`.
+    fn go_away(&mut self, code: ErrorCode, reason: &str) {
+        // A later `GOAWAY` must not name a higher stream.
+        let last_stream = match self.shutdown {
+            Shutdown::Final { last_stream } => last_stream,
+            Shutdown::No | Shutdown::Announced => self.last_stream,
+        };
+        self.shutdown = Shutdown::Final { last_stream };
+        frame::put_go_away(&mut self.output, last_stream, code, reason);
+    }
+
+    /// Sends `RST_STREAM`, and remembers the stream.
+    fn put_reset(&mut self, id: u32, code: ErrorCode) {
+        frame::put(&mut self.output, kind::RST_STREAM, 0, id, &(code as u32).to_be_bytes());
+        if self.recent_resets.len() == REMEMBERED_RESETS_MAX {
+            self.recent_resets.pop_front();
+        }
+        self.recent_resets.push_back(id);
+    }
+
+    /// Forgets a stream, and frees its share of the connection's limits.
+    fn remove(&mut self, id: u32) -> Option<Stream> {
+        let stream = self.streams.remove(&id)?;
+        self.large_header_bytes -= stream.large_header_bytes;
+        self.release_connection(stream.receive_window.unread);
+        // A queue skips closed streams when their turn comes. It may stand still, so it is purged once most of its streams are closed.
+        for queue in [&mut self.new_requests, &mut self.senders] {
+            if queue.len() > 2 * self.streams.len() + 64 {
+                queue.retain(|id| self.streams.contains_key(id));
+            }
+        }
+        Some(stream)
+    }
+
+    fn release_connection(&mut self, bytes: u32) {
+        self.receive_window.unread -= bytes;
+        self.receive_window.reopen(0, UNREAD_BYTES_MAX, &mut self.output);
+    }
+}
+
+#[cfg(test)]
+mod tests;
