@@ -15,7 +15,7 @@
 // # Agents
 //
 // Each simulated agent has its own source address, its own token (a node identity and two policies), and 10 service instances with
-// an HTTP check each. A service has 20 to 200 instances. An agent does what a Consul 1.21 client agent does, at the same intervals:
+// an HTTP check each. A service has 10 to 200 instances. An agent does what a Consul 1.21 client agent does, at the same intervals:
 //
 //   - It calls over HashiCorp's yamux, with Consul's rules for retries, changing servers, rebalancing, keepalives and idle sessions.
 //   - It resolves its token and policies whenever their TTL of 30 s expires, runs anti-entropy, and sends coordinates.

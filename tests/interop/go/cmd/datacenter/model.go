@@ -29,8 +29,8 @@ var roles = [slots]struct {
 	name string
 	size int
 }{
-	{"web", 200}, {"api", 100}, {"worker", 100}, {"search", 50}, {"auth", 50},
-	{"cache", 50}, {"billing", 25}, {"queue", 25}, {"ledger", 20}, {"mailer", 20},
+	{"web", 200}, {"api", 100}, {"worker", 50}, {"search", 25}, {"auth", 25},
+	{"cache", 20}, {"billing", 20}, {"queue", 10}, {"ledger", 10}, {"mailer", 10},
 }
 
 // service is identified by its first node and its slot.

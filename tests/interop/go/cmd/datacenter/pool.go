@@ -80,7 +80,7 @@ var errorKinds = [][2]string{
 	{"No cluster leader", "no leader"}, {"leadership lost", "leadership lost"}, {"not the leader", "leadership lost"},
 	{"connection refused", "connection refused"}, {"deadline", "time-out"}, {"timeout", "time-out"}, {"timed out", "time-out"},
 	{"EOF", "connection lost"}, {"reset", "connection lost"}, {"broken pipe", "connection lost"}, {"closed", "connection lost"},
-	{"session shutdown", "connection lost"},
+	{"session shutdown", "connection lost"}, {"error getting client", "forwarding failed"},
 }
 
 // errorKindsMax limits the distinct texts that are kept.

@@ -25,7 +25,7 @@ const (
 	seedLimit    = 5 * time.Minute
 	connectLimit = 3 * time.Minute
 	// calmLimit is how long the next step waits for the servers to finish what the last one left.
-	calmLimit  = 3 * time.Second
+	calmLimit  = 2 * time.Second
 	pollPeriod = 100 * time.Millisecond
 )
 
@@ -222,6 +222,10 @@ func (r *run) collect() (counts counters, reports []Report, err error) {
 
 // prepare gets everything ready for a phase. What it does is not measured, but errors between phases are kept.
 func (r *run) prepare(plan Plan) error {
+	// What an unfinished phase has left would count against the next.
+	if _, err := r.await(time.Now().Add(r.pace.Grace/2), func() int { return 0 }); err != nil {
+		return err
+	}
 	if plan.Action == Reconnect {
 		if err := r.tell("Act", DisconnectAll); err != nil {
 			return err

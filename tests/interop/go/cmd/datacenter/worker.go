@@ -16,6 +16,8 @@ import (
 const (
 	// agentsPerWorkerMax keeps a worker below 20,000 descriptors: an agent has up to four connections.
 	agentsPerWorkerMax = 2500
+	// workerMemory is the soft limit of a worker's memory, about twice what its agents need.
+	workerMemory = 1280 << 20
 	// connectingMax is how many agents of a worker connect at a time before the first phase.
 	connectingMax = 16
 	// lagTick is the period of the timer whose lateness shows that a worker lacks CPU.
@@ -59,7 +61,7 @@ func serveWorker() {
 	// One thread wastes no CPU on looking for work.
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)
-	debug.SetMemoryLimit(1 << 30)
+	debug.SetMemoryLimit(workerMemory)
 	if err := rpc.RegisterName("Worker", &worker{}); err != nil {
 		panic(err)
 	}
@@ -175,7 +177,10 @@ func (w *worker) Act(action Action, _ *bool) error {
 // Prepare makes every watcher await the writes that concern it.
 func (w *worker) Prepare(plan Plan, _ *bool) error {
 	// A collection now makes one during the phase less likely, where it would add to the servers' latency.
-	runtime.GC()
+	var heap runtime.MemStats
+	if runtime.ReadMemStats(&heap); heap.HeapAlloc > heap.NextGC/3*2 {
+		runtime.GC()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deliveries, w.sent, w.lags = nil, map[int]time.Time{}, nil
