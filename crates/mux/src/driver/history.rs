@@ -1,6 +1,6 @@
 //! Last closed connections of each peer, with reasons.
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
     time::Instant,
 };
@@ -34,6 +34,8 @@ pub struct Closed {
 #[derive(Debug, Default)]
 pub(super) struct History {
     peers: HashMap<Option<IpAddr>, Peer>,
+    /// The peers by the sequence number of their last close.
+    by_last_close: BTreeMap<u64, Option<IpAddr>>,
     sequence: u64,
 }
 
@@ -47,14 +49,16 @@ struct Peer {
 impl History {
     pub(super) fn add(&mut self, mut closed: Closed) {
         let key = closed.peer.map(|peer| peer.ip().to_canonical());
-        if self.peers.len() >= PEERS_REMEMBERED_MAX && !self.peers.contains_key(&key) {
-            let quietest = self.peers.iter().min_by_key(|(_, peer)| peer.last_close).map(|(key, _)| *key);
-            if let Some(quietest) = quietest {
-                self.peers.remove(&quietest);
-            }
+        if self.peers.len() >= PEERS_REMEMBERED_MAX
+            && !self.peers.contains_key(&key)
+            && let Some((_, quietest)) = self.by_last_close.pop_first()
+        {
+            self.peers.remove(&quietest);
         }
         self.sequence += 1;
         let peer = self.peers.entry(key).or_default();
+        self.by_last_close.remove(&peer.last_close);
+        self.by_last_close.insert(self.sequence, key);
         peer.last_close = self.sequence;
         let same = |one: &Closed| one.reason == closed.reason && one.route == closed.route;
         if let Some(at) = peer.closes.iter().position(same) {
@@ -106,6 +110,7 @@ mod tests {
             history.add(closed(last, 1, Reason::PeerClosed, start));
         }
         assert_eq!(history.peers.len(), PEERS_REMEMBERED_MAX);
+        assert_eq!(history.by_last_close.len(), PEERS_REMEMBERED_MAX);
         assert!(history.closes().iter().any(|one| one.peer == Some(SocketAddr::from(([127, 0, 0, 0], 1)))));
         for reason in Reason::all() {
             history.add(closed(7, 1, reason, start));
