@@ -1,10 +1,11 @@
 //! Accepts connections, detects the route of each, and passes it to its handler.
 mod accept; // accept loop
-mod auto_flush; // flushes a TLS session by itself
+mod auto_flush; // flushes a dialled TLS session by itself
 mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
 mod entry; // facts about one live connection
+mod handshake_queue; // keeps a flood of handshakes from delaying calls
 mod history; // last closed connections of each peer, with reasons
 mod hold; // keeps a connection on a route without a handler
 mod in_words; // TLS errors with cause and remedy as text
@@ -15,6 +16,7 @@ mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
 mod stream; // connection type for handlers, plain or TLS
 mod tls; // TLS handshakes and the reasons of failed ones
+mod tls_stream; // TLS connection that holds no buffer while idle
 
 use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 

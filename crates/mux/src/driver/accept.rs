@@ -1,6 +1,6 @@
 //! The accept loop.
 use std::{
-    future::Future,
+    future::{Future, poll_fn},
     io,
     net::{IpAddr, SocketAddr},
     pin::pin,
@@ -84,7 +84,7 @@ pub async fn serve<H: Serve>(
     handler: H,
     stop: impl Future<Output = ()>,
 ) {
-    let dispatcher = Arc::new(Dispatcher { settings, handler, registry, stopping: watch::Sender::new(false) });
+    let dispatcher = Dispatcher::new(settings, handler, registry);
     let (counts, reserved) = (Arc::default(), Arc::default());
     let reserve = dispatcher.registry.reserve.as_ref();
     let lane = reserve.filter(|_| dispatcher.settings.only.is_none());
@@ -99,10 +99,15 @@ pub async fn serve<H: Serve>(
     let mut stop = pin!(stop);
     let mut backoff = RetryBackoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
+        // The runtime that is entered watches the new socket. Most connections are served by the runtime of calls.
+        let accept = poll_fn(|cx| {
+            let _entered = lane.map(|reserve| reserve.calls.enter());
+            listener.tcp.poll_accept(cx)
+        });
         let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
-            accepted = listener.tcp.accept() => accepted,
+            accepted = accept => accepted,
         };
         let (tcp, peer) = match accepted {
             Ok(accepted) => accepted,
@@ -141,15 +146,14 @@ pub async fn serve<H: Serve>(
         let entry = Arc::clone(&guard.registration.entry);
         let dispatcher = Arc::clone(&dispatcher);
         let task = match calls {
-            _ if is_server => tokio::spawn(dispatcher.serve_server(tcp, guard, calls.cloned())),
-            Some(calls) => {
-                let _entered = calls.enter();
+            _ if is_server => {
                 let Ok(tcp) = tcp.into_std().and_then(TcpStream::from_std) else {
                     guard.end(Reason::Reset);
                     continue;
                 };
-                calls.spawn(dispatcher.serve_connection(tcp, guard))
+                tokio::spawn(dispatcher.serve_server(tcp, guard, calls.cloned()))
             }
+            Some(calls) => calls.spawn(dispatcher.serve_connection(tcp, guard)),
             None => tokio::spawn(dispatcher.serve_connection(tcp, guard)),
         };
         entry.set_task(task.abort_handle());

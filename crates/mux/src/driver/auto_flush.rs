@@ -24,10 +24,6 @@ impl<IO> AutoFlush<IO> {
     pub(super) fn get_ref(&self) -> &IO {
         &self.io
     }
-
-    pub(super) fn get_mut(&mut self) -> &mut IO {
-        &mut self.io
-    }
 }
 
 impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {

@@ -10,9 +10,10 @@ use super::{
     Accepted, Entry, Registry, Serve, Settings, Stream,
     accept::ClientSlot,
     detect::{first_bytes, read_verdict},
+    handshake_queue::HandshakeQueue,
     hold, lingering_close,
     registry::Registration,
-    tls::{self, Failed},
+    tls::{Established, Failed, Handshake},
 };
 use crate::{H2, Needs, Posture, Reason, Route, Row, TlsPolicy, Verdict, by_alpn, row_of_alpn, row_of_byte};
 
@@ -23,6 +24,7 @@ pub(super) struct Dispatcher<H> {
     pub(super) registry: Arc<Registry>,
     /// Set when the listener stops. Connections without a handler end then.
     pub(super) stopping: watch::Sender<bool>,
+    handshakes: HandshakeQueue,
 }
 
 /// Resources that a connection holds until it ends.
@@ -89,6 +91,13 @@ impl From<Failed> for Refusal {
 }
 
 impl<H: Serve> Dispatcher<H> {
+    /// Creates the state of a listener whose accept loop runs on the current runtime.
+    pub(super) fn new(settings: Settings, handler: H, registry: Arc<Registry>) -> Arc<Self> {
+        let calls = registry.reserve.as_ref().map_or_else(Handle::current, |reserve| reserve.calls.clone());
+        let (stopping, handshakes) = (watch::Sender::new(false), HandshakeQueue::new(&calls));
+        Arc::new(Self { settings, handler, registry, stopping, handshakes })
+    }
+
     /// Serves one connection until it ends, then releases `guard`.
     ///
     /// The state of route detection is boxed, and freed once the route is found. This is no `async fn`, because that would keep
@@ -219,8 +228,9 @@ impl<H: Serve> Dispatcher<H> {
         else {
             return Err(Refusal { row: Some(row), reason: Reason::NoCertificate, detail: None, io: None });
         };
-        let io = Box::pin(tls::accept_any_name(config, all, tcp, self.deadline())).await?;
-        entry.set_tls(tls::facts(&io));
+        let Established { io, facts, .. } =
+            Box::pin(self.handshake(tcp, Bytes::new(), self.deadline(), entry).accept_any_name(config, all)).await?;
+        entry.set_tls(facts);
         Ok(Routed { row, route, io: Stream::tls(Bytes::new(), io, Arc::clone(entry)) })
     }
 
@@ -233,8 +243,10 @@ impl<H: Serve> Dispatcher<H> {
         deadline: Deadline,
         entry: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
-        let mut io = tls::accept(config, ahead, tcp, deadline).await?;
-        entry.set_tls(tls::facts(&io));
+        let Established { mut io, facts, deadline } =
+            self.handshake(tcp, ahead, deadline, entry).accept(config).await?;
+        let name = facts.alpn;
+        entry.set_tls(facts);
         let stream = |ahead, io| Stream::tls(ahead, io, Arc::clone(entry));
         let found = match start {
             TlsStart::TypeByte => {
@@ -244,7 +256,6 @@ impl<H: Serve> Dispatcher<H> {
             }
             TlsStart::Insecure(row) => Routed { row, route: row.then.route(), io: stream(Bytes::new(), io) },
             TlsStart::Alpn => {
-                let name = tls::alpn(io.get_ref().1);
                 let (row, io) = (name.and_then(row_of_alpn), stream(Bytes::new(), io));
                 match (row, by_alpn(name.unwrap_or_default())) {
                     (Some(row), Verdict::Serve(route)) => Routed { row, route: Some(route), io },
@@ -258,6 +269,12 @@ impl<H: Serve> Dispatcher<H> {
             }
         };
         self.authorize(found)
+    }
+
+    /// Prepares a handshake. Servers never wait behind clients, so that a flood of handshakes cannot delay Raft.
+    fn handshake(&self, tcp: TcpStream, ahead: Bytes, deadline: Deadline, entry: &Entry) -> Handshake<'_> {
+        let is_server = self.registry.reserve.as_ref().is_some_and(|reserve| reserve.is_server(entry.peer().ip()));
+        Handshake::new(tcp, ahead, deadline, (!is_server).then_some(&self.handshakes))
     }
 
     /// Checks that the client may use the route: some are for servers only, if the configuration says so.
@@ -342,9 +359,7 @@ mod tests {
     async fn a_connection_at_rest_is_little_more_than_its_handler() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let registry = Registry::new();
-        let stopping = watch::Sender::new(false);
-        let dispatcher = Arc::new(Dispatcher { settings: Settings::default(), handler: Nobody, registry, stopping });
+        let dispatcher = Dispatcher::new(Settings::default(), Nobody, Registry::new());
         let registration = dispatcher.registry.register(address);
         let entry = Arc::clone(&registration.entry);
         let slot = ClientSlot::take(&Arc::default(), address.ip(), 0).expect("a slot");

@@ -15,10 +15,10 @@ use tokio::{
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::{Entry, Rewind, auto_flush::AutoFlush};
+use super::{Entry, Rewind, tls_stream::TlsStream};
 
-/// A TLS session on a connection whose first bytes were read ahead.
-pub(super) type TlsIo = tokio_rustls::server::TlsStream<Rewind<TcpStream>>;
+/// A TLS connection. Boxed, so that a plain connection is smaller than a TLS session.
+pub(super) type TlsIo = Box<TlsStream<TcpStream>>;
 
 /// A connection of the port. Written bytes need no flush, as on a socket. Bytes read and written are counted in its [`Entry`],
 /// without TLS overhead.
@@ -36,8 +36,7 @@ pub struct Stream {
 #[derive(Debug)]
 enum Io {
     Plain(Rewind<TcpStream>),
-    /// Boxed, so that a plain connection is smaller than a TLS session.
-    Tls(Box<AutoFlush<Rewind<TlsIo>>>),
+    Tls(TlsIo),
 }
 
 impl Stream {
@@ -47,8 +46,9 @@ impl Stream {
     }
 
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
-    pub(super) fn tls(ahead: Bytes, io: TlsIo, entry: Arc<Entry>) -> Self {
-        Self { io: Io::Tls(Box::new(AutoFlush::new(Rewind::new(ahead, io)))), ended: false, entry }
+    pub(super) fn tls(ahead: Bytes, mut io: TlsIo, entry: Arc<Entry>) -> Self {
+        io.put_back(ahead);
+        Self { io: Io::Tls(io), ended: false, entry }
     }
 
     /// Has `runtime` watch the socket from now on, so that a task there waits for no other runtime.
@@ -58,7 +58,7 @@ impl Stream {
     pub fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
         let tcp = match &mut self.io {
             Io::Plain(io) => io.get_mut(),
-            Io::Tls(io) => io.get_mut().get_mut().get_mut().0.get_mut(),
+            Io::Tls(io) => io.socket_mut(),
         };
         let _entered = runtime.enter();
         *tcp = TcpStream::from_std(SockRef::from(&*tcp).try_clone()?.into())?;
@@ -74,7 +74,7 @@ impl Stream {
     pub fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         match &self.io {
             Io::Plain(_) => &[],
-            Io::Tls(io) => io.get_ref().get_ref().get_ref().1.peer_certificates().unwrap_or_default(),
+            Io::Tls(io) => io.state().peer_certificates().unwrap_or_default(),
         }
     }
 }

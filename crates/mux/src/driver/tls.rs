@@ -1,23 +1,37 @@
 //! TLS handshakes and the reasons of failed ones.
-use std::{io, sync::Arc, time::SystemTime};
+use std::{
+    future::poll_fn,
+    io,
+    mem::MaybeUninit,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker, ready},
+    time::{Duration, SystemTime},
+};
 
 use bytes::{Bytes, BytesMut};
 use proconsul_tls::{PeerCertificate, Tls, check_resumed, in_words, io_in_words, tls_error};
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncRead, ReadBuf},
     net::TcpStream,
     time::{Instant as Deadline, timeout_at},
 };
-use tokio_rustls::{
-    LazyConfigAcceptor, TlsAcceptor,
-    rustls::{CertificateError, CommonState, Error, PeerIncompatible, ProtocolVersion, ServerConfig, server::Acceptor},
+use tokio_rustls::rustls::{
+    CertificateError, CommonState, Error, HandshakeKind, PeerIncompatible, ProtocolVersion, ServerConfig,
+    server::{Accepted, Acceptor},
 };
 
-use super::{Rewind, TlsFacts, detect::first_bytes, lingering_close, stream::TlsIo};
+use super::{
+    TlsFacts, detect::first_bytes, handshake_queue::HandshakeQueue, lingering_close, stream::TlsIo,
+    tls_stream::TlsStream,
+};
 use crate::{
     ROUTES, Reason,
     hello::{self, Hello},
 };
+
+/// Size of a read while the ClientHello is incomplete.
+const HELLO_READ_BYTES: usize = 4096;
 
 /// Reason of a failed detection or handshake, with details.
 #[derive(Debug)]
@@ -26,102 +40,173 @@ pub(super) struct Failed {
     pub(super) detail: Option<String>,
 }
 
-/// Error of a handshake, with the socket if the client can still be answered.
-type HandshakeError = (io::Error, Option<Rewind<TcpStream>>);
+const TIMED_OUT: Failed = Failed { reason: Reason::TlsTimeout, detail: None };
 
-/// Performs a handshake until `deadline`.
-pub(super) async fn accept(
-    config: Arc<ServerConfig>,
-    ahead: Bytes,
+/// A connection on which a handshake is expected.
+pub(super) struct Handshake<'q> {
     tcp: TcpStream,
+    /// The bytes that were read so far.
+    ahead: BytesMut,
     deadline: Deadline,
-) -> Result<TlsIo, Failed> {
-    let (ahead, tcp) = until_hello(ahead, tcp, deadline).await?;
-    let handshake = TlsAcceptor::from(config).accept(Rewind::new(ahead, tcp)).into_fallible();
-    finish(deadline, async { handshake.await.map_err(|(error, io)| (error, Some(io))) }).await
+    /// `None`: the handshake begins at once.
+    queue: Option<&'q HandshakeQueue>,
 }
 
-/// As [`accept`], on a port that speaks one protocol. A client that offers only other ALPN names is served without one, because
-/// Consul agrees on no name there and such clients connect to it. A client that dials the peering name gets that name's configuration.
-pub(super) async fn accept_any_name(
-    config: Arc<ServerConfig>,
-    tls: &Tls,
-    tcp: TcpStream,
-    deadline: Deadline,
-) -> Result<TlsIo, Failed> {
-    let (ahead, tcp) = until_hello(Bytes::new(), tcp, deadline).await?;
-    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), Rewind::new(ahead, tcp));
-    let handshake = async {
-        let start = match (&mut hello).await {
-            Ok(start) => start,
-            Err(error) => return Err((error, hello.take_io())),
-        };
-        let mut config = tls.incoming_peering(start.client_hello().server_name()).unwrap_or(config);
-        let ours = |name: &[u8]| config.alpn_protocols.iter().any(|ours| ours == name);
-        let others_alone = start.client_hello().alpn().is_some_and(|mut names| !names.any(ours));
-        if others_alone {
-            Arc::make_mut(&mut config).alpn_protocols.clear();
-        }
-        start.into_stream(config).into_fallible().await.map_err(|(error, io)| (error, Some(io)))
-    };
-    finish(deadline, handshake).await
+/// A connection whose handshake is complete.
+pub(super) struct Established {
+    pub(super) io: TlsIo,
+    pub(super) facts: TlsFacts,
+    /// The handshake's deadline, extended by the time in the queue, for which the client is not to blame.
+    pub(super) deadline: Deadline,
 }
 
-/// Waits for a handshake until `deadline`. A refused client gets an alert.
-async fn finish(
-    deadline: Deadline,
-    handshake: impl Future<Output = Result<TlsIo, HandshakeError>>,
-) -> Result<TlsIo, Failed> {
-    match timeout_at(deadline, handshake).await {
-        Err(_) => Err(Failed { reason: Reason::TlsTimeout, detail: None }),
-        Ok(Ok(io)) => match check_resumed(io.get_ref().1, SystemTime::now()) {
-            Ok(()) => Ok(io),
-            Err(error) => Err(Failed {
-                reason: reason_of(&error),
-                detail: Some(format!("resumed session: {}", in_words(&error))),
-            }),
-        },
-        Ok(Err((error, io))) => {
-            let reason = reason(&error);
-            if let Some(io) = io.filter(|_| reason != Reason::TlsCutOff) {
-                lingering_close::close(io, &[]).await;
+/// The first message of a client, or the error and the alert with which rustls refuses it.
+type FirstMessage = Result<Accepted, (io::Error, Vec<u8>)>;
+
+impl<'q> Handshake<'q> {
+    pub(super) fn new(tcp: TcpStream, ahead: Bytes, deadline: Deadline, queue: Option<&'q HandshakeQueue>) -> Self {
+        Self { tcp, ahead: ahead.into(), deadline, queue }
+    }
+
+    /// Performs the handshake.
+    pub(super) async fn accept(self, config: Arc<ServerConfig>) -> Result<Established, Failed> {
+        let mut this = self.until_tls().await?;
+        // The server name is only reported here. If the first message is no ClientHello, the session gives the error.
+        let sni = this.first_message().await?.ok().and_then(|hello| server_name(&hello));
+        this.finish(config, sni).await
+    }
+
+    /// As [`accept`](Self::accept), on a port that speaks one protocol. A client that offers only other ALPN names is served without
+    /// one, because Consul agrees on no name there and such clients connect to it. A client that dials the peering name gets that name's
+    /// configuration.
+    pub(super) async fn accept_any_name(self, config: Arc<ServerConfig>, tls: &Tls) -> Result<Established, Failed> {
+        let mut this = self.until_tls().await?;
+        let chosen = this.first_message().await?.map(|hello| {
+            let sni = server_name(&hello);
+            let mut config = tls.incoming_peering(sni.as_deref()).unwrap_or(config);
+            let ours = |name: &[u8]| config.alpn_protocols.iter().any(|ours| ours == name);
+            let others_alone = hello.client_hello().alpn().is_some_and(|mut names| !names.any(ours));
+            if others_alone {
+                Arc::make_mut(&mut config).alpn_protocols.clear();
             }
-            Err(Failed { reason, detail: Some(io_in_words(&error)) })
+            (config, sni)
+        });
+        match chosen {
+            Ok((config, sni)) => this.finish(config, sni).await,
+            Err((error, alert)) => Err(refuse(this.tcp, &alert, &error).await),
         }
     }
-}
 
-/// Reads until a handshake has begun. Other input is refused here, as in Go's TLS.
-async fn until_hello(ahead: Bytes, mut tcp: TcpStream, deadline: Deadline) -> Result<(Bytes, TcpStream), Failed> {
-    let mut ahead = BytesMut::from(ahead);
-    loop {
-        let (reason, alert) = match hello::classify(&ahead) {
-            Some(Hello::Tls) => return Ok((ahead.freeze(), tcp)),
-            Some(Hello::NotTls) => (Reason::TlsNotTls, None),
-            Some(Hello::TooOld) => (Reason::TlsVersion, Some(hello::PROTOCOL_VERSION_ALERT)),
-            None => match timeout_at(deadline, tcp.read_buf(&mut ahead)).await {
-                Ok(Ok(1..)) => continue,
-                Ok(Ok(0) | Err(_)) => (Reason::TlsCutOff, None),
-                Err(_) => (Reason::TlsTimeout, None),
-            },
+    /// Reads until a handshake has begun. Other input is refused here, as in Go's TLS.
+    async fn until_tls(mut self) -> Result<Self, Failed> {
+        loop {
+            let (reason, alert) = match hello::classify(&self.ahead) {
+                Some(Hello::Tls) => return Ok(self),
+                Some(Hello::NotTls) => (Reason::TlsNotTls, None),
+                Some(Hello::TooOld) => (Reason::TlsVersion, Some(hello::PROTOCOL_VERSION_ALERT)),
+                None => match timeout_at(self.deadline, poll_fn(|cx| self.poll_read_ahead(cx))).await {
+                    Ok(Ok(())) => continue,
+                    Ok(Err(_)) => (Reason::TlsCutOff, None),
+                    Err(_) => (Reason::TlsTimeout, None),
+                },
+            };
+            if let Some(alert) = alert {
+                lingering_close::close(self.tcp, alert).await;
+            }
+            return Err(Failed { reason, detail: first_bytes(&self.ahead) });
+        }
+    }
+
+    /// Reads until the first message is complete. Its bytes stay in `ahead`, because the session parses them again: rustls's
+    /// unbuffered interface neither reports the server name, nor lets the configuration depend on it. The acceptor limits their length.
+    async fn first_message(&mut self) -> Result<FirstMessage, Failed> {
+        let (mut acceptor, mut passed) = (Box::<Acceptor>::default(), 0);
+        loop {
+            if passed == self.ahead.len() {
+                let read = timeout_at(self.deadline, poll_fn(|cx| self.poll_read_ahead(cx))).await;
+                read.map_err(|_| TIMED_OUT)?.map_err(|error| failed(&error))?;
+            }
+            match acceptor.read_tls(&mut &self.ahead[passed..]) {
+                Ok(count) => passed += count,
+                Err(error) => return Ok(Err((error, Vec::new()))),
+            }
+            match acceptor.accept() {
+                Ok(None) => {}
+                Ok(Some(hello)) => return Ok(Ok(hello)),
+                Err((error, mut alert)) => {
+                    let mut record = Vec::new();
+                    let _cannot_fail = alert.write_all(&mut record);
+                    return Ok(Err((io::Error::new(io::ErrorKind::InvalidData, error), record)));
+                }
+            }
+        }
+    }
+
+    /// Appends at least one byte to `ahead`. A silent client holds no buffer.
+    fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut space = [MaybeUninit::uninit(); HELLO_READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut buffer))?;
+        self.ahead.extend_from_slice(buffer.filled());
+        Poll::Ready(match buffer.filled() {
+            [] => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "tls handshake eof")),
+            _ => Ok(()),
+        })
+    }
+
+    /// Responds to the first message, and completes the handshake. A refused client gets an alert.
+    async fn finish(self, config: Arc<ServerConfig>, sni: Option<Box<str>>) -> Result<Established, Failed> {
+        let Self { tcp, mut ahead, deadline, queue } = self;
+        let mut io = Box::new(TlsStream::new(config, tcp).map_err(|error| failed(&error))?);
+        let mut respond = || {
+            io.receive_first(&mut std::mem::take(&mut ahead))?;
+            // What the socket does not take now is sent by `poll_handshake`.
+            let _may_be_pending = io.poll_send(&mut Context::from_waker(Waker::noop()))?;
+            io::Result::Ok(())
         };
-        if let Some(alert) = alert {
-            lingering_close::close(tcp, alert).await;
+        let (mut result, waited) = match queue {
+            Some(queue) => queue.run(respond).await,
+            None => (respond(), Duration::ZERO),
+        };
+        let deadline = deadline + waited;
+        if result.is_ok() {
+            result = timeout_at(deadline, poll_fn(|cx| io.poll_handshake(cx))).await.map_err(|_| TIMED_OUT)?;
         }
-        return Err(Failed { reason, detail: first_bytes(&ahead) });
+        if let Err(error) = result {
+            let (tcp, alert) = io.into_parts();
+            return Err(refuse(tcp, &alert, &error).await);
+        }
+        let session = io.state();
+        if let Err(error) = check_resumed(session, SystemTime::now()) {
+            let detail = Some(format!("resumed session: {}", in_words(&error)));
+            return Err(Failed { reason: reason_of(&error), detail });
+        }
+        let facts = TlsFacts {
+            version: version(session),
+            alpn: alpn(session),
+            sni,
+            resumed: session.handshake_kind() == Some(HandshakeKind::Resumed),
+            certificate: session.peer_certificates().and_then(PeerCertificate::of),
+        };
+        Ok(Established { io, facts, deadline })
     }
 }
 
-/// Returns the result of a handshake.
-pub(super) fn facts(io: &TlsIo) -> TlsFacts {
-    let (_, session) = io.get_ref();
-    TlsFacts {
-        version: version(session),
-        alpn: alpn(session),
-        sni: session.server_name().map(Box::from),
-        resumed: session.handshake_kind() == Some(tokio_rustls::rustls::HandshakeKind::Resumed),
-        certificate: session.peer_certificates().and_then(PeerCertificate::of),
+fn server_name(hello: &Accepted) -> Option<Box<str>> {
+    hello.client_hello().server_name().map(Box::from)
+}
+
+/// Closes the connection of a failed handshake so that the client can read `alert`.
+async fn refuse(tcp: TcpStream, alert: &[u8], error: &io::Error) -> Failed {
+    let failed = failed(error);
+    if failed.reason != Reason::TlsCutOff {
+        lingering_close::close(tcp, alert).await;
     }
+    failed
+}
+
+fn failed(error: &io::Error) -> Failed {
+    Failed { reason: reason(error), detail: Some(io_in_words(error)) }
 }
 
 /// Returns the agreed version, `1.2` or `1.3`.
@@ -134,7 +219,7 @@ pub(super) fn version(session: &CommonState) -> &'static str {
 }
 
 /// Returns the agreed ALPN name from the table; no others are offered.
-pub(super) fn alpn(session: &CommonState) -> Option<&'static str> {
+fn alpn(session: &CommonState) -> Option<&'static str> {
     let agreed = session.alpn_protocol()?;
     ROUTES.iter().filter_map(|row| row.alpn).find(|name| name.as_bytes() == agreed)
 }

@@ -1,0 +1,63 @@
+//! Keeps a flood of TLS handshakes from delaying the calls of established connections.
+//!
+//! A handshake takes a few hundred microseconds, and the runtime runs ready tasks in order. If 10,000 agents connect at once, a call
+//! would wait for all of their handshakes. So a handshake begins only with a place, and keeps it until the other ready tasks have run.
+//! The rest wait here, in order of arrival. A place is never held while the client is awaited.
+use std::time::Duration;
+
+use tokio::{runtime::Handle, sync::Semaphore, task::yield_now, time::Instant};
+
+/// Handshakes that one worker thread begins before the other ready tasks have their turn: about 10 ms of work.
+const HANDSHAKES_PER_ROUND: usize = 32;
+
+/// The queue of one port's handshakes.
+pub(super) struct HandshakeQueue(Semaphore);
+
+impl HandshakeQueue {
+    /// Creates a queue for handshakes that run on `runtime`.
+    pub(super) fn new(runtime: &Handle) -> Self {
+        Self(Semaphore::new(HANDSHAKES_PER_ROUND * runtime.metrics().num_workers()))
+    }
+
+    /// Waits for a place, and runs `work`. Returns its result and the length of the wait.
+    pub(super) async fn run<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
+        let arrived = Instant::now();
+        // The semaphore is never closed.
+        let _place = self.0.acquire().await;
+        let waited = arrived.elapsed();
+        let result = work();
+        yield_now().await;
+        (result, waited)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    #[test]
+    fn a_call_behind_a_flood_of_handshakes_waits_for_one_round_of_them() {
+        const FLOOD: usize = 1000;
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().event_interval(u32::MAX).build().expect("a runtime");
+        let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));
+        runtime.block_on(async {
+            let mut handshakes = JoinSet::new();
+            for _ in 0..FLOOD {
+                let (queue, begun) = (Arc::clone(&queue), Arc::clone(&begun));
+                handshakes.spawn(async move { queue.run(|| begun.fetch_add(1, Relaxed)).await });
+            }
+            let seen = Arc::clone(&begun);
+            assert_eq!(tokio::spawn(async move { seen.load(Relaxed) }).await.expect("a count"), HANDSHAKES_PER_ROUND);
+            handshakes.join_all().await;
+        });
+        assert_eq!(begun.load(Relaxed), FLOOD);
+    }
+}

@@ -1,0 +1,203 @@
+//! Server side of a TLS connection. Records are decrypted and encrypted in a buffer of the thread, so an idle connection holds none.
+mod session; // the TLS session, without a socket
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cell::Cell,
+    fmt, io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::rustls::{CommonState, ServerConfig};
+
+use self::session::{INCOMPLETE_BYTES_MAX, Session};
+
+/// Smallest read from the socket: a full record with its overhead. Plaintext for which the reader has no room is kept until it reads
+/// again, so a read is no larger than this or the reader's buffer.
+const READ_BYTES_MIN: usize = 17 * 1024;
+
+/// Largest read from the socket, and most plaintext that one write encrypts.
+const TRANSFER_BYTES_MAX: usize = 64 * 1024;
+
+thread_local! {
+    static RECORDS: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+}
+
+/// Lends the thread's buffer for records. It has room for an incomplete message and a read behind it.
+fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
+    let mut records = RECORDS.take().unwrap_or_else(|| vec![0; INCOMPLETE_BYTES_MAX + TRANSFER_BYTES_MAX].into());
+    let result = work(&mut records);
+    RECORDS.set(Some(records));
+    result
+}
+
+/// A TLS connection that is used like a socket: written bytes need no flush, because records that the socket has not taken are
+/// sent during later reads and writes.
+pub(super) struct TlsStream<IO> {
+    io: IO,
+    session: Session,
+}
+
+impl<IO> TlsStream<IO> {
+    /// Creates a connection whose handshake has not begun.
+    pub(super) fn new(config: Arc<ServerConfig>, io: IO) -> io::Result<Self> {
+        Ok(Self { io, session: Session::new(config)? })
+    }
+
+    /// Returns what the handshake has agreed on.
+    pub(super) fn state(&self) -> &CommonState {
+        self.session.state()
+    }
+
+    pub(super) fn socket_mut(&mut self) -> &mut IO {
+        &mut self.io
+    }
+
+    /// Returns the socket and the records that were not sent. After a failed handshake, they end with its alert.
+    pub(super) fn into_parts(self) -> (IO, BytesMut) {
+        (self.io, self.session.unsent)
+    }
+
+    /// Processes the first bytes of the connection, which were read from the socket earlier.
+    pub(super) fn receive_first(&mut self, records: &mut [u8]) -> io::Result<()> {
+        self.session.receive(records, &mut ReadBuf::new(&mut []))
+    }
+
+    /// Puts plaintext back, so that the next read returns it first.
+    pub(super) fn put_back(&mut self, plaintext: Bytes) {
+        if !plaintext.is_empty() {
+            self.session.unread = BytesMut::from(&[plaintext.as_ref(), &self.session.unread].concat()[..]);
+        }
+    }
+}
+
+impl<IO: AsyncRead + AsyncWrite + Unpin> TlsStream<IO> {
+    /// Continues the handshake; ready when it is complete and its last records are sent.
+    pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            let sent = self.poll_send(cx)?;
+            if !self.state().is_handshaking() {
+                return sent.map(Ok);
+            }
+            ready!(self.poll_receive(cx, &mut ReadBuf::new(&mut [])))?;
+        }
+    }
+
+    /// Writes the unsent records; ready when none is left.
+    pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let unsent = &mut self.session.unsent;
+        if unsent.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        let written = write_available(&mut self.io, unsent, cx)?;
+        consume(unsent, written);
+        if unsent.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+
+    /// Reads from the socket once, and decrypts every complete record.
+    fn poll_receive(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        with_records(|records| {
+            // The session keeps fewer than `INCOMPLETE_BYTES_MAX` bytes, so both parts fit.
+            let kept = self.session.incomplete().len();
+            let wanted = into.remaining().clamp(READ_BYTES_MIN, TRANSFER_BYTES_MAX);
+            let mut space = ReadBuf::new(&mut records[kept..kept + wanted]);
+            ready!(Pin::new(&mut self.io).poll_read(cx, &mut space))?;
+            let read = space.filled().len();
+            if read == 0 {
+                let text = match self.state().is_handshaking() {
+                    true => "tls handshake eof",
+                    false => "peer closed connection without sending TLS close_notify",
+                };
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, text)));
+            }
+            records[..kept].copy_from_slice(self.session.incomplete());
+            Poll::Ready(self.session.receive(&mut records[..kept + read], into))
+        })
+    }
+}
+
+/// Writes as much as the socket takes, and returns that length. If it is not all, the task is woken when the socket takes more.
+fn write_available<IO: AsyncWrite + Unpin>(io: &mut IO, bytes: &[u8], cx: &mut Context<'_>) -> io::Result<usize> {
+    let mut written = 0;
+    while written < bytes.len() {
+        match Pin::new(&mut *io).poll_write(cx, &bytes[written..])? {
+            Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Poll::Ready(count) => written += count,
+            Poll::Pending => break,
+        }
+    }
+    Ok(written)
+}
+
+/// Removes the first bytes of a buffer, and frees it once it is empty.
+fn consume(buffer: &mut BytesMut, count: usize) {
+    buffer.advance(count);
+    if buffer.is_empty() {
+        *buffer = BytesMut::new();
+    }
+}
+
+impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<IO> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = &mut *self;
+        let before = into.filled().len();
+        loop {
+            this.session.check()?;
+            // A waiting reader is also woken when the socket takes more bytes, so that sending goes on.
+            let _may_be_pending = this.poll_send(cx)?;
+            let unread = &mut this.session.unread;
+            if !unread.is_empty() {
+                let count = unread.len().min(into.remaining());
+                into.put_slice(&unread[..count]);
+                consume(unread, count);
+            }
+            if into.filled().len() > before || into.remaining() == 0 || this.session.is_closed_by_peer() {
+                return Poll::Ready(Ok(()));
+            }
+            if let Err(error) = ready!(this.poll_receive(cx, into)) {
+                // The alert is sent if the socket takes it now. The first error is what the caller needs.
+                let _alert = this.poll_send(cx);
+                into.set_filled(before);
+                return Poll::Ready(Err(error));
+            }
+        }
+    }
+}
+
+impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<IO> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, plaintext: &[u8]) -> Poll<io::Result<usize>> {
+        let this = &mut *self;
+        ready!(this.poll_send(cx))?;
+        let plaintext = &plaintext[..plaintext.len().min(TRANSFER_BYTES_MAX)];
+        with_records(|records| {
+            let length = this.session.encrypt(plaintext, records)?;
+            let written = write_available(&mut this.io, &records[..length], cx)?;
+            this.session.unsent.extend_from_slice(&records[written..length]);
+            Poll::Ready(Ok(plaintext.len()))
+        })
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_send(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        with_records(|records| self.session.close(records));
+        ready!(self.poll_send(cx))?;
+        match ready!(Pin::new(&mut self.io).poll_shutdown(cx)) {
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => Poll::Ready(Ok(())),
+            result => Poll::Ready(result),
+        }
+    }
+}
+
+impl<IO: fmt::Debug> fmt::Debug for TlsStream<IO> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsStream").field("io", &self.io).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,157 @@
+//! A server's TLS session on rustls's unbuffered interface. It keeps only bytes that somebody has not taken yet.
+use std::{io, sync::Arc};
+
+use bytes::BytesMut;
+use tokio::io::ReadBuf;
+use tokio_rustls::rustls::{
+    CommonState, Error, ServerConfig,
+    server::{ServerConnectionData, UnbufferedServerConnection},
+    unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic},
+};
+
+/// Limit on the records of an incomplete handshake message, with their overhead. rustls's buffered interface has the same.
+pub(super) const INCOMPLETE_BYTES_MAX: usize = 0xffff;
+
+pub(super) struct Session {
+    tls: UnbufferedServerConnection,
+    /// Received bytes that rustls has not released: the beginning of a record, or the records of an incomplete handshake message.
+    /// rustls remembers positions in them, so every call to it passes them first. They contain no complete record that it has not seen.
+    incomplete: Box<[u8]>,
+    /// Plaintext for which the reader had no room.
+    pub(super) unread: BytesMut,
+    /// Records that the socket has not taken.
+    pub(super) unsent: BytesMut,
+    /// The error that ended the session. rustls's unbuffered interface would go on after some errors, such as a forged record.
+    failure: Option<Box<Error>>,
+    is_closed_by_peer: bool,
+    is_closed: bool,
+}
+
+impl Session {
+    pub(super) fn new(config: Arc<ServerConfig>) -> io::Result<Self> {
+        Ok(Self {
+            tls: UnbufferedServerConnection::new(config).map_err(io::Error::other)?,
+            incomplete: Box::default(),
+            unread: BytesMut::new(),
+            unsent: BytesMut::new(),
+            failure: None,
+            is_closed_by_peer: false,
+            is_closed: false,
+        })
+    }
+
+    pub(super) fn state(&self) -> &CommonState {
+        &self.tls
+    }
+
+    /// Returns the bytes with which the records of the next [`receive`](Self::receive) must begin.
+    pub(super) fn incomplete(&self) -> &[u8] {
+        &self.incomplete
+    }
+
+    /// Returns true after the peer's `close_notify`.
+    pub(super) fn is_closed_by_peer(&self) -> bool {
+        self.is_closed_by_peer
+    }
+
+    /// Returns the error that ended the session, if there was one.
+    pub(super) fn check(&self) -> io::Result<()> {
+        match &self.failure {
+            None => Ok(()),
+            Some(error) => Err(io::Error::new(io::ErrorKind::InvalidData, Error::clone(error))),
+        }
+    }
+
+    /// Processes every complete record. Plaintext goes to `into` as far as it fits, and records for the peer to `unsent`.
+    pub(super) fn receive(&mut self, records: &mut [u8], into: &mut ReadBuf<'_>) -> io::Result<()> {
+        self.check()?;
+        self.incomplete = Box::default();
+        match self.process(records, into) {
+            Ok(rest) if rest.len() < INCOMPLETE_BYTES_MAX => self.incomplete = rest.into(),
+            Ok(_) => self.fail(Error::General("message buffer full".into())),
+            Err(error) => self.fail(error),
+        }
+        self.check()
+    }
+
+    /// Returns the bytes that rustls needs again.
+    fn process<'r>(&mut self, mut records: &'r mut [u8], into: &mut ReadBuf<'_>) -> Result<&'r [u8], Error> {
+        loop {
+            let UnbufferedStatus { mut discard, state } = self.tls.process_tls_records(records);
+            let mut needs_input = false;
+            match state? {
+                ConnectionState::ReadTraffic(mut traffic) => {
+                    while let Some(record) = traffic.next_record().transpose()? {
+                        discard += record.discard;
+                        let room = if self.unread.is_empty() { into.remaining() } else { 0 };
+                        let (now, later) = record.payload.split_at(record.payload.len().min(room));
+                        into.put_slice(now);
+                        self.unread.extend_from_slice(later);
+                    }
+                }
+                ConnectionState::EncodeTlsData(record) => append(record, &mut self.unsent)?,
+                // `unsent` is written before any later record, so its records count as transmitted.
+                ConnectionState::TransmitTlsData(transmit) => transmit.done(),
+                ConnectionState::PeerClosed | ConnectionState::Closed => {
+                    self.is_closed_by_peer = true;
+                    return Ok(&[]);
+                }
+                ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) => needs_input = true,
+                _ => return Err(Error::General("early data is not accepted".into())),
+            }
+            records = std::mem::take(&mut records).get_mut(discard..).unwrap_or_default();
+            if needs_input {
+                return Ok(records);
+            }
+        }
+    }
+
+    /// Ends the session, and queues the alert that rustls has for the peer.
+    fn fail(&mut self, error: Error) {
+        self.failure = Some(Box::new(error));
+        self.unread = BytesMut::new();
+        // While it has records to send, rustls returns those and does not look at its input.
+        while self.tls.wants_write()
+            && let Ok(ConnectionState::EncodeTlsData(record)) = self.tls.process_tls_records(&mut []).state
+            && append(record, &mut self.unsent).is_ok()
+        {}
+    }
+
+    /// Encrypts `plaintext` into `records`, and returns the length of the records.
+    pub(super) fn encrypt(&mut self, plaintext: &[u8], records: &mut [u8]) -> io::Result<usize> {
+        self.write(|traffic| traffic.encrypt(plaintext, records))
+    }
+
+    /// Queues `close_notify`, unless the session has ended already. `records` is scratch space.
+    pub(super) fn close(&mut self, records: &mut [u8]) {
+        if let Ok(length) = self.write(|traffic| traffic.queue_close_notify(records)) {
+            self.unsent.extend_from_slice(&records[..length]);
+        }
+        self.is_closed = true;
+    }
+
+    fn write(
+        &mut self,
+        write: impl FnOnce(&mut WriteTraffic<'_, ServerConnectionData>) -> Result<usize, EncryptError>,
+    ) -> io::Result<usize> {
+        self.check()?;
+        if !self.is_closed
+            && let UnbufferedStatus { discard: 0, state: Ok(ConnectionState::WriteTraffic(mut traffic)) } =
+                self.tls.process_tls_records(&mut self.incomplete)
+        {
+            return write(&mut traffic).map_err(io::Error::other);
+        }
+        Err(io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+/// Appends a record of the handshake, or an alert, to `unsent`.
+fn append(mut record: EncodeTlsData<'_, ServerConnectionData>, unsent: &mut BytesMut) -> Result<(), Error> {
+    let start = unsent.len();
+    // rustls tells the length of a record only as this error.
+    if let Err(EncodeError::InsufficientSize(needed)) = record.encode(&mut []) {
+        unsent.resize(start + needed.required_size, 0);
+        record.encode(&mut unsent[start..]).map_err(|error| Error::General(error.to_string()))?;
+    }
+    Ok(())
+}
