@@ -7,48 +7,44 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use rustls_pki_types::CertificateDer;
 
 use crate::limits::{Dates, Usage};
 
-/// Largest number of chains in the cache. Only chains of the pool's own CAs get in; a full cache is cleared.
-pub(crate) const CHAINS_MAX: usize = 1024;
+/// Largest number of chains in the cache, which then takes 3 MB. Only chains of the pool's own CAs get in; a full cache is cleared.
+pub(crate) const CHAINS_MAX: usize = 50_000;
 
-/// Largest size of a cached chain, in bytes.
-pub(crate) const CHAIN_BYTES_MAX: usize = 8 << 10;
+/// SHA-256 of a chain and its usage.
+type Key = [u8; SHA256_OUTPUT_LEN];
 
 /// Chains that one pool has verified, each with the time in which the whole chain is valid.
 #[derive(Default)]
-pub(crate) struct ChainCache(Mutex<HashMap<Box<[u8]>, Dates>>);
+pub(crate) struct ChainCache(Mutex<HashMap<Key, Dates>>);
 
 impl ChainCache {
-    /// Returns the key of a chain, or `None` for one that is too long to cache. It contains the whole certificates, so that
-    /// chains cannot collide.
-    pub(crate) fn key(
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        usage: Usage,
-    ) -> Option<Box<[u8]>> {
-        let mut key = vec![match usage {
-            Usage::Server => 0,
-            Usage::Client => 1,
-        }];
+    /// Returns the key of a chain. It covers the whole certificates and their lengths, so that chains cannot collide.
+    pub(crate) fn key(leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], usage: Usage) -> Key {
+        let mut digest = Context::new(&SHA256);
+        digest.update(match usage {
+            Usage::Server => &[0],
+            Usage::Client => &[1],
+        });
         for certificate in [leaf].into_iter().chain(intermediates) {
-            key.extend_from_slice(&u32::try_from(certificate.len()).ok()?.to_be_bytes());
-            key.extend_from_slice(certificate);
-            if key.len() > CHAIN_BYTES_MAX {
-                return None;
-            }
+            digest.update(&certificate.len().to_be_bytes());
+            digest.update(certificate);
         }
-        Some(key.into())
+        let mut key = Key::default();
+        key.copy_from_slice(digest.finish().as_ref());
+        key
     }
 
     /// Returns the validity of a cached chain.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Dates> {
+    pub(crate) fn get(&self, key: &Key) -> Option<Dates> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
     }
 
-    pub(crate) fn insert(&self, key: Box<[u8]>, good: Dates) {
+    pub(crate) fn insert(&self, key: Key, good: Dates) {
         let mut chains = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if chains.len() >= CHAINS_MAX {
             chains.clear();
@@ -69,7 +65,7 @@ mod tests {
     fn chains_that_differ_have_keys_that_differ() {
         let key = |chain: &[&[u8]], usage| {
             let chain: Vec<_> = chain.iter().map(|bytes| der(bytes)).collect();
-            ChainCache::key(&chain[0], &chain[1..], usage).expect("short")
+            ChainCache::key(&chain[0], &chain[1..], usage)
         };
         let chains: [&[&[u8]]; 5] = [&[b"ab"], &[b"a", b"b"], &[b"", b"ab"], &[b"ab", b""], &[b"b", b"a"]];
         let mut keys: Vec<_> = chains.iter().map(|chain| key(chain, Usage::Client)).collect();
@@ -81,12 +77,12 @@ mod tests {
 
     #[test]
     fn it_is_bounded() {
-        assert_eq!(ChainCache::key(&der(&[0; CHAIN_BYTES_MAX]), &[], Usage::Client), None);
+        let key = |n: usize| ChainCache::key(&der(&n.to_be_bytes()), &[], Usage::Client);
         let cache = ChainCache::default();
         for n in 0..=CHAINS_MAX {
-            cache.insert(n.to_be_bytes().into(), Dates { from: 0, to: 1 });
+            cache.insert(key(n), Dates { from: 0, to: 1 });
         }
-        assert!(cache.get(&0_usize.to_be_bytes()).is_none() && cache.get(&CHAINS_MAX.to_be_bytes()).is_some());
+        assert!(cache.get(&key(0)).is_none() && cache.get(&key(CHAINS_MAX)).is_some());
         assert_eq!(cache.0.lock().expect("no panic").len(), 1);
     }
 }

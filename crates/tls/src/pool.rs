@@ -101,11 +101,11 @@ impl Pool {
     ) -> Result<(), Error> {
         let cache = &self.0.cache;
         let key = ChainCache::key(leaf, intermediates, usage);
-        if key.as_ref().and_then(|key| cache.get(key)).is_some_and(|dates| dates.check(now).is_ok()) {
+        if cache.get(&key).is_some_and(|dates| dates.check(now).is_ok()) {
             return Ok(());
         }
         let good = self.check(leaf, intermediates, usage, now)?;
-        if let Some((key, good)) = key.zip(good) {
+        if let Some(good) = good {
             cache.insert(key, good);
         }
         Ok(())
