@@ -255,6 +255,7 @@ impl<T> Session<T> {
     fn on_ping(&mut self, header: Header, now: Instant) -> Option<Event<'static>> {
         if header.flags.contains(Flags::SYN) {
             self.control(Kind::Ping, Flags::ACK, 0, header.length);
+            self.expect_next_ping(now);
             return None;
         }
         let id = PingId(header.length);

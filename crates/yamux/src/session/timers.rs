@@ -3,7 +3,10 @@
 use super::{PingId, Session, earliest, waits_for_ack, waits_for_fin};
 use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Part of the keepalive interval or of the write timeout, whichever is shorter, by which the peer's next ping may be late.
+const PING_GRACE_PART: u32 = 10;
 
 /// State of the keepalive.
 #[derive(Clone, Copy, Debug)]
@@ -12,11 +15,13 @@ pub(super) struct Keepalive {
     at: Instant,
     /// Time when the unanswered ping was sent.
     asked: Option<Instant>,
+    /// `at` includes the grace for the peer's next ping.
+    has_grace: bool,
 }
 
 impl Keepalive {
     pub(super) fn idle_until(at: Instant) -> Self {
-        Self { at, asked: None }
+        Self { at, asked: None, has_grace: false }
     }
 }
 
@@ -66,6 +71,18 @@ impl<T> Session<T> {
         self.clock = now;
     }
 
+    /// Postpones the keepalive after a ping of the peer. A Go peer pings one interval after its last pong, so a ping of this side
+    /// would always come a moment earlier, and an idle session would pay for two.
+    pub(super) fn expect_next_ping(&mut self, now: Instant) {
+        if let Some(interval) = self.config.keepalive_interval {
+            self.keepalive = Some(Keepalive { at: now + interval + self.ping_grace(), asked: None, has_grace: true });
+        }
+    }
+
+    fn ping_grace(&self) -> Duration {
+        self.config.keepalive_interval.unwrap_or_default().min(self.config.write_timeout) / PING_GRACE_PART
+    }
+
     fn keep_alive(&mut self, now: Instant) -> Result<(), SessionError> {
         let (Some(keepalive), Some(interval)) = (self.keepalive, self.config.keepalive_interval) else { return Ok(()) };
         if now < keepalive.at {
@@ -78,7 +95,9 @@ impl<T> Session<T> {
             _ if now < next_ping => Keepalive::idle_until(next_ping),
             _ => {
                 let PingId(_) = self.send_ping();
-                Keepalive { at: now + self.config.write_timeout, asked: Some(now) }
+                // The grace counts towards the wait for the pong, so that a dead peer is detected no later.
+                let used = if keepalive.has_grace { self.ping_grace().min(now - next_ping) } else { Duration::ZERO };
+                Keepalive { at: now + (self.config.write_timeout - used), asked: Some(now), has_grace: false }
             }
         };
         self.keepalive = Some(next);

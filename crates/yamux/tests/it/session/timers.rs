@@ -54,6 +54,25 @@ fn a_peer_that_sends_is_not_pinged() {
 }
 
 #[test]
+fn a_peer_with_its_own_keepalive_is_not_pinged_and_is_given_up_as_early_as_any() {
+    let mut server = Peer::server();
+    for _ in 0..3 {
+        server.feed(&[ping(SYN, 1)]);
+        assert_eq!(server.output(), ping(ACK, 1));
+        // Its next ping comes one interval after the pong has reached it.
+        server.pass(KEEPALIVE_INTERVAL + SECOND / 2);
+        assert!(server.session.poll_timeout().is_some_and(|due| due > server.now));
+    }
+    server.feed(&[ping(SYN, 1)]);
+    server.output();
+    let last_input = server.now;
+    next_timeout(&mut server).expect("a ping first");
+    assert_eq!(server.output(), ping(SYN, 0));
+    assert_eq!(next_timeout(&mut server), Err(SessionError::KeepaliveTimeout));
+    assert_eq!(server.now - last_input, KEEPALIVE_INTERVAL + WRITE_TIMEOUT);
+}
+
+#[test]
 fn keepalive_can_be_off() {
     let mut server = Peer::new(Side::Server, quiet());
     assert_eq!(server.session.poll_timeout(), None);
