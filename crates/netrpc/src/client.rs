@@ -1,18 +1,32 @@
 //! Calls methods of a server over any byte stream: a connection of its own (type byte 0) or a yamux stream (byte 4).
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    mem::MaybeUninit,
+    net::SocketAddr,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner};
 use proconsul_types::RequestSeq;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::{HEADER_BYTES_MAX, ResponseHeader, write_passed_on_header};
 
 /// Largest reply that a client accepts.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Client side of one net/rpc stream: one call at a time.
+/// Size of the first read of a response, and the least by which the buffer grows for later reads.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Room for a request's header, which is shorter for every method of Consul.
+const HEADER_ROOM_BYTES: usize = 160;
+
+/// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
 /// Dropping the future of a call leaves the stream in the middle of that call. Drop the client then, which closes the stream.
 #[derive(Debug)]
@@ -20,7 +34,6 @@ pub struct Client<IO> {
     io: IO,
     seq: u64,
     input: BytesMut,
-    output: Vec<u8>,
     /// A call was begun and not ended, so the position in the stream is unknown.
     broken: bool,
 }
@@ -37,7 +50,7 @@ pub enum CallError {
     Lost(RequestSeq),
     /// The stream failed.
     #[error("the stream failed: {0}")]
-    Io(#[from] std::io::Error),
+    Io(#[from] io::Error),
     /// The request cannot be encoded.
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
@@ -63,7 +76,7 @@ pub enum CallError {
 impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Creates a client of the server at the other end of `io`. The type byte, if there is one, has been written.
     pub fn new(io: IO) -> Self {
-        Self { io, seq: 0, input: BytesMut::new(), output: Vec::new(), broken: false }
+        Self { io, seq: 0, input: BytesMut::new(), broken: false }
     }
 
     /// Calls `method` and decodes its reply.
@@ -107,11 +120,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
         self.seq += 1;
         let seq = RequestSeq(self.seq);
-        self.output.clear();
-        write_passed_on_header(&mut self.output, method, seq, timeout, caller);
-        self.output.extend_from_slice(body);
         self.broken = true;
-        self.io.write_all(&self.output).await?;
+        {
+            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + body.len());
+            write_passed_on_header(&mut request, method, seq, timeout, caller);
+            request.extend_from_slice(body);
+            self.io.write_all(&request).await?;
+        }
         self.io.flush().await?;
         let header: ResponseHeader = proconsul_msgpack::from_slice(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?;
         if header.seq != seq.0 {
@@ -119,6 +134,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
         self.broken = false;
+        if self.input.is_empty() {
+            // An empty rest would still hold the reply's allocation.
+            self.input = BytesMut::new();
+        }
         if header.error.as_bytes().is_empty() { Ok(reply) } else { Err(CallError::Answered(header.error)) }
     }
 
@@ -144,12 +163,50 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             if scanned > limit {
                 return Err(CallError::TooLarge(limit));
             }
-            if self.input.capacity() - self.input.len() < 4096 {
-                self.input.reserve(16 * 1024);
-            }
-            if self.io.read_buf(&mut self.input).await? == 0 {
+            let count = if self.input.is_empty() {
+                poll_fn(|cx| self.poll_first_bytes(cx)).await?
+            } else {
+                if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
+                    self.input.reserve(READ_BYTES);
+                }
+                self.io.read_buf(&mut self.input).await?
+            };
+            if count == 0 {
                 return Err(CallError::Lost(seq));
             }
         }
+    }
+
+    /// Reads into the stack, and allocates only for what has come: a blocking query waits here for minutes.
+    fn poll_first_bytes(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        ready!(Pin::new(&mut self.io).poll_read(cx, &mut buffer))?;
+        self.input.extend_from_slice(buffer.filled());
+        Poll::Ready(Ok(buffer.filled().len()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::write_response_header;
+
+    #[test]
+    fn a_client_holds_no_buffer_while_it_waits_nor_after_the_response() {
+        let (near, _far) = tokio::io::duplex(1024);
+        let mut client = Client::new(near);
+        assert!(client.call_raw("KVS.Get", &[0x80], None).now_or_never().is_none());
+        assert_eq!(client.input.capacity(), 0);
+
+        let (near, mut far) = tokio::io::duplex(1024);
+        let (mut client, mut response) = (Client::new(near), Vec::new());
+        write_response_header(&mut response, b"", RequestSeq(1), b"KVS.Get");
+        response.push(0x80);
+        far.write_all(&response).now_or_never().expect("room").expect("written");
+        let reply = client.call_raw("KVS.Get", &[0x80], None).now_or_never().expect("a response").expect("a reply");
+        assert!(reply == [0x80][..] && reply.is_unique());
     }
 }

@@ -80,18 +80,17 @@ impl Pool {
     /// # Errors
     /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
     pub async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        let attempt = self.attempt(to, call);
         match call.timeout {
-            None => attempt.await,
-            Some(limit) => timeout(limit, attempt).await.unwrap_or(Err(Cause::TimedOut(limit))),
+            None => self.attempt(to, call).await,
+            Some(limit) => timeout(limit, self.attempt(to, call)).await.unwrap_or(Err(Cause::TimedOut(limit))),
         }
     }
 
     async fn attempt(&self, to: &Arc<Peer>, mut call: Call<'_>) -> Result<Bytes, Cause> {
         let (_place, mut ready) = self.0.enter(to)?;
         if INSECURE_METHODS.contains(&call.method) {
-            let io = self.open(to, Route::RpcInsecure).await?;
-            return call_alone(io, call).await;
+            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            return Box::pin(async move { call_alone(self.open(to, Route::RpcInsecure).await?, call).await }).await;
         }
         let mut is_second = false;
         loop {
@@ -99,7 +98,7 @@ impl Pool {
                 Some(pooled) => pooled,
                 None => {
                     let began = Instant::now();
-                    let pooled = Inner::session(&self.0, to, call.repeatable).await?;
+                    let pooled = Box::pin(Inner::session(&self.0, to, call.repeatable)).await?;
                     call.timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
                     pooled
                 }

@@ -107,13 +107,13 @@ impl RpcSession {
     /// # Errors
     /// [`Cause`].
     pub async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
-        let answer = self.answer(call);
+        // The future is created where it is awaited. A variable would take its size a second time.
         if !call.repeatable {
-            return answer.await;
+            return self.answer(call).await;
         }
         tokio::select! {
             biased;
-            answer = answer => answer,
+            answer = self.answer(call) => answer,
             silence = self.calls.given_up() => Err(Cause::Frozen(silence)),
         }
     }
@@ -135,7 +135,7 @@ impl RpcSession {
             }
             Err(error) => {
                 drop(progress);
-                Err(self.cause_of(error).await)
+                Err(Box::pin(self.cause_of(error)).await)
             }
         }
     }
