@@ -105,15 +105,14 @@ func (a *agent) connect() *pool {
 	return a.pool
 }
 
-// start does what an agent does when it finds servers, and returns when it has synced and reached the leader.
+// start does what an agent does when it finds servers, and returns when it has reached the leader.
 func (a *agent) start(p *pool) {
 	go a.subscribe(p)
 	a.resolveToken(p)
 	for _, w := range a.queries {
 		go a.query(p, w)
 	}
-	for a.fullSync(p) != nil && sleep(p.ctx, syncRetryInterval+stagger(syncScale(a.size)*syncRetryInterval)) {
-	}
+	a.sync(p)
 	a.probe(p)
 }
 
@@ -126,7 +125,7 @@ func (a *agent) startTimers(p *pool) {
 		})
 	}
 	every(tokenTTL, 0, func() { a.resolveToken(p) })
-	every(syncInterval, syncScale(a.size)*syncInterval, func() { a.fullSync(p) })
+	every(syncInterval, syncScale(a.size)*syncInterval, func() { a.sync(p) })
 	every(coordinateInterval(a.size), coordinateInterval(a.size), func() { a.sendCoordinate(p) })
 	every(rebalanceMin, time.Minute, p.rebalance)
 }
@@ -149,6 +148,13 @@ func (a *agent) resolveToken(p *pool) {
 		return
 	}
 	p.call(request{method: "ACL.PolicyResolve", args: policies})
+}
+
+// sync runs anti-entropy, and schedules another attempt if it fails.
+func (a *agent) sync(p *pool) {
+	if a.fullSync(p) != nil && p.ctx.Err() == nil {
+		time.AfterFunc(syncRetryInterval+stagger(syncScale(a.size)*syncRetryInterval), func() { a.sync(p) })
+	}
 }
 
 // fullSync reads the node's instances and checks, and compares their IDs with its own.

@@ -1,7 +1,8 @@
 // Command datacenter measures what three servers cost under the load of a whole datacenter, and how soon all agents know of a
 // change. It runs proconsul and Consul in turn, with the same configuration and the same writes.
 //
-//	go run ./cmd/datacenter -proconsul PATH [-consul PATH] [-agents 1000,10000] [-quick] [-phases a,b] [-chart FILE] [-json FILE]
+//	go run ./cmd/datacenter -proconsul PATH [-consul PATH] [-agents 1000,10000] [-quick] [-phases a,b] [-limit 8m]
+//		[-chart FILE.svg] [-json FILE]
 //
 // Tables go to standard output. Progress, with the servers' process IDs and the start of each phase, goes to standard error. All
 // processes run on loopback. The figures come from /proc and from `ss`, so it needs Linux.
@@ -53,6 +54,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // agentsMin gives every zone and every shared service some nodes.
@@ -72,6 +74,7 @@ func main() {
 	quick := flag.Bool("quick", false, "a smoke test with short phases")
 	only := flag.String("phases", strings.Join(phaseNames(), ","), "the phases to run; their order is fixed")
 	chartFile, jsonFile := flag.String("chart", "", "write a chart to this SVG file"), flag.String("json", "", "write all figures to this file")
+	limit := flag.Duration("limit", 0, "skip phases, except the leader's death, to keep each size to about this time for both programs")
 	isWorker := flag.Bool("worker", false, "internal: simulate agents for the parent process")
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds)
@@ -98,9 +101,13 @@ func main() {
 	failed := false
 	for _, agents := range counts {
 		c := comparison{Agents: agents, Pace: paceFor(agents, *quick)}
-		c.Proconsul = measure("proconsul", *ours, agents, c.Pace, selected)
+		wanted := selection{phases: selected}
+		if *limit > 0 {
+			wanted.deadline = time.Now().Add(*limit)
+		}
+		c.Proconsul = measure("proconsul", *ours, agents, c.Pace, wanted)
 		if *theirs != "" {
-			c.Consul = measure("Consul", *theirs, agents, c.Pace, selected)
+			c.Consul = measure("Consul", *theirs, agents, c.Pace, wanted)
 		}
 		fmt.Print(tables(c))
 		failed = failed || c.Proconsul.Aborted != "" || c.Proconsul.WrongViews > 0

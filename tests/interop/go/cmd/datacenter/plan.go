@@ -27,6 +27,7 @@ func paceFor(agents int, quick bool) pace {
 		p.Rest, p.Window, p.Detection, p.Grace = 3*s, 2*s, 2*s, 30*s
 	}
 	p.Detection = max(p.Detection, time.Duration(agents)*time.Millisecond)
+	p.Grace = max(p.Grace, time.Duration(agents)*9*time.Millisecond)
 	return p
 }
 

@@ -60,6 +60,8 @@ type network struct {
 	tls     *tls.Config
 	// received counts bytes from the servers, below TLS.
 	received, calls, dials atomic.Int64
+	// settled is set once the agents have connected for the first time.
+	settled atomic.Bool
 
 	mu     sync.Mutex
 	errors map[string]int
@@ -73,6 +75,15 @@ func newNetwork(servers []string, certs peer.Certs) (*network, error) {
 	// Verifying the chain would cost only the load. X25519 is what Consul's agents offer first.
 	config.InsecureSkipVerify, config.CurvePreferences = true, []tls.CurveID{tls.X25519}
 	return &network{servers: servers, tls: config, errors: map[string]int{}}, nil
+}
+
+// firstKeepalive returns the time from a dial to its first ping. The connections of the set-up stand for connections of any age;
+// otherwise their pings would come in bursts.
+func (n *network) firstKeepalive() time.Duration {
+	if n.settled.Load() {
+		return keepalive
+	}
+	return stagger(keepalive)
 }
 
 // errorKinds groups errors by a part of their text.
@@ -191,7 +202,7 @@ func (p *pool) session(server int) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	// yamux's own keepalives would come in bursts, because all agents connect within seconds.
+	// yamux's own keepalive cannot start at another time than a whole period after the dial.
 	opened, err := peer.NewSession(conn, func(c *yamux.Config) { c.EnableKeepAlive = false })
 	if err != nil {
 		return nil, err
@@ -199,7 +210,7 @@ func (p *pool) session(server int) (*session, error) {
 	s := &session{Session: opened.Session, lastUsed: time.Now()}
 	link.session = s
 	ctx, cancel := context.WithCancel(p.ctx)
-	repeat(ctx, stagger(keepalive), func() time.Duration {
+	repeat(ctx, p.firstKeepalive(), func() time.Duration {
 		if !s.keepAlive() {
 			s.Close()
 			cancel()

@@ -19,6 +19,8 @@ type result struct {
 	Empty, Seeded, Connected footprint
 	Seeding, Connecting      usage
 	Phases                   []*outcome
+	// Skipped has the titles of the phases that -limit left no time for.
+	Skipped []string `json:",omitempty"`
 	// Between has the errors outside the phases.
 	Between                  counters
 	CheckedViews, WrongViews int

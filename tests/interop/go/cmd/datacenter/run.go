@@ -41,8 +41,30 @@ type run struct {
 	lastWrite map[string]chan struct{}
 }
 
+// selection is the phases to run, and when to be done. The deadline is zero if there is none.
+type selection struct {
+	phases   []string
+	deadline time.Time
+}
+
+// hasTimeFor estimates whether a phase, and the leader's death after it, end before the deadline. A return takes about as long as
+// the first connection did, and the leader's death half as long.
+func (r *run) hasTimeFor(phase string, deadline time.Time) bool {
+	if deadline.IsZero() || phase == "leader" {
+		return true
+	}
+	needed := r.pace.Window.Seconds() + r.Connecting.Seconds/2
+	switch phase {
+	case "deploy":
+		needed += float64(r.Agents / r.pace.Replacements)
+	case "return":
+		needed += r.Connecting.Seconds
+	}
+	return needed < time.Until(deadline).Seconds()
+}
+
 // measure runs the selected phases. If the run has to be aborted, the result has the reason and the phases so far.
-func measure(program, binary string, agents int, p pace, selected []string) *result {
+func measure(program, binary string, agents int, p pace, selected selection) *result {
 	ctx, abort := context.WithCancelCause(context.Background())
 	r := &run{result: &result{Program: program, Agents: agents}, ctx: ctx, pace: p, lastWrite: map[string]chan struct{}{}}
 	begun := time.Now()
@@ -63,7 +85,7 @@ func (r *run) logf(format string, args ...any) {
 	log.Printf("%s, %d agents: %s", r.Program, r.Agents, fmt.Sprintf(format, args...))
 }
 
-func (r *run) all(binary string, selected []string, abort func(error)) (err error) {
+func (r *run) all(binary string, selected selection, abort func(error)) (err error) {
 	if r.cluster, err = startCluster(r.ctx, binary); err != nil {
 		return err
 	}
@@ -78,7 +100,11 @@ func (r *run) all(binary string, selected []string, abort func(error)) (err erro
 	}
 	planner := newPlanner(r.Agents, r.pace)
 	for _, phase := range phases {
-		if !slices.Contains(selected, phase.name) {
+		if !slices.Contains(selected.phases, phase.name) {
+			continue
+		}
+		if !r.hasTimeFor(phase.name, selected.deadline) {
+			r.Skipped = append(r.Skipped, phase.title)
 			continue
 		}
 		outcome, err := r.phase(phase.name, planner.next(phase))

@@ -97,7 +97,7 @@ func (c *channel) run(p *pool, server int) (err error) {
 	c.out.WriteString(http2.ClientPreface)
 	c.framer.WriteSettings()
 	err = c.flush()
-	time.AfterFunc(stagger(keepalive), c.ping)
+	time.AfterFunc(p.firstKeepalive(), c.ping)
 	for err == nil {
 		var frame http2.Frame
 		if frame, err = c.framer.ReadFrame(); err != nil {

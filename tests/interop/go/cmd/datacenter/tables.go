@@ -240,6 +240,7 @@ func notes(r *result) string {
 			line(p.title, append(o.problems(), o.limits()...))
 		}
 	}
+	line("**skipped** for lack of time", r.Skipped)
 	line("outside the phases", r.Between.failures())
 	return text
 }

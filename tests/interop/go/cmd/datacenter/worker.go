@@ -150,6 +150,7 @@ const (
 
 // Act starts an action.
 func (w *worker) Act(action Action, _ *bool) error {
+	w.network.settled.Store(true)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, a := range w.agents {
