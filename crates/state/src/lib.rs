@@ -6,6 +6,7 @@
 //! * **Tables** ([`Tables`]) are immutable values on persistent radix trees ([`radix`]): KV entries with the tombstones of deleted
 //!   ones, nodes, service instances, checks, sessions, virtual IPs, resources. `apply` depends on nothing but the tables,
 //!   the entry and its index, and has no clock: every server with the same log has the same tables.
+//!   Service instances and checks are stored as compact rows, from which each read builds the records that it returns.
 //! * **Indexes** ([`Indexes`]) are what blocking queries compare. A read returns the index of its answer: the entry's own, the
 //!   service's, or the table's. When an answer changes, its index grows. Consul has exceptions, in which a waiter misses a change;
 //!   the documentation of the read names them.
@@ -52,6 +53,7 @@
 //! `blocking`.
 
 pub mod acl; // rules of ACL records
+mod compact; // building blocks of tables with many small rows
 mod entry; // a log entry, decoded and encoded
 pub mod ids; // checks of UUIDs
 mod newer; // types of entries and records of Consul versions after 1.21
@@ -79,4 +81,6 @@ pub use tables::{
 };
 pub use tables::{ChainRead, check_template_limits, is_http, query_name, same_instances, validate_metadata_filter};
 pub use tables::{Exports, PeeringFacts};
+#[doc(hidden)]
+pub use tables::{InstanceSelector, StoredCheck, StoredInstance, merged_tags};
 pub use watch::{Change, Changes, RecordTable, Watch, WatchIndex, WatchKey, WatchSet};

@@ -32,7 +32,7 @@ struct Node<V> {
     label: Label,
     value: Option<V>,
     /// Sorted by the first byte of the child's label, which is never empty.
-    children: Vec<(u8, Arc<Node<V>>)>,
+    children: Box<[(u8, Arc<Node<V>>)]>,
 }
 
 impl<V: Clone> Clone for Node<V> {
@@ -46,10 +46,10 @@ impl<V> Drop for Node<V> {
         if self.children.is_empty() {
             return;
         }
-        let mut doomed = mem::take(&mut self.children);
+        let mut doomed = mem::take(&mut self.children).into_vec();
         while let Some((_, child)) = doomed.pop() {
             if let Some(mut last) = Arc::into_inner(child) {
-                doomed.append(&mut last.children);
+                doomed.extend(mem::take(&mut last.children));
             }
         }
     }
@@ -59,11 +59,25 @@ impl<V> Node<V> {
     fn child(&self, byte: u8) -> Result<usize, usize> {
         self.children.binary_search_by_key(&byte, |(first, _)| *first)
     }
+
+    fn insert_child(&mut self, at: usize, first: u8, child: Node<V>) {
+        let mut children = mem::take(&mut self.children).into_vec();
+        children.reserve_exact(1);
+        children.insert(at, (first, Arc::new(child)));
+        self.children = children.into();
+    }
+
+    fn remove_child(&mut self, at: usize) -> Arc<Node<V>> {
+        let mut children = mem::take(&mut self.children).into_vec();
+        let (_, child) = children.remove(at);
+        self.children = children.into();
+        child
+    }
 }
 
 impl<V> Default for Radix<V> {
     fn default() -> Self {
-        Radix { root: Arc::new(Node { label: Label::new(&[]), value: None, children: Vec::new() }), len: 0 }
+        Radix { root: Arc::new(Node { label: Label::new(&[]), value: None, children: Box::default() }), len: 0 }
     }
 }
 
@@ -235,7 +249,7 @@ impl<V: Clone> Radix<V> {
         let value = child.value.take();
         match child.children.len() {
             0 => {
-                parent.children.remove(at);
+                parent.remove_child(at);
                 self.merge_parent_of(key);
             }
             1 => merge_with_only_child(child),
@@ -251,15 +265,14 @@ impl<V: Clone> Radix<V> {
         }
         let Some(beyond) = self.subtree(prefix).map(|(_, beyond)| beyond.len()) else { return Radix::new() };
         let (parent, at, rest) = descend(&mut self.root, prefix);
-        let (_, mut cut) = parent.children.remove(at);
+        let mut cut = parent.remove_child(at);
         self.merge_parent_of(prefix);
         // The removed node keeps the end of its own label. The path above it becomes part of the label.
         let node = Arc::make_mut(&mut cut);
         let own = node.label.bytes();
         debug_assert_eq!(own.len(), rest + beyond, "the label is what was left of the prefix and what lies beyond");
         node.label = Label::new(&[prefix, &own[own.len() - beyond..]].concat());
-        let mut root = Node { label: Label::new(&[]), value: None, children: Vec::with_capacity(1) };
-        root.children.push((prefix[0], cut));
+        let root = Node { label: Label::new(&[]), value: None, children: Box::new([(prefix[0], cut)]) };
         let mut removed = Radix { root: Arc::new(root), len: 0 };
         removed.len = removed.values().count();
         self.len -= removed.len;
@@ -275,8 +288,8 @@ impl<V: Clone> Radix<V> {
             let at = match node.child(first) {
                 Ok(at) => at,
                 Err(at) => {
-                    let leaf = Node { label: Label::new(rest), value: None, children: Vec::new() };
-                    node.children.insert(at, (first, Arc::new(leaf)));
+                    let leaf = Node { label: Label::new(rest), value: None, children: Box::default() };
+                    node.insert_child(at, first, leaf);
                     at
                 }
             };
@@ -332,13 +345,13 @@ fn split<V>(node: &mut Node<V>, at: usize) {
     let label = mem::replace(&mut node.label, Label::new(&[]));
     let (front, back) = label.bytes().split_at(at);
     let lower = Node { label: Label::new(back), value: node.value.take(), children: mem::take(&mut node.children) };
-    node.children.push((back[0], Arc::new(lower)));
+    node.children = Box::new([(back[0], Arc::new(lower))]);
     node.label = Label::new(front);
 }
 
 /// Merges a node with its only child, and joins their labels.
 fn merge_with_only_child<V: Clone>(node: &mut Node<V>) {
-    let Some((_, mut only)) = node.children.pop() else { return };
+    let Some((_, mut only)) = mem::take(&mut node.children).into_vec().pop() else { return };
     let child = Arc::make_mut(&mut only);
     node.label = Label::new(&[node.label.bytes(), child.label.bytes()].concat());
     node.value = child.value.take();

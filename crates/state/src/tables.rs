@@ -32,6 +32,7 @@ mod virtual_ip; // virtual IPs of mesh services
 #[cfg(test)]
 mod tests;
 
+pub use checks::StoredCheck;
 pub use comparison::{Comparison, Difference};
 pub use dump::NodeWithAll;
 pub use exports::Exports;
@@ -46,7 +47,7 @@ pub use records::prepared_queries::{check_template_limits, query_name};
 pub use records::{BadKey, Record, TokenLink};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
 pub use same::instances as same_instances;
-pub use services::{NodeServicesRead, NodeWithServices, tags_by_name};
+pub use services::{InstanceSelector, NodeServicesRead, NodeWithServices, StoredInstance, merged_tags, tags_by_name};
 
 /// Limits of the tables, and well-known addresses.
 pub mod limits {

@@ -25,7 +25,7 @@ impl Transaction<'_> {
             let service = imported.as_ref().unwrap_or(service);
             // A repeated registration assigns no virtual IP, even if the one that it shows was freed.
             let stored = self.tables.services.get(peer, &request.node, &service.id);
-            if !stored.is_some_and(|stored| same::service(&stored.service, service)) {
+            if !stored.is_some_and(|stored| same::service(&stored.service(), service)) {
                 self.ensure_service(&request.node, service)
                     .map_err(|cause| WireText::failed_inserting_service(&cause))?;
             }

@@ -3,41 +3,64 @@
 //! Source: `catalog.go`; golden cases `catalog/register-check`, `catalog/register-checks-list`,
 //! `catalog/deregister-check`.
 
+mod row; // a check as it is stored
+
 use super::keys::of_peer;
 use super::transaction::Transaction;
-use super::{Tables, same};
+use super::{StoredInstance, Tables, same};
+use crate::compact::{Groups, Index, Rows, compare_folded};
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
-use crate::radix::Radix;
 use crate::watch::{Change, Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
-use proconsul_structs::check::{ANY, CRITICAL, HealthCheck};
+use proconsul_structs::check::{ANY, CRITICAL, HealthCheck, PASSING};
 use proconsul_structs::conditions::satisfies;
+pub use row::StoredCheck;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Number of nodes from which on a list of checks watches all nodes instead of single ones.
 const NODE_WATCHES_MAX: usize = 64;
 
+pub(super) const BY_NODE: Index<StoredCheck> = Index { group: node_key, order: StoredCheck::by_id };
+const BY_INSTANCE: Index<StoredCheck> = Index { group: node_key, order: StoredCheck::by_instance_and_id };
+const BY_SERVICE: Index<StoredCheck> = Index {
+    group: |it| (!it.service_name().is_empty()).then(|| of_peer(it.peer(), [it.service_name()])),
+    order: StoredCheck::by_node_and_id,
+};
+/// Leaves out passing checks. Most checks pass, so a scan finds them about as fast as an index would.
+const BY_STATE: Index<StoredCheck> = Index {
+    group: |it| (!is_passing(it.status())).then(|| of_peer(it.peer(), [it.status()])),
+    order: StoredCheck::by_node_and_id,
+};
+
+fn node_key(check: &StoredCheck) -> Option<Vec<u8>> {
+    Some(of_peer(check.peer(), [check.node_name()]))
+}
+
+fn is_passing(status: &[u8]) -> bool {
+    compare_folded(status, PASSING.as_bytes()).is_eq()
+}
+
 /// Checks by node and id; by node, service id and check id; by service name, node and id; and by state, node and id. The peer
 /// comes first in each.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CheckTable {
-    pub(super) by_node: Radix<Arc<HealthCheck>>,
-    by_instance: Radix<Arc<HealthCheck>>,
-    by_service: Radix<Arc<HealthCheck>>,
-    by_state: Radix<Arc<HealthCheck>>,
+    pub(super) by_node: Groups<StoredCheck>,
+    by_instance: Groups<StoredCheck>,
+    by_service: Groups<StoredCheck>,
+    by_state: Groups<StoredCheck>,
 }
 
 impl CheckTable {
-    pub(super) fn get(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<HealthCheck>> {
-        self.by_node.get(&of_peer(peer, [node, id]))
+    pub(super) fn get(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredCheck>> {
+        self.by_node.find(&of_peer(peer, [node]), &|check| compare_folded(check.id(), id))
     }
 
     /// A node's checks, in order of folded ids.
-    pub(super) fn on(&self, peer: Peer<'_>, node: &[u8]) -> impl Iterator<Item = &Arc<HealthCheck>> {
-        self.by_node.values_below(&of_peer(peer, [node]))
+    pub(super) fn on(&self, peer: Peer<'_>, node: &[u8]) -> Rows<'_, StoredCheck> {
+        self.by_node.rows(&of_peer(peer, [node]))
     }
 
     /// The checks of one service on a node, or the node's checks if the service id is empty.
@@ -46,52 +69,50 @@ impl CheckTable {
         peer: Peer<'_>,
         node: &[u8],
         service_id: &[u8],
-    ) -> impl Iterator<Item = &Arc<HealthCheck>> {
-        self.by_instance.values_below(&of_peer(peer, [node, service_id]))
+    ) -> impl Iterator<Item = &Arc<StoredCheck>> {
+        let probe = move |check: &StoredCheck| compare_folded(check.service_id(), service_id);
+        self.by_instance.rows_from(&of_peer(peer, [node]), &probe).take_while(move |check| probe(check).is_eq())
+    }
+
+    /// The checks that count for an instance: first the checks of its node, then its own.
+    pub(super) fn counting_for<'a>(
+        &'a self,
+        instance: &'a StoredInstance,
+    ) -> impl Iterator<Item = &'a Arc<StoredCheck>> {
+        let (key, id) = (of_peer(instance.peer(), [instance.node_name()]), instance.id());
+        let probe = move |check: &StoredCheck| compare_folded(check.service_id(), id);
+        let own = self.by_instance.rows_from(&key, &probe).take_while(move |it| !id.is_empty() && probe(it).is_eq());
+        self.by_instance.rows(&key).take_while(|check| check.service_id().is_empty()).chain(own)
     }
 
     /// Every check, peer by peer.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<HealthCheck>> {
-        self.by_node.values()
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<StoredCheck>> {
+        self.by_node.below(&[])
     }
 
     /// Ids of a node's checks.
     pub(super) fn ids_on(&self, peer: Peer<'_>, node: &[u8]) -> Vec<GoStr> {
-        self.on(peer, node).map(|check| check.check_id.clone()).collect()
+        self.on(peer, node).map(|check| check.id().into()).collect()
     }
 
     /// Ids of the checks of one service on a node.
     pub(super) fn ids_of(&self, peer: Peer<'_>, node: &[u8], service_id: &[u8]) -> Vec<GoStr> {
-        self.of_instance(peer, node, service_id).map(|check| check.check_id.clone()).collect()
+        self.of_instance(peer, node, service_id).map(|check| check.id().into()).collect()
     }
 
-    pub(super) fn insert(&mut self, check: Arc<HealthCheck>) -> Option<Arc<HealthCheck>> {
-        let peer = peer_of(&check);
-        let old = self.by_node.insert(&of_peer(peer, [&check.node, &check.check_id]), check.clone());
-        if let Some(old) = &old {
-            self.unfile(old);
-        }
-        let HealthCheck { node, check_id, service_id, status, service_name, .. } = &*check;
-        self.by_instance.insert(&of_peer(peer, [node, service_id, check_id]), check.clone());
-        self.by_state.insert(&of_peer(peer, [status, node, check_id]), check.clone());
-        if !service_name.is_empty() {
-            self.by_service.insert(&of_peer(peer, [service_name, node, check_id]), check.clone());
-        }
-        old
+    /// Stores a check. Returns the row that it has replaced, and its own row.
+    pub(super) fn insert(&mut self, check: HealthCheck) -> (Option<Arc<StoredCheck>>, Arc<StoredCheck>) {
+        let new = Arc::new(StoredCheck::new(check));
+        let old = self.get(new.peer(), new.node_name(), new.id()).cloned();
+        self.replace(old.as_ref(), Some(&new));
+        (old, new)
     }
 
-    fn remove(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<Arc<HealthCheck>> {
-        let old = self.by_node.remove(&of_peer(peer, [node, id]))?;
-        self.unfile(&old);
-        Some(old)
-    }
-
-    fn unfile(&mut self, old: &HealthCheck) {
-        let peer = peer_of(old);
-        let HealthCheck { node, check_id, service_id, status, service_name, .. } = old;
-        self.by_instance.remove(&of_peer(peer, [node, service_id, check_id]));
-        self.by_state.remove(&of_peer(peer, [status, node, check_id]));
-        self.by_service.remove(&of_peer(peer, [service_name, node, check_id]));
+    fn replace(&mut self, old: Option<&Arc<StoredCheck>>, new: Option<&Arc<StoredCheck>>) {
+        self.by_node.replace(&BY_NODE, old, new);
+        self.by_instance.replace(&BY_INSTANCE, old, new);
+        self.by_service.replace(&BY_SERVICE, old, new);
+        self.by_state.replace(&BY_STATE, old, new);
     }
 }
 
@@ -116,7 +137,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<HealthCheck>>) {
         watches.add(|| Watch::service_checks(peer, service));
-        (self.indexes.of(peer).checks, shared(self.checks.by_service.values_below(&of_peer(peer, [service]))))
+        (self.indexes.of(peer).checks, shared(self.checks.by_service.rows(&of_peer(peer, [service]))))
     }
 
     /// Like [`service_checks`](Self::service_checks), for nodes whose metadata has all of the pairs. Watches the nodes too.
@@ -151,7 +172,12 @@ impl Tables {
             return self.checks(peer, watches);
         }
         watches.add(|| Watch::checks_in_state(peer, state));
-        (self.indexes.of(peer).checks, shared(self.checks.by_state.values_below(&of_peer(peer, [state]))))
+        let found = if is_passing(state) {
+            shared(self.stored_checks(peer).filter(|check| is_passing(check.status())))
+        } else {
+            shared(self.checks.by_state.rows(&of_peer(peer, [state])))
+        };
+        (self.indexes.of(peer).checks, found)
     }
 
     /// Like [`checks_in_state`](Self::checks_in_state), for nodes whose metadata has all of the pairs. Watches the nodes too.
@@ -177,7 +203,19 @@ impl Tables {
     /// Every check, in order of folded nodes and ids. Watches all of them. The index is the index of the checks table.
     pub fn checks(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<Shared<HealthCheck>>) {
         watches.add(|| Watch::checks(peer));
-        (self.indexes.of(peer).checks, shared(self.checks.by_node.values_below(&of_peer(peer, []))))
+        (self.indexes.of(peer).checks, shared(self.stored_checks(peer)))
+    }
+
+    /// Every check as it is stored, in order of folded nodes and ids. Watches nothing.
+    #[doc(hidden)]
+    pub fn stored_checks(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredCheck>> {
+        self.checks.by_node.below(&of_peer(peer, []))
+    }
+
+    /// One check as it is stored. Watches nothing.
+    #[doc(hidden)]
+    pub fn stored_check(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredCheck>> {
+        self.checks.get(peer, node, id)
     }
 
     /// One check. Watches the checks of its node. The index is the index of the checks table.
@@ -189,7 +227,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Option<Shared<HealthCheck>>) {
         watches.add(|| Watch::node_checks(peer, node));
-        (self.indexes.of(peer).checks, self.checks.get(peer, node, id).cloned().map(Shared))
+        (self.indexes.of(peer).checks, self.checks.get(peer, node, id).map(|stored| stored.check().into()))
     }
 
     /// Fills in the name and the tags of a check's service.
@@ -197,8 +235,8 @@ impl Tables {
         if !check.service_id.is_empty() {
             let service = self.services.get(peer_of(check), &check.node, &check.service_id);
             let service = service.ok_or("Missing service registration")?;
-            check.service_name = service.row.service_name.clone();
-            check.service_tags = service.service.tags.clone();
+            check.service_name = service.name().clone();
+            check.service_tags = service.tags().clone();
         }
         Ok(())
     }
@@ -229,9 +267,9 @@ impl Tables {
     }
 }
 
-/// Clones references to checks.
-pub(super) fn shared<'a>(checks: impl Iterator<Item = &'a Arc<HealthCheck>>) -> Vec<Shared<HealthCheck>> {
-    checks.cloned().map(Shared).collect()
+/// Builds checks as responses show them.
+pub(super) fn shared<'a>(checks: impl Iterator<Item = &'a Arc<StoredCheck>>) -> Vec<Shared<HealthCheck>> {
+    checks.map(|stored| stored.check().into()).collect()
 }
 
 impl Transaction<'_> {
@@ -250,8 +288,8 @@ impl Transaction<'_> {
         }
         self.tables.join_service(&mut check)?;
         let existing = self.tables.checks.get(peer, &check.node, &check.check_id);
-        let is_changed = existing.is_none_or(|existing| !same::check(existing, &check));
-        check.raft_index.create_index = existing.map_or(self.index, |existing| existing.raft_index.create_index);
+        let is_changed = existing.is_none_or(|existing| !same::check(&existing.check(), &check));
+        check.raft_index.create_index = existing.map_or(self.index, |existing| existing.raft_index().create_index);
         check.raft_index.modify_index = self.index;
         if check.status == CRITICAL && peer.is_local() {
             self.end_sessions_of_check(&check.node, &check.check_id);
@@ -264,9 +302,8 @@ impl Transaction<'_> {
 
     /// Stores a check as it is.
     pub(super) fn put_check(&mut self, check: HealthCheck) {
-        let check = Arc::new(check);
-        let old = self.tables.checks.insert(check.clone());
-        self.touch_checks(peer_of(&check));
+        let (old, check) = self.tables.checks.insert(check);
+        self.touch_checks(check.peer());
         if let Some(old) = old {
             self.check_moved(&old, &check);
         }
@@ -276,13 +313,14 @@ impl Transaction<'_> {
 
     /// Removes a check. Does nothing if there is none.
     pub(super) fn delete_check(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) {
-        let Some(old) = self.tables.checks.remove(peer, node, id) else { return };
+        let Some(old) = self.tables.checks.get(peer, node, id).cloned() else { return };
+        self.tables.checks.replace(Some(&old), None);
         self.touch_checks(peer);
-        if old.service_id.is_empty() {
+        if old.service_id().is_empty() {
             self.touch_services(peer);
         } else {
             // This is the service's name as of the check's last change. The service may have another one by now.
-            self.touch_service(peer, &old.service_name);
+            self.touch_service(peer, old.service_name());
         }
         self.touch_affected_services(&old);
         self.note_check(&old);
@@ -292,29 +330,29 @@ impl Transaction<'_> {
     }
 
     /// Touches the services that a check counted for, if it now counts for others.
-    fn check_moved(&mut self, old: &HealthCheck, new: &HealthCheck) {
+    fn check_moved(&mut self, old: &StoredCheck, new: &StoredCheck) {
         self.note_check(old);
-        if !fold::same(&old.service_id, &new.service_id) {
+        if !fold::same(old.service_id(), new.service_id()) {
             self.touch_affected_services(old);
         }
     }
 
     /// Touches the services that a check counts for: its own, or every service on its node.
-    fn touch_affected_services(&mut self, check: &HealthCheck) {
-        if check.service_id.is_empty() {
-            self.touch_services_on(peer_of(check), &check.node);
+    fn touch_affected_services(&mut self, check: &StoredCheck) {
+        if check.service_id().is_empty() {
+            self.touch_services_on(check.peer(), check.node_name());
         } else {
             self.touch_service_of_check(check);
         }
     }
 
-    fn note_check(&mut self, check: &HealthCheck) {
-        let peer = peer_of(check);
+    fn note_check(&mut self, check: &StoredCheck) {
+        let peer = check.peer();
         self.changes.note(Change::Checks(peer.folded()));
-        self.changes.note(Change::NodeChecks(PeeredName::new(peer, &check.node)));
-        self.changes.note(Change::ChecksInState(PeeredName::new(peer, &check.status)));
-        if !check.service_name.is_empty() {
-            self.changes.note(Change::ServiceChecks(PeeredName::new(peer, &check.service_name)));
+        self.changes.note(Change::NodeChecks(PeeredName::new(peer, check.node_name())));
+        self.changes.note(Change::ChecksInState(PeeredName::new(peer, check.status())));
+        if !check.service_name().is_empty() {
+            self.changes.note(Change::ServiceChecks(PeeredName::new(peer, check.service_name())));
         }
     }
 }

@@ -13,7 +13,7 @@ use proconsul_structs::service::ServiceKind;
 use proconsul_structs::session::Session;
 
 use super::keys::{compose, of_peer};
-use super::{KindName, Record, Tables};
+use super::{KindName, Record, StoredCheck, Tables, checks};
 use crate::peer::Peer;
 use crate::radix::Radix;
 
@@ -67,13 +67,32 @@ impl<'a> Comparison<'a> {
         changed(&self.before.nodes.by_name, &self.after.nodes.by_name, &below(peer, name))
     }
 
-    /// The checks of a peer, or only those on the node with this name.
+    /// The checks of a peer, or only those on the node with this name. The returned forms stay in memory until their checks are gone
+    /// from all states.
     pub fn checks(
         &self,
         peer: Peer<'_>,
         node: Option<&[u8]>,
     ) -> impl Iterator<Item = Difference<&'a Arc<HealthCheck>>> + use<'a> {
-        changed(&self.before.checks.by_node, &self.after.checks.by_node, &below(peer, node))
+        self.changed_checks(&below(peer, node)).map(|Difference { before, after }| Difference {
+            before: before.map(|check| check.lend()),
+            after: after.map(|check| check.lend()),
+        })
+    }
+
+    /// Like [`checks`](Self::checks), with the checks as they are stored, so that nothing stays in memory.
+    #[doc(hidden)]
+    pub fn stored_checks(
+        &self,
+        peer: Peer<'_>,
+        node: Option<&[u8]>,
+    ) -> impl Iterator<Item = Difference<&'a Arc<StoredCheck>>> + use<'a> {
+        self.changed_checks(&below(peer, node))
+    }
+
+    fn changed_checks(&self, prefix: &[u8]) -> impl Iterator<Item = Difference<&'a Arc<StoredCheck>>> + use<'a> {
+        let pairs = self.after.checks.by_node.since(&self.before.checks.by_node, prefix, &checks::BY_NODE);
+        pairs.into_iter().map(|(before, after)| Difference { before, after })
     }
 
     /// The sessions, or only those on the node with this name.

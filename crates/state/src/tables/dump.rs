@@ -2,6 +2,7 @@
 
 use super::Tables;
 use super::checks::shared;
+use super::services::registered;
 use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
 use proconsul_structs::Shared;
@@ -40,7 +41,7 @@ impl Tables {
     }
 
     fn with_all(&self, peer: Peer<'_>, node: &Arc<Node>) -> NodeWithAll {
-        let services = self.services.on(peer, &node.node).map(|instance| Shared(instance.service.clone())).collect();
+        let services = self.services.on(peer, &node.node).map(registered).collect();
         NodeWithAll { node: Shared(node.clone()), services, checks: shared(self.checks.on(peer, &node.node)) }
     }
 }

@@ -8,7 +8,7 @@ mod derive; // derives the services behind a gateway
 
 use super::Tables;
 use super::keys::compose;
-use super::services::Instance;
+use super::services::StoredInstance;
 use super::transaction::folded;
 use crate::peer::Peer;
 use crate::radix::Radix;
@@ -171,7 +171,7 @@ impl Tables {
         service: &[u8],
         kind: &ServiceKind,
         watches: &mut WatchSet,
-    ) -> (u64, Vec<&Instance>) {
+    ) -> (u64, Vec<&Arc<StoredInstance>>) {
         watches.add(|| Watch::gateway_services(service));
         let (mut index, mut found) = (0, Vec::new());
         for row in self.gateways.serving(service).filter(|row| row.gateway_kind == *kind) {

@@ -1,7 +1,7 @@
 //! Service instances with their health checks: the checks of the instance itself, and the checks of its node.
 //!
-//! Queries need neither copies nor scans: an instance points to its node and service in the form that responses use,
-//! and checks are indexed by instance. Source: `catalog.go`; golden group `health`.
+//! Queries need no scans: an instance points to its node, and checks are indexed by instance.
+//! Source: `catalog.go`; golden group `health`.
 //!
 //! # Indexes
 //!
@@ -23,19 +23,18 @@
 //! `www`, the result for `web` changes but its index does not. Responses must carry Consul's index, so such changes
 //! advance a second index, [`Tables::passed_over_index`], which a blocking query compares as well.
 
-use super::Tables;
 use super::checks::shared;
 use super::kinds::index_word;
-use super::services::Instance;
+use super::{InstanceSelector, StoredCheck, StoredInstance, Tables};
 use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
-use proconsul_structs::conditions::has_tags;
 use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 impl Tables {
     /// Returns the instances of a service with their checks, ordered by lower-case node name and service id, and
@@ -51,9 +50,7 @@ impl Tables {
         service: &[u8],
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
-        watches.add(|| Watch::health(peer, service));
-        let found: Vec<_> = self.services.named(peer, service).map(|instance| self.with_checks(instance)).collect();
-        (self.health_index(peer, service, !found.is_empty()), found)
+        self.check_service_tag_nodes(peer, service, &[], watches)
     }
 
     /// Like [`check_service_nodes`](Self::check_service_nodes), but returns only the instances that have all of `tags`,
@@ -66,11 +63,8 @@ impl Tables {
         tags: &[GoStr],
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
-        watches.add(|| Watch::health(peer, service));
-        let exists = self.services.has_instance_of(peer, service);
-        let tagged = self.services.named(peer, service).filter(|instance| has_tags(&instance.row.service_tags, tags));
-        let found = tagged.map(|instance| self.with_checks(instance)).collect();
-        (self.health_index(peer, service, exists), found)
+        let (index, found) = self.health_instances(peer, service, InstanceSelector::Tagged(tags), watches);
+        (index, found.into_iter().map(|instance| self.with_checks(instance)).collect())
     }
 
     /// Returns the index that [`check_service_nodes`](Self::check_service_nodes) would report, without building the
@@ -91,18 +85,30 @@ impl Tables {
         service: &[u8],
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
-        watches.add(|| Watch::connect(peer, service));
-        let mut reached: Vec<&Instance> = self.services.reached(peer, service).collect();
-        let mut index = 0;
-        if peer.is_local() {
-            let (own, gateways) = self.gateways_serving(service, &ServiceKind::TerminatingGateway, watches);
-            index = own;
-            reached.extend(gateways);
+        let (index, found) = self.health_instances(peer, service, InstanceSelector::Connect, watches);
+        (index, found.into_iter().map(|instance| self.with_checks(instance)).collect())
+    }
+
+    /// Like [`check_service_tag_nodes`](Self::check_service_tag_nodes) or
+    /// [`check_connect_service_nodes`](Self::check_connect_service_nodes), without building the result.
+    #[doc(hidden)]
+    pub fn health_instances(
+        &self,
+        peer: Peer<'_>,
+        service: &[u8],
+        selector: InstanceSelector<'_>,
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<&Arc<StoredInstance>>) {
+        if let InstanceSelector::Tagged(tags) = selector {
+            watches.add(|| Watch::health(peer, service));
+            return (self.check_service_nodes_index(peer, service), self.tagged_instances(peer, service, tags));
         }
-        let names: BTreeSet<&GoStr> = reached.iter().map(|instance| &instance.row.service_name).collect();
+        watches.add(|| Watch::connect(peer, service));
+        let (index, reached) = self.mesh_endpoints(peer, service, watches);
+        let names: BTreeSet<&GoStr> = reached.iter().map(|instance| instance.name()).collect();
         let indexes = names.iter().map(|name| self.health_index(peer, name, true));
         let own = indexes.max().unwrap_or_else(|| self.health_index(peer, service, false));
-        (index.max(own), reached.into_iter().map(|instance| self.with_checks(instance)).collect())
+        (index.max(own), reached)
     }
 
     /// Returns the ingress gateways in front of a service with their checks, and watches them. The index is the highest
@@ -111,7 +117,7 @@ impl Tables {
         let (mut index, gateways) = self.gateways_serving(service, &ServiceKind::IngressGateway, watches);
         // Names that differ only in letter case are one service, which is listed once.
         let names: BTreeMap<GoStr, &GoStr> =
-            gateways.iter().map(|gateway| (folded(&gateway.row.service_name), &gateway.row.service_name)).collect();
+            gateways.iter().map(|gateway| (folded(gateway.name()), gateway.name())).collect();
         let mut found = Vec::new();
         for name in names.values() {
             let (own, nodes) = self.check_service_nodes(Peer::LOCAL, name, watches);
@@ -153,7 +159,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
         watches.add(|| Watch::service_kind(peer, &GoStr::from(kind)));
-        let of_kind = self.services.of(peer).filter(|instance| instance.row.service_kind == *kind);
+        let of_kind = self.services.of(peer).filter(|instance| instance.kind() == kind);
         let found = of_kind.map(|instance| self.with_checks(instance)).collect();
         (self.indexes.service_kind(peer, &index_word(kind)), found)
     }
@@ -164,17 +170,19 @@ impl Tables {
         own.services.max(own.nodes).max(own.checks)
     }
 
-    /// Joins an instance with its checks: first the checks of its node, then the checks of the instance.
-    pub(super) fn with_checks(&self, instance: &Instance) -> CheckServiceNode {
-        let row = &instance.row;
-        let peer = Peer::named(&row.peer_name);
-        let mut checks = shared(self.checks.of_instance(peer, &row.node, b""));
-        if !row.service_id.is_empty() {
-            checks.extend(self.checks.of_instance(peer, &row.node, &row.service_id).cloned().map(Shared));
-        }
+    /// Returns the checks that count for an instance: first the checks of its node, then the checks of the instance.
+    #[doc(hidden)]
+    pub fn checks_of<'a>(&'a self, instance: &'a StoredInstance) -> impl Iterator<Item = &'a Arc<StoredCheck>> {
+        self.checks.counting_for(instance)
+    }
+
+    /// Builds an instance with its node and [its checks](Self::checks_of).
+    #[doc(hidden)]
+    pub fn with_checks(&self, instance: &StoredInstance) -> CheckServiceNode {
+        let checks = shared(self.checks_of(instance));
         CheckServiceNode {
-            node: Some(Shared(instance.node.clone())),
-            service: Some(Shared(instance.service.clone())),
+            node: Some(Shared(Arc::clone(instance.node()))),
+            service: Some(instance.service().into()),
             checks: (!checks.is_empty()).then_some(checks),
         }
     }

@@ -7,10 +7,9 @@
 use super::copy_on_write::CopyOnWrite;
 use super::keys::{compose, decompose, of_peer};
 use super::kinds::index_word;
-use super::services::destination_of;
+use super::services::StoredInstance;
 use crate::peer::Peer;
 use crate::radix::Radix;
-use proconsul_structs::service::ServiceNode;
 
 /// Modify indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -176,18 +175,18 @@ impl Indexes {
 /// Access for snapshots.
 impl Indexes {
     /// Raises the indexes that a restored service implies. A snapshot has the records of the indexes themselves later on.
-    pub(super) fn raise_service(&mut self, peer: Peer<'_>, row: &ServiceNode) {
-        let index = row.raft_index.modify_index;
+    pub(super) fn raise_service(&mut self, peer: Peer<'_>, row: &StoredInstance) {
+        let index = row.raft_index().modify_index;
         self.touch(peer, |it| it.services = it.services.max(index));
-        if index > self.service(peer, &row.service_name) {
-            self.touch_service(peer, &row.service_name, index);
+        if index > self.service(peer, row.name()) {
+            self.touch_service(peer, row.name(), index);
         }
-        if let Some(name) = destination_of(row)
+        if let Some(name) = row.destination()
             && index > self.connect(peer, name)
         {
             self.touch_connect(peer, name, index);
         }
-        let kind = index_word(&row.service_kind);
+        let kind = index_word(row.kind());
         if index > self.service_kind(peer, &kind) {
             self.touch_service_kind(peer, &kind, index);
         }

@@ -250,7 +250,7 @@ impl Transaction<'_> {
             .tables
             .checks
             .get(peer, &holder.node, SERF_CHECK_ID.as_bytes())
-            .is_some_and(|check| check.status != CRITICAL);
+            .is_some_and(|check| check.status() != CRITICAL.as_bytes());
         if holder.id == node.id || !healthy || (without_id_is_free && holder.id.is_empty()) {
             return Ok(());
         }

@@ -4,14 +4,16 @@
 //! another instance, fails to read that, and the whole entry is rolled back. A cluster's servers must all keep the instance then; removing
 //! the check first is the remedy. Source: `ServiceHealthEventsFromChanges` in `catalog_events.go`.
 
+use std::sync::Arc;
+
 use proconsul_structs::catalog::DeregisterRequest;
-use proconsul_structs::check::HealthCheck;
 use proconsul_structs::txn::{TxnError, TxnResponse};
 use proconsul_types::WireText;
 
-use super::Tables;
+use super::keys::of_peer;
+use super::{StoredCheck, Tables, checks};
 use crate::peer::Peer;
-use crate::watch::{Change, Changes, WatchSet};
+use crate::watch::{Change, Changes};
 use crate::{Entry, Outcome};
 
 const MISSING_SERVICE: &str = "Missing service registration";
@@ -21,9 +23,8 @@ impl Tables {
     pub(super) fn may_orphan_check(&self, request: &DeregisterRequest) -> bool {
         let peer = Peer::named(&request.peer_name);
         self.services.get(peer, &request.node, &request.service_id).is_some_and(|instance| {
-            let ids = self.checks.ids_of(peer, &request.node, &request.service_id);
-            let mut checks = ids.iter().filter_map(|id| self.checks.get(peer, &request.node, id));
-            checks.any(|check| check.service_id != instance.service.id)
+            let mut checks = self.checks.of_instance(peer, &request.node, &request.service_id);
+            checks.any(|check| check.service_id() != instance.id())
         })
     }
 
@@ -50,14 +51,15 @@ impl Tables {
     /// True if a node has lost an instance that a check named in another spelling. A change of the node, or of a check of the node
     /// itself, makes Consul read all of the node's instances instead, which succeeds.
     fn has_orphaned_check(&self, before: &Tables, peer: Peer<'_>, node: &[u8]) -> bool {
-        let [old, new] = [before, self].map(|tables| tables.node_checks(peer, node, &mut WatchSet::off()).1);
-        let is_orphaned = |check: &HealthCheck| {
-            before.services.get(peer, node, &check.service_id).is_some_and(|it| it.service.id != check.service_id)
-                && self.services.get(peer, node, &check.service_id).is_none()
+        // The checks of a removed instance were removed with it, so they are among the changed checks.
+        let changed = self.checks.by_node.since(&before.checks.by_node, &of_peer(peer, [node]), &checks::BY_NODE);
+        let is_orphaned = |check: &Arc<StoredCheck>| {
+            before.services.get(peer, node, check.service_id()).is_some_and(|it| it.id() != check.service_id())
+                && self.services.get(peer, node, check.service_id()).is_none()
         };
-        let [old_own, new_own] = [&old, &new].map(|checks| checks.iter().filter(|check| check.service_id.is_empty()));
-        old.iter().any(|check| is_orphaned(check))
+        let is_of_node = |check: &&Arc<StoredCheck>| check.service_id().is_empty();
+        changed.iter().any(|(old, _)| old.is_some_and(is_orphaned))
             && before.nodes.by_name(peer, node) == self.nodes.by_name(peer, node)
-            && old_own.eq(new_own)
+            && changed.iter().all(|(old, new)| old.filter(is_of_node) == new.filter(is_of_node))
     }
 }

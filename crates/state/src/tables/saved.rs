@@ -2,10 +2,9 @@
 
 mod indexes; // records of Consul's index table
 
-use super::Tables;
 use super::records::RecordTables;
-use super::services::{Instance, destination_of};
 use super::transaction::Transaction;
+use super::{StoredCheck, StoredInstance, Tables};
 use crate::fold::fold;
 use crate::peer::Peer;
 use proconsul_structs::catalog::RegisterRequest;
@@ -39,12 +38,12 @@ impl Tables {
         let imported = self.nodes.all().filter(|node| !node.peer_name.is_empty());
         imported.chain(self.nodes.of(Peer::LOCAL)).flat_map(|node| {
             let peer = Peer::named(&node.peer_name);
-            let with_service = |instance: &Instance| {
-                let service = Some((*instance.service).clone());
+            let with_service = |instance: &Arc<StoredInstance>| {
+                let service = Some(instance.service());
                 RegisterRequest { service, ..registration(node) }
             };
             let with_check =
-                |check: &Arc<HealthCheck>| RegisterRequest { check: Some((**check).clone()), ..registration(node) };
+                |check: &Arc<StoredCheck>| RegisterRequest { check: Some(check.check()), ..registration(node) };
             let services = self.services.on(peer, &node.node).map(with_service);
             let checks = self.checks.on(peer, &node.node).map(with_check);
             std::iter::once(registration(node)).chain(services).chain(checks)
@@ -92,7 +91,7 @@ impl Tables {
         }
         let index = check.raft_index.modify_index;
         self.indexes.touch(peer, |it| it.checks = it.checks.max(index));
-        self.checks.insert(Arc::new(check));
+        self.checks.insert(check);
         Ok(())
     }
 
@@ -112,12 +111,11 @@ impl Tables {
     /// no other.
     fn connect_as_restored(&self) -> BTreeMap<(Vec<u8>, Vec<u8>), u64> {
         let mut newest = BTreeMap::new();
-        for instance in self.services.all() {
-            let row = &instance.row;
-            if let Some(name) = destination_of(row) {
-                let peer = Peer::named(&row.peer_name).name();
+        for row in self.services.all() {
+            if let Some(name) = row.destination() {
+                let peer = row.peer().name();
                 let index = newest.entry((fold(peer).to_vec(), fold(name).to_vec())).or_insert(0);
-                *index = row.raft_index.modify_index.max(*index);
+                *index = row.raft_index().modify_index.max(*index);
             }
         }
         newest

@@ -16,13 +16,17 @@ impl Tables {
     }
 
     /// Every service instance, in order of peers, folded nodes and ids: as a row of its own, and as on its node.
+    ///
+    /// Both forms then stay in memory until the instance changes, and take ten times its size. [`services`](Self::services) keeps nothing.
     pub fn all_services(&self) -> impl Iterator<Item = (&Arc<ServiceNode>, &Arc<NodeService>)> {
-        self.services.all().map(|instance| (&instance.row, &instance.service))
+        self.services.all().map(|instance| instance.lend())
     }
 
     /// Every check, in order of peers, folded nodes and ids.
+    ///
+    /// Each stays in memory in this form until it changes, and takes five times its size. [`checks`](Self::checks) keeps nothing.
     pub fn all_checks(&self) -> impl Iterator<Item = &Arc<HealthCheck>> {
-        self.checks.all()
+        self.checks.all().map(|check| check.lend())
     }
 
     /// Every service's virtual IPs, as snapshots hold them, in order of peers and folded names.

@@ -1,10 +1,11 @@
 //! Service instances, indexed by node and id, by service, and by mesh destination.
 //!
-//! An instance is stored as the row that answers show, with fields of its node. So reads copy nothing, and a change of a node
-//! rewrites the rows of its instances. Source: `catalog.go`, `structs.go`; golden group `catalog`.
+//! An instance is stored as a compact row that points to its node, and reads build the forms that responses show. A change of a node
+//! replaces the rows of its instances. Source: `catalog.go`, `structs.go`; golden group `catalog`.
 
-mod read;
-mod row;
+mod read; // reads of services
+mod row; // an instance as it is stored
+mod summary; // names and tags of all services
 
 use super::keys::of_peer;
 use super::kinds::index_word;
@@ -12,68 +13,71 @@ use super::topology::Callers;
 use super::transaction::Transaction;
 use super::usage::Counts;
 use super::virtual_ip::{Release, TAGGED_ADDRESS_VIRTUAL_IP};
-use super::{metadata, same};
+use super::{StoredCheck, metadata, same};
+use crate::compact::{Groups, Index, Rows, compare_folded};
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
-use crate::radix::Radix;
 use crate::watch::Change;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::check::HealthCheck;
 use proconsul_structs::node::Node;
 use proconsul_structs::raft::RaftIndex;
-use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind, ServiceNode};
-pub use read::{NodeServicesRead, NodeWithServices, tags_by_name};
-pub(super) use row::Instance;
+use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind};
+pub(super) use read::registered;
+pub use read::{InstanceSelector, NodeServicesRead, NodeWithServices, tags_by_name};
+pub use row::StoredInstance;
 use std::sync::Arc;
+pub use summary::merged_tags;
+
+const BY_NODE: Index<StoredInstance> =
+    Index { group: |it| Some(of_peer(it.peer(), [it.node_name()])), order: StoredInstance::by_id };
+pub(super) const BY_SERVICE: Index<StoredInstance> =
+    Index { group: |it| Some(of_peer(it.peer(), [it.name()])), order: StoredInstance::by_node_and_id };
+pub(super) const BY_DESTINATION: Index<StoredInstance> =
+    Index { group: |it| Some(of_peer(it.peer(), [it.destination()?])), order: StoredInstance::by_node_and_id };
 
 /// Instances by node and id; by service, node and id; and by mesh destination, node and id. The peer comes first in each.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ServiceTable {
-    pub(super) by_node: Radix<Instance>,
-    pub(super) by_service: Radix<Instance>,
-    pub(super) by_destination: Radix<Instance>,
+    by_node: Groups<StoredInstance>,
+    pub(super) by_service: Groups<StoredInstance, summary::Summary>,
+    pub(super) by_destination: Groups<StoredInstance>,
     pub(super) callers: Callers,
     counts: Counts,
 }
 
 impl ServiceTable {
-    pub(super) fn get(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Instance> {
-        self.by_node.get(&of_peer(peer, [node, id]))
+    pub(super) fn get(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredInstance>> {
+        self.by_node.find(&of_peer(peer, [node]), &|instance| compare_folded(instance.id(), id))
     }
 
     /// Ids of a node's services.
     pub(super) fn ids_on(&self, peer: Peer<'_>, node: &[u8]) -> Vec<GoStr> {
-        self.on(peer, node).map(|instance| instance.row.service_id.clone()).collect()
+        self.on(peer, node).map(|instance| instance.id().into()).collect()
     }
 
     /// A node's services, in order of folded ids.
-    pub(super) fn on(&self, peer: Peer<'_>, node: &[u8]) -> impl Iterator<Item = &Instance> {
-        self.by_node.values_below(&of_peer(peer, [node]))
+    pub(super) fn on(&self, peer: Peer<'_>, node: &[u8]) -> Rows<'_, StoredInstance> {
+        self.by_node.rows(&of_peer(peer, [node]))
     }
 
     /// Every instance of a peer, in order of folded nodes and ids.
-    pub(super) fn of(&self, peer: Peer<'_>) -> impl Iterator<Item = &Instance> {
-        self.by_node.values_below(&of_peer(peer, []))
+    pub(super) fn of(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredInstance>> {
+        self.by_node.below(&of_peer(peer, []))
     }
 
     /// Every instance, peer by peer.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Instance> {
-        self.by_node.values()
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<StoredInstance>> {
+        self.by_node.below(&[])
     }
 
     /// The instances of one service, in order of folded nodes and ids.
-    pub(super) fn named(&self, peer: Peer<'_>, service: &[u8]) -> impl Iterator<Item = &Instance> {
-        self.by_service.values_below(&of_peer(peer, [service]))
-    }
-
-    /// Every instance of a peer, in order of folded services, nodes and ids.
-    pub(super) fn by_name(&self, peer: Peer<'_>) -> impl Iterator<Item = &Instance> {
-        self.by_service.values_below(&of_peer(peer, []))
+    pub(super) fn named(&self, peer: Peer<'_>, service: &[u8]) -> Rows<'_, StoredInstance> {
+        self.by_service.rows(&of_peer(peer, [service]))
     }
 
     /// The instances by which the mesh reaches a name, in order of folded nodes and ids.
-    pub(super) fn reached(&self, peer: Peer<'_>, destination: &[u8]) -> impl Iterator<Item = &Instance> {
-        self.by_destination.values_below(&of_peer(peer, [destination]))
+    pub(super) fn reached(&self, peer: Peer<'_>, destination: &[u8]) -> Rows<'_, StoredInstance> {
+        self.by_destination.rows(&of_peer(peer, [destination]))
     }
 
     /// Usage counts of the instances.
@@ -82,68 +86,43 @@ impl ServiceTable {
     }
 
     /// Restores a service as a snapshot has it.
-    pub(super) fn restore(&mut self, host: &Arc<Node>, service: NodeService) -> Arc<ServiceNode> {
-        let instance = Instance::new(&host.node, service, host);
-        let row = instance.row.clone();
-        self.remove(peer_of(&row), &row.node, &row.service_id);
-        self.insert(instance);
-        row
+    pub(super) fn restore(&mut self, host: &Arc<Node>, service: NodeService) -> Arc<StoredInstance> {
+        let new = Arc::new(StoredInstance::new(&host.node, service, Arc::clone(host)));
+        let old = self.get(new.peer(), new.node_name(), new.id()).cloned();
+        self.replace(old.as_ref(), Some(&new));
+        new
     }
 
-    fn insert(&mut self, instance: Instance) {
-        let row = instance.row.clone();
-        let peer = peer_of(&row);
-        if peer.is_local() && !self.has_instance_of(peer, &row.service_name) {
-            self.counts.names += 1;
+    /// Adds an instance, removes a stored one, or replaces it by an instance with the same peer, node and id.
+    fn replace(&mut self, old: Option<&Arc<StoredInstance>>, new: Option<&Arc<StoredInstance>>) {
+        let lacks_name = |table: &Self, instance: Option<&Arc<StoredInstance>>| {
+            i64::from(instance.is_some_and(|it| it.peer().is_local() && !table.has_instance_of(it.peer(), it.name())))
+        };
+        self.counts.names += lacks_name(self, new);
+        self.by_node.replace(&BY_NODE, old, new);
+        self.by_service.replace(&BY_SERVICE, old, new);
+        self.by_destination.replace(&BY_DESTINATION, old, new);
+        self.counts.names -= lacks_name(self, old);
+        if old.zip(new).is_some_and(|(old, new)| old.has_profile_of(new)) {
+            return;
         }
-        self.counts.count(&row, 1);
-        self.callers.count(&row, 1);
-        self.by_service.insert(&of_peer(peer, [&row.service_name, &row.node, &row.service_id]), instance.clone());
-        if let Some(destination) = destination_of(&row) {
-            self.by_destination.insert(&of_peer(peer, [destination, &row.node, &row.service_id]), instance.clone());
+        if let Some(new) = new {
+            self.counts.count(new, 1);
+            self.callers.count(new, 1);
         }
-        if let Some(old) = self.by_node.insert(&of_peer(peer, [&row.node, &row.service_id]), instance) {
-            self.counts.count(&old.row, -1);
-            self.callers.count(&old.row, -1);
+        if let Some(old) = old {
+            self.counts.count(old, -1);
+            self.callers.count(old, -1);
         }
-    }
-
-    fn remove(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<Instance> {
-        let instance = self.by_node.remove(&of_peer(peer, [node, id]))?;
-        let row = &instance.row;
-        self.by_service.remove(&of_peer(peer, [&row.service_name, &row.node, &row.service_id]));
-        if let Some(destination) = destination_of(row) {
-            self.by_destination.remove(&of_peer(peer, [destination, &row.node, &row.service_id]));
-        }
-        self.counts.count(row, -1);
-        self.callers.count(row, -1);
-        if peer.is_local() && !self.has_instance_of(peer, &row.service_name) {
-            self.counts.names -= 1;
-        }
-        Some(instance)
     }
 
     pub(super) fn has_instance_of(&self, peer: Peer<'_>, service: &[u8]) -> bool {
-        self.by_service.any_below(&of_peer(peer, [service]))
+        self.by_service.has(&of_peer(peer, [service]))
     }
 
     pub(super) fn has_way_to(&self, peer: Peer<'_>, destination: &[u8]) -> bool {
-        self.by_destination.any_below(&of_peer(peer, [destination]))
+        self.by_destination.has(&of_peer(peer, [destination]))
     }
-}
-
-fn peer_of(row: &ServiceNode) -> Peer<'_> {
-    Peer::named(&row.peer_name)
-}
-
-/// Name that the mesh reaches through an instance: a proxy's destination, or the service itself if it is native.
-pub(super) fn destination_of(row: &ServiceNode) -> Option<&GoStr> {
-    let name = match row.service_kind {
-        ServiceKind::ConnectProxy => &row.service_proxy.destination_service_name,
-        _ if row.service_connect.native => &row.service_name,
-        _ => return None,
-    };
-    (!name.is_empty()).then_some(name)
 }
 
 impl super::Tables {
@@ -163,29 +142,30 @@ impl Transaction<'_> {
         }
         let peer = Peer::named(&service.peer_name);
         let host = self.tables.nodes.by_name(peer, node).cloned().ok_or("Missing node registration")?;
-        let mut instance = Instance::new(node, self.with_service_addresses(service.clone())?, &host);
-        self.add_virtual_ip(&mut instance)?;
+        let mut service = self.with_service_addresses(service.clone())?;
+        row::normalize(&mut service);
+        self.add_virtual_ip(&mut service)?;
         let existing = self.tables.services.get(peer, node, &service.id);
-        if !existing.is_some_and(|existing| same::service(&existing.service, &instance.service)) {
-            self.put_instance(instance);
+        if !existing.is_some_and(|existing| same::service(&existing.service(), &service)) {
+            self.put_instance(node, service, host);
         }
         Ok(())
     }
 
-    /// Stores an instance, whether or not it differs from the stored one.
-    pub(super) fn put_instance(&mut self, mut instance: Instance) {
-        let existing = self.tables.services.get(peer_of(&instance.row), &instance.row.node, &instance.service.id);
-        let create_index = existing.map_or(self.index, |existing| existing.row.raft_index.create_index);
-        instance.set_indexes(RaftIndex { create_index, modify_index: self.index });
-        let old = self.tables.services.remove(peer_of(&instance.row), &instance.row.node, &instance.service.id);
-        self.tables.services.insert(instance.clone());
-        self.add_kind_names(&instance.row);
-        self.instance_changed(&instance.row);
+    /// Stores an instance, whether or not it differs from the stored one. `node` is the host's name as the registration spelled it.
+    pub(super) fn put_instance(&mut self, node: &[u8], mut service: NodeService, host: Arc<Node>) {
+        let old = self.tables.services.get(Peer::named(&service.peer_name), node, &service.id).cloned();
+        let create_index = old.as_ref().map_or(self.index, |old| old.raft_index().create_index);
+        service.raft_index = RaftIndex { create_index, modify_index: self.index };
+        let new = Arc::new(StoredInstance::new(node, service, host));
+        self.tables.services.replace(old.as_ref(), Some(&new));
+        self.add_kind_names(&new);
+        self.instance_changed(&new);
         if let Some(old) = &old {
-            self.touch_links_of_instance(&old.row);
-            self.names_removed(&old.row, Some(&instance.row));
+            self.touch_links_of_instance(old);
+            self.names_removed(old, Some(&new));
         }
-        self.update_gateways_of_instance(old.as_ref(), Some(&instance));
+        self.update_gateways_of_instance(old.as_deref(), Some(&new));
     }
 
     /// Removes an instance with its checks. Does nothing if there is none.
@@ -197,9 +177,10 @@ impl Transaction<'_> {
             self.delete_check(peer, node, &check);
         }
         self.touch_checks(peer);
-        let Some(old) = self.tables.services.remove(peer, node, id) else { return };
-        self.instance_changed(&old.row);
-        self.names_removed(&old.row, None);
+        let Some(old) = self.tables.services.get(peer, node, id).cloned() else { return };
+        self.tables.services.replace(Some(&old), None);
+        self.instance_changed(&old);
+        self.names_removed(&old, None);
         self.update_gateways_of_instance(Some(&old), None);
     }
 
@@ -224,18 +205,17 @@ impl Transaction<'_> {
         visited.len() == known
     }
 
-    /// Updates the rows of a node's instances, which have fields of the node.
+    /// Updates the rows of a node's instances, which point to the node.
     pub(super) fn node_of_services_changed(&mut self, node: &Arc<Node>) {
         let peer = Peer::named(&node.peer_name);
         if self.is_visited(peer, &node.node, true) {
             return;
         }
-        let instances: Vec<Instance> = self.tables.services.on(peer, &node.node).cloned().collect();
-        for mut instance in instances {
-            instance.join(node);
-            self.tables.services.insert(instance.clone());
-            self.touch_names_of(&instance.row);
-            self.note_names_of(&instance.row);
+        let instances: Vec<_> = self.tables.services.on(peer, &node.node).cloned().collect();
+        for old in instances {
+            self.tables.services.replace(Some(&old), Some(&Arc::new(old.on(Arc::clone(node)))));
+            self.touch_names_of(&old);
+            self.note_names_of(&old);
         }
     }
 
@@ -244,74 +224,70 @@ impl Transaction<'_> {
         if self.is_visited(peer, node, false) {
             return;
         }
-        let rows: Vec<_> = self.tables.services.on(peer, node).map(|instance| instance.row.clone()).collect();
+        let rows: Vec<_> = self.tables.services.on(peer, node).cloned().collect();
         rows.iter().for_each(|row| self.touch_names_of(row));
     }
 
     /// Touches the service of a check that changed. Its row stays the same.
-    pub(super) fn touch_service_of_check(&mut self, check: &HealthCheck) {
-        let peer = Peer::named(&check.peer_name);
-        if let Some(instance) = self.tables.services.get(peer, &check.node, &check.service_id) {
-            let row = instance.row.clone();
-            self.touch_names_of(&row);
+    pub(super) fn touch_service_of_check(&mut self, check: &StoredCheck) {
+        if let Some(instance) = self.tables.services.get(check.peer(), check.node_name(), check.service_id()).cloned() {
+            self.touch_names_of(&instance);
         }
     }
 
-    fn add_virtual_ip(&mut self, instance: &mut Instance) -> Result<(), String> {
-        let row = instance.row.clone();
-        let Some(destination) = destination_of(&row).filter(|_| self.tables.assigns_virtual_ips()) else {
-            return Ok(());
-        };
+    fn add_virtual_ip(&mut self, service: &mut NodeService) -> Result<(), String> {
+        let destination = row::destination_of(&service.service, service);
+        let Some(destination) = destination.filter(|_| self.tables.assigns_virtual_ips()) else { return Ok(()) };
         let address = self
-            .assign_virtual_ip(peer_of(&row), destination)
+            .assign_virtual_ip(Peer::named(&service.peer_name), destination)
             .map_err(|cause| format!("failed updating virtual IP: failed updating virtual IP: {cause}"))?;
-        let address = ServiceAddress { address: GoStr::from(address.to_string()), port: row.service_port };
-        instance.add_tagged_address(GoStr::from_static(TAGGED_ADDRESS_VIRTUAL_IP), address);
+        let address = ServiceAddress { address: GoStr::from(address.to_string()), port: service.port };
+        service.tagged_addresses.get_or_insert_default().insert(GoStr::from_static(TAGGED_ADDRESS_VIRTUAL_IP), address);
         Ok(())
     }
 
-    pub(super) fn add_kind_names(&mut self, row: &ServiceNode) {
-        if peer_of(row).is_local() {
-            self.add_kind_name(&row.service_kind, &row.service_name);
-            if let Some(destination) = destination_of(row) {
+    pub(super) fn add_kind_names(&mut self, row: &StoredInstance) {
+        if row.peer().is_local() {
+            self.add_kind_name(row.kind(), row.name());
+            if let Some(destination) = row.destination() {
                 self.add_kind_name(&ServiceKind::ConnectEnabled, destination);
             }
         }
     }
 
     /// Touches everything that an added, changed or removed instance belongs to.
-    fn instance_changed(&mut self, row: &ServiceNode) {
-        let peer = peer_of(row);
+    fn instance_changed(&mut self, row: &StoredInstance) {
+        let peer = row.peer();
         if peer.is_local() {
             self.tables.indexes.instances = self.index;
         }
         self.touch_services(peer);
         self.changes.note(Change::AllServices(peer.folded()));
-        self.touch_node(peer, &row.node);
+        self.touch_node(peer, row.node_name());
         self.touch_links_of_instance(row);
         self.touch_names_of(row);
         self.note_names_of(row);
     }
 
-    fn touch_names_of(&mut self, row: &ServiceNode) {
-        let peer = peer_of(row);
-        self.touch_service(peer, &row.service_name);
-        if let Some(destination) = destination_of(row) {
+    fn touch_names_of(&mut self, row: &StoredInstance) {
+        let peer = row.peer();
+        self.touch_service(peer, row.name());
+        if let Some(destination) = row.destination() {
             self.touch_connect(peer, destination);
         }
         self.touch_kind(row);
     }
 
-    fn touch_kind(&mut self, row: &ServiceNode) {
-        let (peer, word) = (peer_of(row), index_word(&row.service_kind));
+    fn touch_kind(&mut self, row: &StoredInstance) {
+        let (peer, word) = (row.peer(), index_word(row.kind()));
         self.tables.indexes.touch_service_kind(peer, &word, self.index);
-        self.changes.note(Change::ServiceKind(PeeredName::new(peer, &GoStr::from(&row.service_kind))));
+        self.changes.note(Change::ServiceKind(PeeredName::new(peer, &GoStr::from(row.kind()))));
     }
 
-    fn note_names_of(&mut self, row: &ServiceNode) {
-        let peer = peer_of(row);
-        self.changes.note(Change::Service(PeeredName::new(peer, &row.service_name)));
-        if let Some(destination) = destination_of(row) {
+    fn note_names_of(&mut self, row: &StoredInstance) {
+        let peer = row.peer();
+        self.changes.note(Change::Service(PeeredName::new(peer, row.name())));
+        if let Some(destination) = row.destination() {
             self.changes.note(Change::Service(PeeredName::new(peer, destination)));
         }
     }
@@ -319,17 +295,17 @@ impl Transaction<'_> {
     /// Handles names that an instance no longer has. A name that lost its last instance keeps only the index of its extinction.
     /// Consul counts only removals: when an instance takes another name, or the last proxy for a name goes, the indexes of the
     /// old name stay as they are. Waiters are then woken through `passed_over`.
-    fn names_removed(&mut self, old: &ServiceNode, new: Option<&ServiceNode>) {
-        let peer = peer_of(old);
-        if !new.is_some_and(|new| fold::same(&old.service_name, &new.service_name)) {
+    fn names_removed(&mut self, old: &StoredInstance, new: Option<&StoredInstance>) {
+        let peer = old.peer();
+        if !new.is_some_and(|new| fold::same(old.name(), new.name())) {
             self.name_removed(old, new.is_some());
         }
-        if !new.is_some_and(|new| old.service_kind == new.service_kind) {
+        if !new.is_some_and(|new| old.kind() == new.kind()) {
             self.touch_kind(old);
         }
         self.kind_removed(old);
-        let Some(destination) = destination_of(old) else { return };
-        let kept = new.and_then(destination_of).is_some_and(|new| fold::same(destination, new));
+        let Some(destination) = old.destination() else { return };
+        let kept = new.and_then(StoredInstance::destination).is_some_and(|new| fold::same(destination, new));
         if kept {
             return;
         }
@@ -348,8 +324,8 @@ impl Transaction<'_> {
     }
 
     /// Handles an instance that no longer has its name. It may have another one.
-    fn name_removed(&mut self, old: &ServiceNode, renamed: bool) {
-        let (peer, name) = (peer_of(old), &old.service_name);
+    fn name_removed(&mut self, old: &StoredInstance, renamed: bool) {
+        let (peer, name) = (old.peer(), old.name());
         self.changes.note(Change::Service(PeeredName::new(peer, name)));
         self.changes.note(Change::Health(PeeredName::new(peer, name)));
         let is_left = self.tables.services.has_instance_of(peer, name);
@@ -368,14 +344,14 @@ impl Transaction<'_> {
     }
 
     /// Removes a name from its kind if no instance has both any longer.
-    fn kind_removed(&mut self, old: &ServiceNode) {
-        let (peer, kind) = (peer_of(old), &old.service_kind);
-        let mut same_name = self.tables.services.named(peer, &old.service_name);
-        let is_left = same_name.any(|instance| instance.row.service_kind == *kind);
+    fn kind_removed(&mut self, old: &StoredInstance) {
+        let (peer, kind) = (old.peer(), old.kind());
+        let mut same_name = self.tables.services.named(peer, old.name());
+        let is_left = same_name.any(|instance| instance.kind() == kind);
         drop(same_name);
-        let is_destination = *kind == ServiceKind::Destination && self.tables.is_destination(&old.service_name);
+        let is_destination = *kind == ServiceKind::Destination && self.tables.is_destination(old.name());
         if peer.is_local() && !is_left && !is_destination {
-            self.remove_kind_name(kind, &old.service_name);
+            self.remove_kind_name(kind, old.name());
         }
     }
 }

@@ -103,10 +103,9 @@ impl Tables {
 
     /// Checks that follow a session: of its node, of type `session`, and with its name.
     fn session_checks(&self, session: &Session) -> Vec<Arc<HealthCheck>> {
-        let follows = |check: &&Arc<HealthCheck>| {
-            check.check_type == *SESSION_CHECK && check.definition.session_name == session.name
-        };
-        self.checks.on(Peer::LOCAL, &session.node).filter(follows).cloned().collect()
+        let checks = self.checks.on(Peer::LOCAL, &session.node);
+        let following = checks.filter(|it| *it.check_type() == *SESSION_CHECK && *it.session_name() == session.name);
+        following.map(|stored| stored.check().into()).collect()
     }
 }
 
@@ -185,7 +184,7 @@ impl Transaction<'_> {
         let name = id.to_str_lossy();
         let check =
             self.tables.checks.get(Peer::LOCAL, node, id).ok_or_else(|| WireText::missing_check_registration(&name))?;
-        if check.status == CRITICAL && check.check_type != *SESSION_CHECK {
+        if check.status() == CRITICAL.as_bytes() && *check.check_type() != *SESSION_CHECK {
             return Err(WireText::check_in_state(&name, CRITICAL));
         }
         Ok(())
@@ -263,7 +262,7 @@ impl Transaction<'_> {
     fn store_session_check(&mut self, mut check: HealthCheck) {
         let joined = self.tables.join_service(&mut check).is_ok();
         let known = self.tables.checks.get(Peer::LOCAL, &check.node, &check.check_id);
-        if joined && known.is_some_and(|known| !same::check(known, &check)) {
+        if joined && known.is_some_and(|known| !same::check(&known.check(), &check)) {
             self.put_check(check);
         }
     }

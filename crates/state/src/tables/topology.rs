@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::gateway::GatewayService;
-use proconsul_structs::service::{ServiceKind, ServiceNode};
+use proconsul_structs::service::ServiceKind;
 use proconsul_types::WireText;
 
-use super::Tables;
 use super::entry_rules::quoted;
 use super::keys::compose;
 use super::transaction::Transaction;
+use super::{StoredInstance, Tables};
 use crate::{Peer, Radix, Watch, WatchSet};
 
 /// Consul's name for the index of the links.
@@ -25,8 +25,8 @@ pub(super) struct Callers(Radix<(GoStr, usize)>);
 
 impl Callers {
     /// Counts the upstreams of an instance that comes (`by` is 1) or goes (-1).
-    pub(super) fn count(&mut self, row: &ServiceNode, by: isize) {
-        let caller = &row.service_proxy.destination_service_name;
+    pub(super) fn count(&mut self, row: &StoredInstance, by: isize) {
+        let caller = &row.shared_proxy_config().destination_service_name;
         for upstream in upstreams(row) {
             let key = [&compose(&[upstream]), caller.as_bytes()].concat();
             match self.0.get(&key).map_or(0, |(_, count)| *count).saturating_add_signed(by) {
@@ -38,9 +38,9 @@ impl Callers {
 }
 
 /// Services that a local proxy lists as its upstreams.
-fn upstreams(row: &ServiceNode) -> impl Iterator<Item = &GoStr> {
-    let is_local_proxy = row.service_kind == ServiceKind::ConnectProxy && row.peer_name.is_empty();
-    let listed = row.service_proxy.upstreams.as_ref().filter(|_| is_local_proxy).into_iter().flatten();
+fn upstreams(row: &StoredInstance) -> impl Iterator<Item = &GoStr> {
+    let is_local_proxy = *row.kind() == ServiceKind::ConnectProxy && row.peer_name().is_empty();
+    let listed = row.shared_proxy_config().upstreams.as_ref().filter(|_| is_local_proxy).into_iter().flatten();
     listed.filter(|it| it.destination_type != "prepared_query").map(|it| &it.destination_name)
 }
 
@@ -55,7 +55,7 @@ impl Tables {
     pub fn registered_upstreams(&self, service: &[u8], watches: &mut WatchSet) -> (u64, BTreeSet<GoStr>) {
         watches.add(|| Watch::service(Peer::LOCAL, service));
         watches.add(|| Watch::gateway_services(service));
-        let listed = self.services.reached(Peer::LOCAL, service).flat_map(|proxy| upstreams(&proxy.row));
+        let listed = self.services.reached(Peer::LOCAL, service).flat_map(|proxy| upstreams(proxy));
         let served = self.gateways.of(service).filter(|row| is_link(row)).map(|row| &row.service.name);
         (self.indexes.named(INDEX), listed.chain(served).cloned().collect())
     }
@@ -90,7 +90,7 @@ impl Tables {
 
 impl Transaction<'_> {
     /// Moves the index of the links if an instance that came, changed or went has any.
-    pub(super) fn touch_links_of_instance(&mut self, row: &ServiceNode) {
+    pub(super) fn touch_links_of_instance(&mut self, row: &StoredInstance) {
         if upstreams(row).next().is_some() {
             self.tables.indexes.raise(INDEX, self.index);
         }

@@ -2,12 +2,11 @@
 //!
 //! The counts follow each change, so a query does not have to count. Source: `usage.go`; golden group `operator`.
 
-use super::Tables;
-use crate::peer::Peer;
+use super::{StoredInstance, Tables};
 use crate::watch::{Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::operator::ServiceUsage;
-use proconsul_structs::service::{CONSUL_SERVICE, ServiceKind, ServiceNode};
+use proconsul_structs::service::{CONSUL_SERVICE, ServiceKind};
 use std::collections::BTreeMap;
 
 /// Name under which native instances are counted, besides the kinds of the mesh.
@@ -30,18 +29,18 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Adds an instance to the counts (`by` 1), or removes it (`by` -1). Imported instances are counted in their own cluster.
-    pub(super) fn count(&mut self, row: &ServiceNode, by: i64) {
-        if !Peer::named(&row.peer_name).is_local() {
+    pub(super) fn count(&mut self, row: &StoredInstance, by: i64) {
+        if !row.peer().is_local() {
             return;
         }
         self.instances += by;
-        if row.service_kind == ServiceKind::Typical && row.service_name != CONSUL_SERVICE {
+        if *row.kind() == ServiceKind::Typical && *row.name() != CONSUL_SERVICE {
             self.billable += by;
         }
-        if row.service_connect.native {
+        if row.is_native() {
             self.native += by;
         }
-        match row.service_kind {
+        match row.kind() {
             ServiceKind::ConnectProxy => self.proxies += by,
             ServiceKind::IngressGateway => self.ingress_gateways += by,
             ServiceKind::MeshGateway => self.mesh_gateways += by,

@@ -9,14 +9,15 @@ use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 
 use super::{Comparison, Difference};
+use crate::compact::RowChange;
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
 use crate::tables::Tables;
 use crate::tables::keys::of_peer;
-use crate::tables::services::{Instance, destination_of};
+use crate::tables::services::{BY_DESTINATION, BY_SERVICE, StoredInstance};
 
-/// Keys of instances in the order in which answers list them: peer, node and id.
-type Keys = BTreeSet<Vec<u8>>;
+/// Folded nodes and ids of one peer's instances, in the order in which responses list them.
+type Keys = BTreeSet<[GoStr; 2]>;
 
 /// Instances with a changed check, their own or one of their node, by each name under which they are found.
 #[derive(Default)]
@@ -26,13 +27,13 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    fn add(&mut self, instance: &Instance) {
-        let (row, peer) = (&instance.row, Peer::named(&instance.row.peer_name));
+    fn add(&mut self, instance: &StoredInstance) {
+        let peer = instance.peer();
         let file = |under: &mut HashMap<PeeredName, Keys>, name: &GoStr| {
             under.entry(PeeredName::new(peer, name)).or_default().insert(key(instance));
         };
-        file(&mut self.by_service, &row.service_name);
-        if let Some(destination) = destination_of(row) {
+        file(&mut self.by_service, instance.name());
+        if let Some(destination) = instance.destination() {
             file(&mut self.by_destination, destination);
         }
     }
@@ -42,8 +43,8 @@ impl Comparison<'_> {
     /// The instances of one service with their checks, as [`Tables::check_service_nodes`] lists them. An instance that took another
     /// name is gone under the old one.
     pub fn instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<Difference<CheckServiceNode>> {
-        let has_name = |_: &Tables, instance: &Instance| fold::same(&instance.row.service_name, service);
-        self.differences(self.touched_instances(peer, service), has_name)
+        let has_name = |_: &Tables, instance: &StoredInstance| fold::same(instance.name(), service);
+        self.differences(peer, self.touched_instances(peer, service), has_name)
     }
 
     /// The endpoints by which the mesh reaches a name, as [`Tables::check_connect_service_nodes`] lists them, each once. A proxy that
@@ -51,18 +52,19 @@ impl Comparison<'_> {
     /// service.
     pub fn endpoints(&self, peer: Peer<'_>, name: &[u8]) -> Vec<Difference<CheckServiceNode>> {
         let prefix = of_peer(peer, [name]);
-        let moved = self.after.services.by_destination.since(&self.before.services.by_destination, &prefix);
+        let moved =
+            self.after.services.by_destination.since(&self.before.services.by_destination, &prefix, &BY_DESTINATION);
         let mut touched = keys(moved);
         touched.extend(self.checked().by_destination.get(&PeeredName::new(peer, name)).into_iter().flatten().cloned());
         if peer.is_local() {
             self.touch_gateways(name, &mut touched);
         }
-        let serves = |tables: &Tables, instance: &Instance| {
-            let destination = destination_of(&instance.row);
+        let serves = |tables: &Tables, instance: &StoredInstance| {
+            let destination = instance.destination();
             destination.is_some_and(|destination| fold::same(destination, name))
-                || (peer.is_local() && tables.is_served_by(name, &instance.row.service_name))
+                || (peer.is_local() && tables.is_served_by(name, instance.name()))
         };
-        self.differences(touched, serves)
+        self.differences(peer, touched, serves)
     }
 
     /// Adds the instances of terminating gateways in front of a service: the changed ones, or all if the gateway came or went.
@@ -72,7 +74,9 @@ impl Comparison<'_> {
             if before.contains(gateway) && after.contains(gateway) {
                 touched.extend(self.touched_instances(Peer::LOCAL, gateway));
             } else {
-                let named = |tables: &'_ Tables| tables.services.named(Peer::LOCAL, gateway).map(key).collect::<Keys>();
+                let named = |tables: &'_ Tables| {
+                    tables.services.named(Peer::LOCAL, gateway).map(|it| key(it)).collect::<Keys>()
+                };
                 touched.extend(named(self.before));
                 touched.extend(named(self.after));
             }
@@ -82,7 +86,8 @@ impl Comparison<'_> {
     /// Instances of a service that changed, came or went, or have a changed check.
     fn touched_instances(&self, peer: Peer<'_>, service: &[u8]) -> Keys {
         let prefix = of_peer(peer, [service]);
-        let mut touched = keys(self.after.services.by_service.since(&self.before.services.by_service, &prefix));
+        let mut touched =
+            keys(self.after.services.by_service.since(&self.before.services.by_service, &prefix, &BY_SERVICE));
         touched.extend(self.checked().by_service.get(&PeeredName::new(peer, service)).into_iter().flatten().cloned());
         touched
     }
@@ -93,12 +98,12 @@ impl Comparison<'_> {
         self.checked.get_or_init(|| {
             let mut found = Checked::default();
             let services = &self.after.services;
-            let checks = super::changed(&self.before.checks.by_node, &self.after.checks.by_node, &[]);
+            let checks = self.changed_checks(&[]);
             for check in checks.flat_map(|change| change.before.into_iter().chain(change.after)) {
-                let peer = Peer::named(&check.peer_name);
-                if check.service_id.is_empty() {
-                    services.on(peer, &check.node).for_each(|instance| found.add(instance));
-                } else if let Some(instance) = services.get(peer, &check.node, &check.service_id) {
+                let peer = check.peer();
+                if check.service_id().is_empty() {
+                    services.on(peer, check.node_name()).for_each(|instance| found.add(instance));
+                } else if let Some(instance) = services.get(peer, check.node_name(), check.service_id()) {
                     found.add(instance);
                 }
             }
@@ -109,19 +114,25 @@ impl Comparison<'_> {
     /// Compares the instances with these keys, of which each state lists those that belong to it.
     fn differences(
         &self,
+        peer: Peer<'_>,
         touched: Keys,
-        belongs: impl Fn(&Tables, &Instance) -> bool,
+        belongs: impl Fn(&Tables, &StoredInstance) -> bool,
     ) -> Vec<Difference<CheckServiceNode>> {
-        let find = |tables: &Tables, key: &[u8]| {
-            let instance = tables.services.by_node.get(key).filter(|instance| belongs(tables, instance))?;
-            Some(tables.with_checks(instance))
-        };
-        let pairs = touched.iter().map(|key| (find(self.before, key), find(self.after, key)));
-        let changed = pairs.filter(|(before, after)| match (before, after) {
-            (Some(before), Some(after)) => !is_same(before, after),
-            (before, after) => before.is_some() || after.is_some(),
-        });
-        changed.map(|(before, after)| Difference { before, after }).collect()
+        let mut found = Vec::new();
+        for [node, id] in &touched {
+            let [old, new] = [self.before, self.after]
+                .map(|tables| tables.services.get(peer, node, id).filter(|instance| belongs(tables, instance)));
+            // Rows are replaced when they change, never edited.
+            let is_same = old.map(Arc::as_ptr) == new.map(Arc::as_ptr)
+                && old.is_none_or(|it| {
+                    self.before.checks_of(it).map(Arc::as_ptr).eq(self.after.checks_of(it).map(Arc::as_ptr))
+                });
+            if !is_same {
+                let before = old.map(|instance| self.before.with_checks(instance));
+                found.push(Difference { before, after: new.map(|instance| self.after.with_checks(instance)) });
+            }
+        }
+        found
     }
 }
 
@@ -138,25 +149,11 @@ impl Tables {
     }
 }
 
-fn key(instance: &Instance) -> Vec<u8> {
-    let row = &instance.row;
-    of_peer(Peer::named(&row.peer_name), [&row.node, &row.service_id])
+fn key(instance: &StoredInstance) -> [GoStr; 2] {
+    [instance.node_name(), instance.id()].map(folded)
 }
 
 /// Keys of the instances that differ.
-fn keys<'a>(pairs: impl Iterator<Item = (Option<&'a Instance>, Option<&'a Instance>)>) -> Keys {
-    let differ = |(before, after): &(Option<&Instance>, Option<&Instance>)| match (before, after) {
-        (Some(before), Some(after)) => !Arc::ptr_eq(&before.row, &after.row) || !Arc::ptr_eq(&before.node, &after.node),
-        _ => true,
-    };
-    pairs.filter(differ).filter_map(|(before, after)| after.or(before)).map(key).collect()
-}
-
-/// True if both refer to the same records.
-fn is_same(left: &CheckServiceNode, right: &CheckServiceNode) -> bool {
-    let node = |one: &CheckServiceNode| one.node.as_ref().map(|node| Arc::as_ptr(&node.0));
-    let service = |one: &CheckServiceNode| one.service.as_ref().map(|service| Arc::as_ptr(&service.0));
-    let checks =
-        |one: &CheckServiceNode| one.checks.iter().flatten().map(|check| Arc::as_ptr(&check.0)).collect::<Vec<_>>();
-    node(left) == node(right) && service(left) == service(right) && checks(left) == checks(right)
+fn keys(pairs: Vec<RowChange<'_, StoredInstance>>) -> Keys {
+    pairs.into_iter().filter_map(|(before, after)| after.or(before)).map(|instance| key(instance)).collect()
 }

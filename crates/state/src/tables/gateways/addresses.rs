@@ -6,7 +6,7 @@ use crate::fold;
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::records::Record;
-use crate::tables::services::Instance;
+use crate::tables::services::StoredInstance;
 use crate::tables::transaction::Transaction;
 use crate::tables::virtual_ip::Release;
 use proconsul_msgpack::GoStr;
@@ -77,7 +77,7 @@ impl Transaction<'_> {
         let names = new.as_deref().map(named).unwrap_or_default();
         let addresses = self.addresses_of(&names)?;
         let instances = self.tables.services.named(Peer::LOCAL, &any.name);
-        let gateways = instances.filter(|it| is_shared || it.row.service_kind == ServiceKind::TerminatingGateway);
+        let gateways = instances.filter(|it| is_shared || *it.kind() == ServiceKind::TerminatingGateway);
         let gateways: Vec<_> = gateways.cloned().collect();
         gateways.iter().for_each(|instance| self.refresh_addresses(instance, &addresses));
         for name in old.as_deref().map(named).unwrap_or_default() {
@@ -95,14 +95,15 @@ impl Transaction<'_> {
     }
 
     /// Stores an instance again, with these addresses in place of the addresses of its old entry.
-    fn refresh_addresses(&mut self, instance: &Instance, addresses: &Addresses) {
-        let mut service = NodeService::clone(&instance.service);
+    fn refresh_addresses(&mut self, instance: &StoredInstance, addresses: &Addresses) {
+        let mut service = instance.service();
+        let old = service.tagged_addresses.clone();
         let tagged = service.tagged_addresses.get_or_insert_default();
         tagged.retain(|tag, _| !tag.starts_with(PREFIX.as_bytes()));
         tagged.extend(addresses.clone());
         // In a cluster an instance without any address counts as changed, and tags and metadata stop being nil, as in Consul.
         let is_shared = self.tables.shares_virtual_ips();
-        let is_same = tagged.iter().eq(instance.service.tagged_addresses.iter().flatten());
+        let is_same = tagged.iter().eq(old.iter().flatten());
         if is_same && !(is_shared && tagged.is_empty()) {
             return;
         }
@@ -110,8 +111,8 @@ impl Transaction<'_> {
             service.tags.get_or_insert_default();
             service.meta.get_or_insert_default();
         }
-        if let Some(host) = self.tables.nodes.by_name(Peer::LOCAL, &instance.row.node) {
-            self.put_instance(Instance::new(&instance.row.node, service, host));
+        if let Some(host) = self.tables.nodes.by_name(Peer::LOCAL, instance.node_name()).cloned() {
+            self.put_instance(instance.node_name(), service, host);
         }
     }
 

@@ -9,7 +9,7 @@ use super::{Gateways, WILDCARD, by_gateway};
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::records::Record;
-use crate::tables::services::{Instance, destination_of};
+use crate::tables::services::StoredInstance;
 use crate::tables::transaction::{Transaction, folded};
 use crate::watch::{Change, WatchSet};
 use proconsul_msgpack::GoStr;
@@ -19,7 +19,7 @@ use proconsul_structs::config_entry::{
 };
 use proconsul_structs::gateway::{GatewayService, GatewayServiceKind};
 use proconsul_structs::raft::RaftIndex;
-use proconsul_structs::service::{ServiceKind, ServiceNode};
+use proconsul_structs::service::ServiceKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -132,8 +132,7 @@ impl Tables {
         if *gateway == ServiceKind::IngressGateway {
             return self.spelling_of(&ServiceKind::ConnectEnabled, own?);
         }
-        let without_mesh =
-            |name: &&[u8]| self.services.named(Peer::LOCAL, name).any(|it| !it.row.service_connect.native);
+        let without_mesh = |name: &&[u8]| self.services.named(Peer::LOCAL, name).any(|it| !it.is_native());
         let plain = own.filter(without_mesh).and_then(|name| self.spelling_of(&ServiceKind::Typical, name));
         plain.or_else(|| self.spelling_of(&ServiceKind::Destination, name))
     }
@@ -253,7 +252,7 @@ impl Transaction<'_> {
 
     fn destination_left(&mut self, name: &GoStr) {
         let mut instances = self.tables.services.named(Peer::LOCAL, name);
-        let is_left = instances.any(|instance| instance.row.service_kind == ServiceKind::Destination);
+        let is_left = instances.any(|instance| *instance.kind() == ServiceKind::Destination);
         drop(instances);
         if !is_left {
             self.remove_kind_name(&ServiceKind::Destination, name);
@@ -261,9 +260,13 @@ impl Transaction<'_> {
     }
 
     /// Updates gateways after an instance came, changed or went. Takes it as it was and as it is.
-    pub(in crate::tables) fn update_gateways_of_instance(&mut self, old: Option<&Instance>, new: Option<&Instance>) {
-        let counts = |row: &&ServiceNode| row.peer_name.is_empty() && !self.tables.gateways.is_empty();
-        let [old, new] = [old, new].map(|instance| instance.map(|instance| &*instance.row).filter(counts));
+    pub(in crate::tables) fn update_gateways_of_instance(
+        &mut self,
+        old: Option<&StoredInstance>,
+        new: Option<&StoredInstance>,
+    ) {
+        let counts = |row: &&StoredInstance| row.peer_name().is_empty() && !self.tables.gateways.is_empty();
+        let [old, new] = [old, new].map(|instance| instance.filter(counts));
         if let Some(new) = new {
             self.instance_came(new);
         }
@@ -271,8 +274,8 @@ impl Transaction<'_> {
         if new.is_none() {
             self.unclaim_for_deregistration(old);
         }
-        let unreachable = destination_of(old).filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
-        for name in unreachable.into_iter().chain([&old.service_name]) {
+        let unreachable = old.destination().filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
+        for name in unreachable.into_iter().chain([old.name()]) {
             self.update_wildcard_rows(name, None);
             if new.is_none() && self.tables.gateways.serving(name).any(|row| !row.from_wildcard) {
                 self.state_kind(name, self.tables.backend_kind(name));
@@ -280,13 +283,13 @@ impl Transaction<'_> {
         }
     }
 
-    fn instance_came(&mut self, row: &ServiceNode) {
-        let is_ordinary = row.service_kind == ServiceKind::Typical && *row.service_name != *CONSUL;
-        self.update_wildcard_rows(&row.service_name, is_ordinary.then_some(&GatewayServiceKind::Service));
+    fn instance_came(&mut self, row: &StoredInstance) {
+        let is_ordinary = *row.kind() == ServiceKind::Typical && **row.name() != *CONSUL;
+        self.update_wildcard_rows(row.name(), is_ordinary.then_some(&GatewayServiceKind::Service));
         if is_ordinary {
-            self.state_kind(&row.service_name, GatewayServiceKind::Service);
+            self.state_kind(row.name(), GatewayServiceKind::Service);
         }
-        if let Some(destination) = destination_of(row) {
+        if let Some(destination) = row.destination() {
             self.update_wildcard_rows(destination, Some(&GatewayServiceKind::Service));
         }
     }

@@ -1,7 +1,6 @@
 //! Reads of services.
 
-use super::row::Instance;
-use crate::fold::same;
+use super::StoredInstance;
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::nodes::{Found, ID_PREFIX_BYTES_MIN};
@@ -12,6 +11,23 @@ use proconsul_structs::conditions::{has_tags, satisfies};
 use proconsul_structs::node::Node;
 use proconsul_structs::service::{NodeService, ServiceKind, ServiceNode};
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+/// Selects instances for a service name.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum InstanceSelector<'a> {
+    /// The instances of the service that have all of these tags, letter case aside.
+    Tagged(&'a [GoStr]),
+    /// The endpoints by which the mesh reaches the service: its proxies, its native instances, and its terminating gateways.
+    Connect,
+}
+
+impl InstanceSelector<'_> {
+    /// All instances of the service.
+    pub const ALL: Self = Self::Tagged(&[]);
+}
 
 /// Node with its services.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,8 +79,10 @@ impl Tables {
         pairs: &BTreeMap<GoStr, GoStr>,
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<ServiceNode>>) {
-        let (_, mut rows) = self.services_with_nodes(peer, watches);
-        rows.retain(|row| !pairs.is_empty() && satisfies(&row.node_meta, pairs));
+        watches.add(|| Watch::nodes(peer));
+        watches.add(|| Watch::all_services(peer));
+        let fitting = self.services.of(peer).filter(|it| !pairs.is_empty() && satisfies(&it.node().meta, pairs));
+        let rows = fitting.map(shared).collect();
         (self.with_nodes_index(peer), rows)
     }
 
@@ -80,9 +98,7 @@ impl Tables {
         service: &[u8],
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<ServiceNode>>) {
-        watches.add(|| Watch::service(peer, service));
-        let rows: Vec<_> = self.services.named(peer, service).map(shared).collect();
-        (self.service_index(peer, service, !rows.is_empty()), rows)
+        self.service_tag_nodes(peer, service, &[], watches)
     }
 
     /// The instances of one service that have all of the tags, letter case aside. Otherwise like
@@ -94,9 +110,8 @@ impl Tables {
         tags: &[GoStr],
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<ServiceNode>>) {
-        let (index, mut rows) = self.service_nodes(peer, service, watches);
-        rows.retain(|row| has_tags(&row.service_tags, tags));
-        (index, rows)
+        let (index, found) = self.catalog_instances(peer, service, InstanceSelector::Tagged(tags), watches);
+        (index, found.into_iter().map(shared).collect())
     }
 
     /// The endpoints by which the mesh reaches a name: the proxies for it, its native instances, and the terminating gateways in
@@ -110,15 +125,62 @@ impl Tables {
         service: &[u8],
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<ServiceNode>>) {
+        let (index, found) = self.catalog_instances(peer, service, InstanceSelector::Connect, watches);
+        (index, found.into_iter().map(shared).collect())
+    }
+
+    /// Like [`service_tag_nodes`](Self::service_tag_nodes) or [`connect_service_nodes`](Self::connect_service_nodes), without building
+    /// the rows.
+    #[doc(hidden)]
+    pub fn catalog_instances(
+        &self,
+        peer: Peer<'_>,
+        service: &[u8],
+        selector: InstanceSelector<'_>,
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<&Arc<StoredInstance>>) {
         watches.add(|| Watch::service(peer, service));
-        let mut rows: Vec<_> = self.services.reached(peer, service).map(shared).collect();
-        let mut index = 0;
-        if peer.is_local() {
-            let (own, gateways) = self.gateways_serving(service, &ServiceKind::TerminatingGateway, watches);
-            index = own;
-            rows.extend(gateways.into_iter().map(shared));
+        if let InstanceSelector::Tagged(tags) = selector {
+            return (self.service_nodes_index(peer, service), self.tagged_instances(peer, service, tags));
         }
-        (index.max(self.service_index(peer, service, !rows.is_empty())), rows)
+        let (index, found) = self.mesh_endpoints(peer, service, watches);
+        (index.max(self.service_index(peer, service, !found.is_empty())), found)
+    }
+
+    pub(in crate::tables) fn tagged_instances(
+        &self,
+        peer: Peer<'_>,
+        service: &[u8],
+        tags: &[GoStr],
+    ) -> Vec<&Arc<StoredInstance>> {
+        self.services.named(peer, service).filter(|instance| has_tags(instance.tags(), tags)).collect()
+    }
+
+    /// Returns the mesh endpoints of a service. The index and the watches cover only the terminating gateways among them.
+    pub(in crate::tables) fn mesh_endpoints(
+        &self,
+        peer: Peer<'_>,
+        service: &[u8],
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<&Arc<StoredInstance>>) {
+        let reached = self.services.reached(peer, service);
+        if !peer.is_local() {
+            return (0, reached.collect());
+        }
+        let (index, gateways) = self.gateways_serving(service, &ServiceKind::TerminatingGateway, watches);
+        (index, reached.chain(gateways).collect())
+    }
+
+    /// Every instance as it is stored, in order of folded nodes and ids. Watches nothing.
+    #[doc(hidden)]
+    pub fn stored_instances(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredInstance>> {
+        self.services.of(peer)
+    }
+
+    /// One instance as it is stored. Watches nothing.
+    #[doc(hidden)]
+    pub fn stored_instance(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredInstance>> {
+        self.services.get(peer, node, id)
     }
 
     /// Index of the last change of a name's mesh endpoints, or of the service with that name.
@@ -144,12 +206,9 @@ impl Tables {
         address: &GoStr,
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<ServiceNode>>) {
-        let (_, mut rows) = self.services_with_nodes(peer, watches);
-        rows.retain(|row| {
-            row.service_address == *address
-                || row.service_tagged_addresses.iter().flatten().any(|(_, tagged)| tagged.address == *address)
-        });
-        (0, rows)
+        watches.add(|| Watch::nodes(peer));
+        watches.add(|| Watch::all_services(peer));
+        (0, self.services.of(peer).filter(|instance| instance.has_address(address)).map(shared).collect())
     }
 
     /// One service on one node. Watches the node. The index is the index of the services table.
@@ -189,15 +248,8 @@ impl Tables {
     /// index is the index of the services table.
     pub fn service_names(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<GoStr>) {
         watches.add(|| Watch::all_services(peer));
-        let mut names: Vec<GoStr> = Vec::new();
-        for instance in self.services.by_name(peer) {
-            // Spellings that differ are separate names in this list, as in Consul.
-            let from =
-                names.iter().rposition(|known| !same(known, &instance.row.service_name)).map_or(0, |last| last + 1);
-            if !names[from..].contains(&instance.row.service_name) {
-                names.push(instance.row.service_name.clone());
-            }
-        }
+        // Spellings that differ are separate names in this list, as in Consul.
+        let names = self.service_tags(peer).map(|(name, _)| name.clone()).collect();
         (self.indexes.of(peer).services, names)
     }
 
@@ -216,12 +268,12 @@ impl Tables {
     }
 }
 
-fn registered(instance: &Instance) -> Shared<NodeService> {
-    Shared(instance.service.clone())
+pub(in crate::tables) fn registered(instance: &Arc<StoredInstance>) -> Shared<NodeService> {
+    instance.service().into()
 }
 
-fn shared(instance: &Instance) -> Shared<ServiceNode> {
-    Shared(instance.row.clone())
+fn shared(instance: &Arc<StoredInstance>) -> Shared<ServiceNode> {
+    instance.row().into()
 }
 
 /// Merges the tags of each service's instances, in the order in which they first appear.

@@ -10,13 +10,13 @@
 
 use std::collections::BTreeMap;
 
-use proconsul_structs::service::{NodeService, ServiceKind, ServiceNode};
+use proconsul_structs::service::{NodeService, ServiceKind};
 
 use crate::peer::Peer;
 use crate::radix::Radix;
 use crate::tables::Tables;
 use crate::tables::keys::{compose, decompose};
-use crate::tables::services::destination_of;
+use crate::tables::services::StoredInstance;
 use crate::tables::transaction::Transaction;
 
 /// Name that stands for all services in an entry.
@@ -78,7 +78,7 @@ impl Tables {
     }
 
     fn has_instance_outside_mesh(&self, service: &[u8]) -> bool {
-        self.services.named(Peer::LOCAL, service).any(|instance| !instance.row.service_connect.native)
+        self.services.named(Peer::LOCAL, service).any(|instance| !instance.is_native())
     }
 
     /// Names of the index records for the claims that a restore would not derive.
@@ -158,10 +158,10 @@ impl Transaction<'_> {
     }
 
     /// Updates the claims after an instance was removed.
-    pub(in crate::tables) fn unclaim_for_deregistration(&mut self, old: &ServiceNode) {
-        if old.peer_name.is_empty() {
-            let unreachable = destination_of(old).filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
-            unreachable.into_iter().chain([&old.service_name]).for_each(|name| self.unclaim_by_wildcard(name));
+    pub(in crate::tables) fn unclaim_for_deregistration(&mut self, old: &StoredInstance) {
+        if old.peer_name().is_empty() {
+            let unreachable = old.destination().filter(|name| !self.tables.services.has_way_to(Peer::LOCAL, name));
+            unreachable.into_iter().chain([old.name()]).for_each(|name| self.unclaim_by_wildcard(name));
         }
     }
 
