@@ -10,6 +10,7 @@ pub(crate) mod discovery_chain; // DiscoveryChain: compiled routes, splits and r
 pub(crate) mod exports; // Internal: services that cross peerings
 pub(crate) mod federation; // FederationState: mesh gateways of each datacenter
 pub(crate) mod filter; // fields that filter expressions can select
+pub(crate) mod forms; // cache of instances in the forms that responses show
 pub(crate) mod fragments; // cache of encoded list elements
 pub(crate) mod go_list; // lists in Go's form
 pub mod gossip; // trait for the gossip of a server

@@ -153,6 +153,12 @@ pub trait Authorizer: Send + Sync {
         false
     }
 
+    /// True if the caller may see every local node, so that lists need not ask for each. False is always a correct answer.
+    #[doc(hidden)]
+    fn reads_every_node(&self) -> bool {
+        self.allows_all()
+    }
+
     /// The accessor id of the caller's token; `None` for the anonymous caller.
     fn accessor(&self) -> Option<GoStr>;
 
@@ -320,6 +326,11 @@ impl Rights {
     /// Permissions of a caller whose token was not resolved: none.
     pub(crate) fn none() -> Self {
         Self::new(Arc::new(DenyAll))
+    }
+
+    /// See [`Authorizer::reads_every_node`].
+    pub(crate) fn reads_every_node(&self) -> bool {
+        self.0.as_ref().is_none_or(|authorizer| authorizer.reads_every_node())
     }
 
     /// See [`Authorizer::allows_imported`].

@@ -50,6 +50,7 @@ impl Transcript {
 enum Question {
     Allows(OwnedAccess),
     AllowsAll,
+    ReadsEveryNode,
     AllowsServicePrefix(GoStr),
     AllowsImported(OwnedAccess),
 }
@@ -59,6 +60,7 @@ impl Question {
         match self {
             Self::Allows(access) => authorizer.allows(access.borrowed()),
             Self::AllowsAll => authorizer.allows_all(),
+            Self::ReadsEveryNode => authorizer.reads_every_node(),
             Self::AllowsServicePrefix(prefix) => authorizer.allows_service_prefix(prefix),
             Self::AllowsImported(access) => authorizer.allows_imported(access.borrowed()),
         }
@@ -134,6 +136,10 @@ impl Authorizer for Recorder {
 
     fn allows_all(&self) -> bool {
         self.note(Some(Question::AllowsAll), self.authorizer.allows_all())
+    }
+
+    fn reads_every_node(&self) -> bool {
+        self.note(Some(Question::ReadsEveryNode), self.authorizer.reads_every_node())
     }
 
     fn allows_service_prefix(&self, prefix: &GoStr) -> bool {

@@ -3,10 +3,11 @@
 //! Each filter demands the same accesses as Consul for each item, in the same order. Permissions on names cover only this cluster's
 //! names. Items imported from a peer are visible to callers that may change at least one service, or read all. Source:
 //! `aclfilter`, `policy_authorizer.go`.
-use std::{cell::RefCell, collections::BTreeMap};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
+use proconsul_state::StoredInstance;
 use proconsul_structs::{
     List, Shared,
     catalog::ServiceName,
@@ -62,6 +63,19 @@ pub(crate) fn service_nodes(rights: &Rights, list: &mut List<Shared<ServiceNode>
     filter(rights, list, |rights, item| {
         node(rights, &item.peer_name, &item.node) && service_if_any(rights, &item.peer_name, &item.service_name)
     })
+}
+
+/// Like [`service_nodes`], before the rows are built.
+pub(crate) fn stored_instances(rights: &Rights, list: &mut Vec<&Arc<StoredInstance>>) -> bool {
+    rights.filter(list, |rights, item| {
+        node(rights, item.peer_name(), &item.node_name().into())
+            && service_if_any(rights, item.peer_name(), item.name())
+    })
+}
+
+/// Filters local service names with their tags, for a caller that [may see every node](Rights::reads_every_node).
+pub(crate) fn service_tags(rights: &Rights, list: &mut Vec<(GoStr, Vec<GoStr>)>) -> bool {
+    rights.filter(list, |rights, (name, _)| service_if_any(rights, &GoStr::EMPTY, name))
 }
 
 /// Filters checks by their nodes and services.

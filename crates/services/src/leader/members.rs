@@ -97,10 +97,10 @@ pub fn reconcile(member: &Member, snapshot: &Snapshot, here: &Here) -> Option<En
 /// no agents, and stay. `known` has the names of all members. Letter case does not count.
 pub fn reconcile_reaped(known: &BTreeSet<String>, snapshot: &Snapshot, here: &Here) -> Vec<Entry> {
     let known: BTreeSet<String> = known.iter().map(|name| name.to_lowercase()).collect();
-    let (_, checks) = snapshot.checks(Peer::LOCAL, &mut WatchSet::off());
-    let agents = checks.iter().filter(|check| check.check_id == SERF_CHECK_ID).map(|check| &check.node);
+    let checks = snapshot.stored_checks(Peer::LOCAL).filter(|check| check.id() == SERF_CHECK_ID.as_bytes());
+    let agents = checks.map(|check| GoStr::from(check.node_name()));
     let forgotten = agents.filter(|node| !known.contains(&node.to_str_lossy().to_lowercase()));
-    forgotten.filter_map(|node| deregister(node, snapshot, here)).collect()
+    forgotten.filter_map(|node| deregister(&node, snapshot, here)).collect()
 }
 
 /// True for clients and servers of this datacenter. Servers of a network segment belong to another edition.

@@ -2,7 +2,8 @@
 //!
 //! Agents ask for a service's instances in many forms: by tag, passing only, with various options. A change of one instance
 //! leaves the others as they were. So the encoding of each instance is cached under the records that it consists of. Records are
-//! immutable and only ever replaced, so the same records have the same encoding.
+//! immutable, so the same records have the same encoding, and [`FormCache`](super::forms::FormCache) returns the same records while an
+//! instance is unchanged.
 use std::{
     hash::{BuildHasher, Hash, Hasher},
     mem::size_of,
@@ -18,26 +19,33 @@ use proconsul_netrpc::Encode;
 use proconsul_structs::{
     List, Shared,
     catalog::IndexedServiceNodes,
+    check::HealthCheck,
     health::{CheckServiceNode, IndexedCheckServiceNodes},
-    service::ServiceNode,
+    service::{NodeService, ServiceNode},
 };
 use serde::Serialize;
 
-/// Total length in bytes of the cached encodings of one kind of element, at most.
+/// Total size in bytes of the encodings in one cache and of their records, at most.
 pub const FRAGMENTS_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Longest encoding that is cached, in bytes.
 pub const FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 
+/// Room for the encoding of an ordinary instance with its checks.
+const USUAL_FRAGMENT_BYTES: usize = 4096;
+
 /// Elements that are looked up before the cache is unlocked, so that a short list does not wait for a long one.
 const ELEMENTS_PER_LOCK: usize = 64;
 
-/// List element that consists only of the store's records.
+/// List element that consists only of shared records.
 pub(crate) trait Fragment: Serialize + Clone + Send + 'static {
     /// Hashes the addresses of the records.
     fn hash_records(&self, to: &mut impl Hasher);
 
     /// True if both consist of the same records: equal addresses, not equal values.
     fn has_records_of(&self, other: &Self) -> bool;
+
+    /// Size of the records that were built for the element, without what they point to.
+    fn records_bytes(&self) -> usize;
 }
 
 impl Fragment for Shared<ServiceNode> {
@@ -47,6 +55,10 @@ impl Fragment for Shared<ServiceNode> {
 
     fn has_records_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    fn records_bytes(&self) -> usize {
+        size_of::<ServiceNode>()
     }
 }
 
@@ -67,6 +79,10 @@ impl Fragment for CheckServiceNode {
                 }
                 _ => false,
             }
+    }
+
+    fn records_bytes(&self) -> usize {
+        size_of::<NodeService>() + self.checks.as_ref().map_or(0, Vec::len) * size_of::<HealthCheck>()
     }
 }
 
@@ -98,10 +114,10 @@ struct Entry<T> {
     encoded: Bytes,
 }
 
-impl<T> Entry<T> {
-    /// Size in memory without the records, which the store mostly holds as well.
+impl<T: Fragment> Entry<T> {
+    /// Size in memory.
     fn bytes(&self) -> usize {
-        self.encoded.len() + size_of::<Self>()
+        self.encoded.len() + self.element.records_bytes() + size_of::<Self>()
     }
 }
 
@@ -116,7 +132,7 @@ impl<T: Fragment> Fragments<T> {
     }
 
     /// Encodes the elements, from the cache where possible.
-    fn list(&self, elements: &List<T>) -> Result<List<Verbatim>, EncodeError> {
+    pub(crate) fn list(&self, elements: &List<T>) -> Result<List<Verbatim>, EncodeError> {
         let Some(elements) = elements else { return Ok(None) };
         let mut list = Vec::with_capacity(elements.len());
         for chunk in elements.chunks(ELEMENTS_PER_LOCK) {
@@ -146,9 +162,10 @@ impl<T: Fragment> Generations<T> {
             self.keep(entry);
             return Ok(encoded);
         }
-        let mut encoded = Vec::new();
+        let mut encoded = Vec::with_capacity(USUAL_FRAGMENT_BYTES);
         encode_into(&mut encoded, element)?;
-        let encoded = Bytes::from(encoded);
+        // The copy has no spare capacity.
+        let encoded = Bytes::copy_from_slice(&encoded);
         if encoded.len() <= FRAGMENT_BYTES_MAX {
             self.keep(Entry { hash, element: element.clone(), encoded: encoded.clone() });
         }
@@ -182,16 +199,18 @@ impl<R: Elements<T>, T> Encode for Assembled<R, T> {
     }
 }
 
-/// Reserves room for the list and its metadata, so that a large reply is not moved while it grows.
-fn reserve(out: &mut Vec<u8>, elements: &List<Verbatim>) {
-    const REST: usize = 512;
-    out.reserve(elements.iter().flatten().map(|element| element.as_bytes().len()).sum::<usize>() + REST);
+/// Reserves room for lists and their metadata, so that a large reply is not moved while it grows.
+pub(crate) fn reserve(out: &mut Vec<u8>, lists: &[&List<Verbatim>]) {
+    const REST: usize = 2048;
+    out.reserve(
+        lists.iter().copied().flatten().flatten().map(|element| element.as_bytes().len()).sum::<usize>() + REST,
+    );
 }
 
 impl Elements<CheckServiceNode> for IndexedCheckServiceNodes {
     fn encode_with(&self, fragments: &Fragments<CheckServiceNode>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let (nodes, query_meta) = (fragments.list(&self.nodes)?, self.query_meta.clone());
-        reserve(out, &nodes);
+        reserve(out, &[&nodes]);
         encode_into(out, &IndexedCheckServiceNodes { nodes, query_meta })
     }
 }
@@ -199,14 +218,14 @@ impl Elements<CheckServiceNode> for IndexedCheckServiceNodes {
 impl Elements<Shared<ServiceNode>> for IndexedServiceNodes {
     fn encode_with(&self, fragments: &Fragments<Shared<ServiceNode>>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let (service_nodes, query_meta) = (fragments.list(&self.service_nodes)?, self.query_meta.clone());
-        reserve(out, &service_nodes);
+        reserve(out, &[&service_nodes]);
         encode_into(out, &IndexedServiceNodes { service_nodes, query_meta })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proconsul_structs::{check::HealthCheck, node::Node, query::QueryMeta, service::NodeService};
+    use proconsul_structs::{node::Node, query::QueryMeta};
 
     use super::*;
 

@@ -8,11 +8,23 @@ use proconsul_types::fold::fold;
 /// Number of tags up to which repetitions cost less than removing them.
 const FEW_TAGS: usize = 8;
 
+/// Returns the tags that the instances of a response must have.
+pub(crate) fn required(request: &ServiceSpecificRequest) -> Cow<'_, [GoStr]> {
+    if !request.tag_filter || request.connect {
+        Cow::Borrowed(&[])
+    } else if request.service_tag.is_empty() {
+        wanted(request)
+    } else {
+        // Clients before 1.3 send a single tag.
+        Cow::Borrowed(std::slice::from_ref(&request.service_tag))
+    }
+}
+
 /// Returns the tags of a request without repetitions, letter case aside.
 ///
 /// The comparison with an instance stops at the first tag that it lacks. So distinct tags cost no more than the instance has, while a
 /// million repetitions would be compared with every instance.
-pub(crate) fn wanted(request: &ServiceSpecificRequest) -> Cow<'_, [GoStr]> {
+fn wanted(request: &ServiceSpecificRequest) -> Cow<'_, [GoStr]> {
     let tags = request.service_tags.as_deref().unwrap_or_default();
     if tags.len() <= FEW_TAGS {
         return Cow::Borrowed(tags);

@@ -2,17 +2,19 @@
 //!
 //! Source: `internal_endpoint.go`, `state/catalog.go`, `state/intention.go`; golden group `internal`.
 mod allowed; // services that intentions let a service call, or be called by
+mod encoded; // encodes a topology from cached parts
 mod neighbours; // upstreams and downstreams of a service, with their instances
 mod subject; // the service or gateway whose topology is asked for
 
 use std::{marker::PhantomData, sync::Arc};
 
 use proconsul_entries::intentions::{self, Decisions, Target};
-use proconsul_netrpc::Fault;
+use proconsul_netrpc::{Encode, Fault};
 use proconsul_state::{Peer, Tables, WatchSet};
 use proconsul_structs::{
     Method,
     catalog::{IndexedServiceList, ServiceName, ServiceSpecificRequest},
+    health::CheckServiceNode,
     methods::internal::{IntentionUpstreams, IntentionUpstreamsDestination, ServiceTopology},
     topology::IndexedServiceTopology,
 };
@@ -22,7 +24,12 @@ use crate::{
     acl::visible,
     blocking::{Found, Query, fingerprint_of, query},
     call::{Handler, Methods},
-    methods::{catalog::filtered, intention::in_mesh},
+    methods::{
+        catalog::filtered,
+        forms::FormCache,
+        fragments::{Assembled, Fragments},
+        intention::in_mesh,
+    },
 };
 
 /// Longest service name of a request. It is copied into the keys of dozens of lookups.
@@ -31,7 +38,10 @@ const TOPOLOGY_NAME_BYTES_MAX: usize = 1024 * 1024;
 pub(crate) fn register(methods: &mut Methods) {
     let context = &methods.context();
     let default_allow = methods.services().features.intentions_allow_by_default();
-    methods.add::<ServiceTopology>(query(context, Topology { default_allow }));
+    methods.add::<ServiceTopology>(query(
+        context,
+        Topology { default_allow, forms: FormCache::new(), fragments: Fragments::new() },
+    ));
     methods.add::<IntentionUpstreams>(upstreams_handler(context, Target::Service, default_allow));
     methods.add::<IntentionUpstreamsDestination>(upstreams_handler(context, Target::Destination, default_allow));
 }
@@ -59,8 +69,8 @@ struct Survey<'a> {
     index: u64,
 }
 
-impl Survey<'_> {
-    fn read<T>(&mut self, read: impl FnOnce(&Tables, &mut WatchSet) -> (u64, T)) -> T {
+impl<'a> Survey<'a> {
+    fn read<T>(&mut self, read: impl FnOnce(&'a Tables, &mut WatchSet) -> (u64, T)) -> T {
         let indexed = read(self.at, self.watches);
         self.note(indexed)
     }
@@ -74,6 +84,8 @@ impl Survey<'_> {
 /// Shows the neighbours of a service.
 struct Topology {
     default_allow: bool,
+    forms: FormCache<CheckServiceNode>,
+    fragments: Arc<Fragments<CheckServiceNode>>,
 }
 
 impl Query for Topology {
@@ -88,12 +100,16 @@ impl Query for Topology {
         check_named(request)?;
         rights.demand(Access::ServiceRead(&request.service_name))?;
         let mut survey = Survey { at, watches, index: 0 };
-        let mut topology = neighbours::of(&mut survey, request, self.default_allow)?;
+        let mut topology = neighbours::of(&mut survey, request, self.default_allow, &self.forms)?;
         let hidden = visible::check_service_nodes(rights, &mut topology.upstreams)
             | visible::check_service_nodes(rights, &mut topology.downstreams);
         let query_meta = filtered(survey.index, hidden);
         let reply = IndexedServiceTopology { service_topology: Some(topology), filtered_by_acls: hidden, query_meta };
         Ok(Found { reply, something: true, also: Some(at.connect_index(Peer::LOCAL, &request.service_name)) })
+    }
+
+    fn encodable(&self, _: &ServiceSpecificRequest, reply: IndexedServiceTopology) -> Box<dyn Encode + Send> {
+        Box::new(Assembled { reply, fragments: Arc::clone(&self.fragments) })
     }
 
     /// Consul reports a missing name before an unknown token.

@@ -76,12 +76,12 @@ impl<'a> Authorization<'a> {
             }
             // Agents match on the texts for unknown ids.
             Write::RemoveService { node, id, by: Removal::Alone } => self.node(node).or_else(|_| {
-                let stored = self.tables.node_service(Peer::LOCAL, node, id, &mut WatchSet::off()).1;
+                let stored = self.tables.stored_instance(Peer::LOCAL, node, id);
                 stored.ok_or_else(|| repeating(&WireText::unknown_service_id(&id.to_str_lossy()), id))?;
                 self.instance(node, id)
             }),
             Write::RemoveCheck { node, id, by: Removal::Alone } => self.node(node).or_else(|_| {
-                let stored = self.tables.node_check(Peer::LOCAL, node, id, &mut WatchSet::off()).1;
+                let stored = self.tables.stored_check(Peer::LOCAL, node, id);
                 stored.ok_or_else(|| repeating(&WireText::unknown_check_id(&id.to_str_lossy()), id))?;
                 self.check(node, id)
             }),
@@ -154,17 +154,17 @@ impl<'a> Authorization<'a> {
 
     /// Requires write access to the instance with this id, if there is one.
     fn instance(&mut self, node: &GoStr, id: &GoStr) -> Result<(), Fault> {
-        let stored = self.tables.node_service(Peer::LOCAL, node, id, &mut WatchSet::off()).1;
-        let (key, stored) = (Key::two(Table::Services, node, id), stored.as_ref().map(|stored| &stored.service));
+        let stored = self.tables.stored_instance(Peer::LOCAL, node, id);
+        let (key, stored) = (Key::two(Table::Services, node, id), stored.map(|stored| stored.name()));
         self.each_version(key, stored, |this, name| this.demand(Access::ServiceWrite(name)))
     }
 
     /// Requires write access to the check with this id, if there is one. Its own `ServiceName` does not count: that is outdated after
     /// its instance took another name.
     fn check(&mut self, node: &GoStr, id: &GoStr) -> Result<(), Fault> {
-        let stored = self.tables.node_check(Peer::LOCAL, node, id, &mut WatchSet::off()).1;
-        let (key, stored) = (Key::two(Table::Checks, node, id), stored.as_ref().map(|stored| &stored.service_id));
-        self.each_version(key, stored, |this, service_id| this.owner_of_check(node, service_id))
+        let stored = self.tables.stored_check(Peer::LOCAL, node, id);
+        let (key, stored) = (Key::two(Table::Checks, node, id), stored.map(|stored| GoStr::from(stored.service_id())));
+        self.each_version(key, stored.as_ref(), |this, service_id| this.owner_of_check(node, service_id))
     }
 
     fn owner_of_check(&mut self, node: &GoStr, service_id: &GoStr) -> Result<(), Fault> {

@@ -55,6 +55,13 @@ impl Authorizer for TokenRights {
         self.rules.is_management || matches!(self.fallback, Fallback::Manage)
     }
 
+    fn reads_every_node(&self) -> bool {
+        // A dry run reports each node that only its fallback allows.
+        self.rules.reads_nodes
+            || self.allows_all()
+            || (matches!(self.fallback, Fallback::Allow) && self.allows(Access::NodeReadAll))
+    }
+
     fn accessor(&self) -> Option<GoStr> {
         self.accessor.clone()
     }

@@ -2,10 +2,10 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Comparison, Difference, KindName, Peer, Tables, Watch, WatchSet};
+use proconsul_state::{Comparison, Difference, KindName, Peer, StoredCheck, Tables, Watch, WatchSet};
 use proconsul_structs::{
     Shared,
-    check::{CRITICAL, HealthCheck},
+    check::CRITICAL,
     health::CheckServiceNode,
     node::Node,
     service::{CONSUL_SERVICE, ServiceKind},
@@ -167,10 +167,11 @@ impl Source for Checks {
 
     fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
         let (peer, node) = of.peer_and_name();
-        let is_same =
-            |old: &&Arc<HealthCheck>, new: &&Arc<HealthCheck>| old.node == new.node && old.check_id == new.check_id;
-        let event = |op, check: &Arc<HealthCheck>| Payload::Check(op, Shared(Arc::clone(check)));
-        updates(compared.checks(peer, node), is_same, event)
+        let is_same = |old: &&Arc<StoredCheck>, new: &&Arc<StoredCheck>| {
+            old.node_name() == new.node_name() && old.id() == new.id()
+        };
+        let event = |op, stored: &Arc<StoredCheck>| Payload::Check(op, stored.check().into());
+        updates(compared.stored_checks(peer, node), is_same, event)
     }
 
     fn watch(&self, _: &Tables, of: &Selection, watches: &mut WatchSet) {

@@ -66,8 +66,8 @@ fn check_placement(tables: &Tables, request: &RegisterRequest, check: &HealthChe
     let id = &check.service_id;
     let is_stored = || {
         let node = tables.node_by_name_or_id(Peer::LOCAL, &request.node);
-        let stored = node.and_then(|node| tables.node_service(Peer::LOCAL, &node.node, id, &mut WatchSet::off()).1);
-        stored.is_some_and(|stored| stored.id == *id)
+        let stored = node.and_then(|node| tables.stored_instance(Peer::LOCAL, &node.node, id));
+        stored.is_some_and(|stored| stored.id() == id.as_bytes())
     };
     let check_id = check.check_id.to_str_lossy();
     let text = if !same_name(&check.node, &request.node) {

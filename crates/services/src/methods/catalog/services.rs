@@ -1,12 +1,12 @@
 //! `Catalog.ListServices` and `Catalog.ServiceNodes`.
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use metrics::Counter;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Encode, Fault};
-use proconsul_state::{Peer, Snapshot, WatchSet, satisfies, tags_by_name};
+use proconsul_state::{InstanceSelector, Peer, Snapshot, StoredInstance, Watch, WatchSet, merged_tags, satisfies};
 use proconsul_structs::{
-    List, Shared,
+    Shared,
     catalog::{IndexedServiceList, IndexedServiceNodes, IndexedServices, ServiceName, ServiceSpecificRequest},
     methods::catalog::{ListServices, ServiceList, ServiceNodes},
     query::DcSpecificRequest,
@@ -22,8 +22,10 @@ use crate::{
     methods::{
         central,
         filter::RowFilter,
+        forms::FormCache,
         fragments::{Assembled, Fragments},
         near::sort_near,
+        tags,
     },
 };
 
@@ -46,27 +48,47 @@ impl Query for Names {
         check_local(request)?;
         let options = &request.query_options;
         let filter = RowFilter::<ServiceNode>::new(&options.filter)?;
-        let (index, rows) = match &request.node_meta_filters {
-            Some(pairs) if !pairs.is_empty() => at.services_by_node_meta(Peer::LOCAL, pairs, watches),
-            _ if !options.filter.is_empty() => at.services_with_nodes(Peer::LOCAL, watches),
-            _ => at.services(Peer::LOCAL, watches),
-        };
+        let pairs = request.node_meta_filters.as_ref().filter(|pairs| !pairs.is_empty());
+        let is_narrowed = pairs.is_some() || !options.filter.is_empty();
+        if is_narrowed {
+            watches.add(|| Watch::nodes(Peer::LOCAL));
+        }
+        watches.add(|| Watch::all_services(Peer::LOCAL));
+        // As in Consul, the index follows the nodes for their metadata, but not for a filter.
+        let index =
+            if pairs.is_some() { at.with_nodes_index(Peer::LOCAL) } else { at.indexes.of(Peer::LOCAL).services };
         let also = (!options.filter.is_empty()).then(|| at.with_nodes_index(Peer::LOCAL));
         if is_unmodified(options, index) {
             let reply = IndexedServices { services: None, query_meta: meta(index, true) };
             return Ok(Found { something: true, also, reply });
         }
-        let mut rows = list(rows);
-        let hidden = visible::service_nodes(rights, &mut rows);
-        let rows = filter.keep(rows, |row| row)?.unwrap_or_default();
-        let reply = IndexedServices { services: Some(names(&rows)), query_meta: filtered(index, hidden) };
-        Ok(Found { something: true, also, reply })
+        let (names, hidden) = if !is_narrowed && rights.reads_every_node() {
+            let mut names: Vec<_> = at.service_tags(Peer::LOCAL).cloned().collect();
+            let hidden = visible::service_tags(rights, &mut names);
+            (names, hidden)
+        } else {
+            let fits = |it: &&Arc<StoredInstance>| pairs.is_none_or(|pairs| satisfies(&it.node().meta, pairs));
+            let mut instances: Vec<_> = at.stored_instances(Peer::LOCAL).filter(fits).collect();
+            let hidden = visible::stored_instances(rights, &mut instances);
+            (merged_tags(matching(instances, &options.filter, &filter)?), hidden)
+        };
+        // A tag list is never nil, even if empty.
+        let services = Some(names.into_iter().map(|(name, tags)| (name, Some(tags))).collect());
+        Ok(Found { something: true, also, reply: IndexedServices { services, query_meta: filtered(index, hidden) } })
     }
 }
 
-/// Maps each service name to its tags. A tag list is never nil, even if empty.
-fn names(rows: &[Shared<ServiceNode>]) -> BTreeMap<GoStr, List<GoStr>> {
-    tags_by_name(rows).into_iter().map(|(name, tags)| (name, Some(tags))).collect()
+/// Keeps the instances that match a filter with this expression. Only one row is built at a time.
+fn matching<'a>(
+    instances: Vec<&'a Arc<StoredInstance>>,
+    expression: &GoStr,
+    filter: &RowFilter<ServiceNode>,
+) -> Result<Vec<&'a Arc<StoredInstance>>, Fault> {
+    if expression.is_empty() {
+        return Ok(instances);
+    }
+    let kept = instances.into_iter().map(|instance| Ok(filter.matches(&instance.row())?.then_some(instance)));
+    kept.filter_map(Result::transpose).collect()
 }
 
 /// Lists service names. The list is never nil, even if empty.
@@ -97,6 +119,7 @@ impl Query for AllNames {
 pub(crate) struct Instances {
     asked_service: Counter,
     asked_connect: Counter,
+    forms: FormCache<Shared<ServiceNode>>,
     fragments: Arc<Fragments<Shared<ServiceNode>>>,
 }
 
@@ -105,6 +128,7 @@ impl Instances {
         Self {
             asked_service: metrics::counter!(metric::CATALOG_SERVICE_QUERY.name),
             asked_connect: metrics::counter!(metric::CATALOG_CONNECT_QUERY.name),
+            forms: FormCache::new(),
             fragments: Fragments::new(),
         }
     }
@@ -126,7 +150,7 @@ impl Query for Instances {
         check_named(request)?;
         let peer = Peer::named(&request.peer_name);
         let filter = RowFilter::new(&request.query_options.filter)?;
-        let (mut index, mut rows) = find(request, view.at, watches);
+        let (mut index, mut rows) = find(request, view.at, &self.forms, watches);
         if request.merge_central_config {
             for row in &mut rows {
                 let (own, merged) = central::in_service_node(view.at, row.clone(), watches);
@@ -157,8 +181,8 @@ impl Query for Instances {
     }
 
     fn encodable(&self, request: &ServiceSpecificRequest, reply: IndexedServiceNodes) -> Box<dyn Encode + Send> {
-        if request.merge_central_config {
-            return Box::new(reply); // merged services are built for this reply, so no cached encoding fits them
+        if request.merge_central_config || is_by_address(request) {
+            return Box::new(reply); // its rows are built for this reply, so no cached encoding fits them
         }
         Box::new(Assembled { reply, fragments: Arc::clone(&self.fragments) })
     }
@@ -177,20 +201,25 @@ impl Query for Instances {
 }
 
 /// Finds the requested instances, before node metadata and filter apply.
-fn find(request: &ServiceSpecificRequest, at: &Snapshot, watches: &mut WatchSet) -> (u64, Vec<Shared<ServiceNode>>) {
-    let (peer, name) = (Peer::named(&request.peer_name), &request.service_name);
-    if request.connect {
-        at.connect_service_nodes(peer, name, watches)
-    } else if !request.service_address.is_empty() {
-        at.service_address_nodes(peer, &request.service_address, watches)
-    } else if !request.tag_filter {
-        at.service_nodes(peer, name, watches)
-    } else if request.service_tag.is_empty() {
-        at.service_tag_nodes(peer, name, &crate::methods::tags::wanted(request), watches)
-    } else {
-        // Clients before 1.3 send a single tag.
-        at.service_tag_nodes(peer, name, std::slice::from_ref(&request.service_tag), watches)
+fn find(
+    request: &ServiceSpecificRequest,
+    at: &Snapshot,
+    forms: &FormCache<Shared<ServiceNode>>,
+    watches: &mut WatchSet,
+) -> (u64, Vec<Shared<ServiceNode>>) {
+    let peer = Peer::named(&request.peer_name);
+    if is_by_address(request) {
+        return at.service_address_nodes(peer, &request.service_address, watches);
     }
+    let tags = tags::required(request);
+    let selector = if request.connect { InstanceSelector::Connect } else { InstanceSelector::Tagged(&tags) };
+    let (index, found) = at.catalog_instances(peer, &request.service_name, selector, watches);
+    (index, forms.list(at, &found))
+}
+
+/// True if the request asks for the instances at an address. Asking for mesh endpoints takes precedence.
+fn is_by_address(request: &ServiceSpecificRequest) -> bool {
+    !request.connect && !request.service_address.is_empty()
 }
 
 /// Checks that the request names no peer.

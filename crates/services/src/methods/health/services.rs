@@ -4,7 +4,7 @@ use std::sync::Arc;
 use metrics::Counter;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Encode, Fault};
-use proconsul_state::{Peer, Snapshot, WatchSet};
+use proconsul_state::{InstanceSelector, Peer, Snapshot, WatchSet};
 use proconsul_structs::{
     catalog::ServiceSpecificRequest,
     conditions::{remove_unhealthy, satisfies},
@@ -21,8 +21,10 @@ use crate::{
         catalog::{filtered, list},
         central,
         filter::RowFilter,
+        forms::FormCache,
         fragments::{Assembled, Fragments},
         near::sort_near,
+        tags,
     },
 };
 
@@ -32,6 +34,7 @@ pub(crate) struct Instances {
     asked_service: Counter,
     asked_connect: Counter,
     asked_ingress: Counter,
+    forms: FormCache<CheckServiceNode>,
     fragments: Arc<Fragments<CheckServiceNode>>,
 }
 
@@ -41,6 +44,7 @@ impl Instances {
             asked_service: metrics::counter!(metric::HEALTH_SERVICE_QUERY.name),
             asked_connect: metrics::counter!(metric::HEALTH_CONNECT_QUERY.name),
             asked_ingress: metrics::counter!(metric::HEALTH_INGRESS_QUERY.name),
+            forms: FormCache::new(),
             fragments: Fragments::new(),
         }
     }
@@ -64,7 +68,7 @@ impl Query for Instances {
         if !request.sameness_group.is_empty() {
             return Err(WireText::NO_SAMENESS_GROUPS.into());
         }
-        let (mut index, mut found) = find(request, view.at, watches);
+        let (mut index, mut found) = find(request, view.at, &self.forms, watches);
         if request.merge_central_config {
             for one in &mut found {
                 let merged = one.service.take().map(|service| central::in_service(view.at, service, watches));
@@ -94,8 +98,8 @@ impl Query for Instances {
     }
 
     fn encodable(&self, request: &ServiceSpecificRequest, reply: IndexedCheckServiceNodes) -> Box<dyn Encode + Send> {
-        if request.merge_central_config {
-            return Box::new(reply); // merged services are built for this reply, so no cached encoding fits them
+        if request.merge_central_config || is_for_ingress(request) {
+            return Box::new(reply); // its instances are built for this reply, so no cached encoding fits them
         }
         Box::new(Assembled { reply, fragments: Arc::clone(&self.fragments) })
     }
@@ -119,20 +123,25 @@ fn vet(View { rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Resul
 }
 
 /// Finds the requested instances, before anything narrows them.
-fn find(request: &ServiceSpecificRequest, at: &Snapshot, watches: &mut WatchSet) -> (u64, Vec<CheckServiceNode>) {
+fn find(
+    request: &ServiceSpecificRequest,
+    at: &Snapshot,
+    forms: &FormCache<CheckServiceNode>,
+    watches: &mut WatchSet,
+) -> (u64, Vec<CheckServiceNode>) {
     let (peer, name) = (Peer::named(&request.peer_name), &request.service_name);
-    if request.connect {
-        at.check_connect_service_nodes(peer, name, watches)
-    } else if request.tag_filter && !request.service_tag.is_empty() {
-        // Clients before 1.3 send a single tag.
-        at.check_service_tag_nodes(peer, name, std::slice::from_ref(&request.service_tag), watches)
-    } else if request.tag_filter {
-        at.check_service_tag_nodes(peer, name, &crate::methods::tags::wanted(request), watches)
-    } else if request.ingress {
-        at.check_ingress_service_nodes(name, watches)
-    } else {
-        at.check_service_nodes(peer, name, watches)
+    if is_for_ingress(request) {
+        return at.check_ingress_service_nodes(name, watches);
     }
+    let tags = tags::required(request);
+    let selector = if request.connect { InstanceSelector::Connect } else { InstanceSelector::Tagged(&tags) };
+    let (index, found) = at.health_instances(peer, name, selector, watches);
+    (index, forms.list(at, &found))
+}
+
+/// True if the request asks for ingress gateways. The other selectors take precedence.
+fn is_for_ingress(request: &ServiceSpecificRequest) -> bool {
+    request.ingress && !request.connect && !request.tag_filter
 }
 
 /// Second index of the query, see [`Found`].

@@ -58,10 +58,10 @@ enum Health {
 
 impl Health {
     /// Health that a check's status stands for. `None` for an unknown status, which does not count.
-    fn of(status: &GoStr) -> Option<Self> {
+    fn of(status: &[u8]) -> Option<Self> {
         [(PASSING, Self::Passing), (WARNING, Self::Warning), (CRITICAL, Self::Critical)]
             .into_iter()
-            .find_map(|(word, health)| (*status == *word).then_some(health))
+            .find_map(|(word, health)| (status == word.as_bytes()).then_some(health))
     }
 }
 
@@ -70,26 +70,25 @@ fn overview(at: &Snapshot) -> CatalogSummary {
     let off = &mut WatchSet::off();
     let mut checks: BTreeMap<GoStr, HealthSummary> = BTreeMap::new();
     let (mut of_nodes, mut of_instances) = (HashMap::new(), HashMap::new());
-    let (_, every_check) = at.checks(Peer::LOCAL, off);
-    for check in &every_check {
-        let health = Health::of(&check.status);
-        add(&mut checks, &check.name, health);
+    for check in at.stored_checks(Peer::LOCAL) {
+        let health = Health::of(check.status());
+        add(&mut checks, &check.name().into(), health);
         let Some(health) = health else { continue };
-        let worst: &mut Health = if check.service_id.is_empty() {
-            of_nodes.entry(&check.node).or_default()
+        let worst: &mut Health = if check.service_id().is_empty() {
+            of_nodes.entry(check.node_name()).or_default()
         } else {
-            of_instances.entry((&check.node, &check.service_id)).or_default()
+            of_instances.entry((check.node_name(), check.service_id())).or_default()
         };
         *worst = health.max(*worst);
     }
     let mut services = BTreeMap::new();
-    for row in &at.services(Peer::LOCAL, off).1 {
-        let health = of_instances.get(&(&row.node, &row.service_id)).copied().unwrap_or_default();
-        add(&mut services, &row.service_name, Some(health));
+    for row in at.stored_instances(Peer::LOCAL) {
+        let health = of_instances.get(&(row.node_name(), row.id())).copied().unwrap_or_default();
+        add(&mut services, row.name(), Some(health));
     }
     let mut nodes = BTreeMap::new();
     for node in &at.nodes(Peer::LOCAL, off).1 {
-        add(&mut nodes, &GoStr::EMPTY, Some(of_nodes.get(&node.node).copied().unwrap_or_default()));
+        add(&mut nodes, &GoStr::EMPTY, Some(of_nodes.get(node.node.as_bytes()).copied().unwrap_or_default()));
     }
     let [nodes, services, checks] = [nodes, services, checks].map(rows);
     CatalogSummary { nodes, services, checks }

@@ -1,17 +1,20 @@
 //! Upstreams and downstreams of a service, with their instances and the reason of each link.
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use proconsul_entries::intentions::{self, Decisions, Target};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Peer, Tables};
+use proconsul_state::{InstanceSelector, Peer, StoredInstance, Tables};
 use proconsul_structs::{
-    Map,
+    List, Map,
     catalog::ServiceSpecificRequest,
     config_entry::ConfigEntry,
     health::CheckServiceNode,
     proxy::ProxyMode,
-    service::{NodeService, ServiceKind},
+    service::ServiceKind,
     topology::{IntentionDecisionSummary, ServiceTopology},
 };
 
@@ -19,7 +22,7 @@ use super::{
     Survey, allowed,
     subject::{Subject, api_gateways_of},
 };
-use crate::methods::catalog::list;
+use crate::methods::{catalog::list, forms::FormCache};
 
 /// Kinds of the entries that give a meaning to an upstream without instances.
 const ROUTING_KINDS: [&[u8]; 3] = [b"service-router", b"service-splitter", b"service-resolver"];
@@ -29,6 +32,7 @@ pub(super) fn of(
     survey: &mut Survey<'_>,
     request: &ServiceSpecificRequest,
     default_allow: bool,
+    forms: &FormCache<CheckServiceNode>,
 ) -> Result<ServiceTopology, Fault> {
     let subject = Subject::read(survey, &request.service_name, &request.service_kind)?;
     let up = upstreams(survey, &request.service_name, &subject, default_allow);
@@ -38,14 +42,14 @@ pub(super) fn of(
         transparent_proxy: subject.is_transparent,
         upstream_decisions: up.by_name(|link| link.decision.clone()),
         upstream_sources: up.by_name(Link::source),
-        upstreams: list(up.instances),
+        upstreams: up.into_instances(survey.at, forms),
         downstream_decisions: down.by_name(|link| link.decision.clone()),
         downstream_sources: down.by_name(Link::source),
-        downstreams: list(down.instances),
+        downstreams: down.into_instances(survey.at, forms),
     })
 }
 
-fn upstreams(survey: &mut Survey<'_>, name: &GoStr, subject: &Subject, default_allow: bool) -> Side {
+fn upstreams<'a>(survey: &mut Survey<'a>, name: &GoStr, subject: &Subject, default_allow: bool) -> Side<'a> {
     let mut registered = survey.read(|at, watches| at.registered_upstreams(name, watches));
     registered.extend(subject.routed.iter().cloned());
     let intentions = survey.read(|at, watches| intentions::from_source(at, name, Target::Service, watches));
@@ -54,13 +58,17 @@ fn upstreams(survey: &mut Survey<'_>, name: &GoStr, subject: &Subject, default_a
         if subject.calls_freely { allowed::callees(survey, Target::Service, &decisions) } else { BTreeSet::new() };
     let mut side = Side::read(survey, &registered, &allowed::among(callees, name, &decisions), &decisions);
     if !subject.calls_freely {
-        side.instances.retain(|one| one.service.as_deref().is_some_and(|it| registered.contains(stands_for(it))));
+        side.instances.retain(|instance| registered.contains(stands_for(instance)));
     }
     side.mark_routing(survey);
     side
 }
 
-fn downstreams(survey: &mut Survey<'_>, request: &ServiceSpecificRequest, default_allow: bool) -> Result<Side, Fault> {
+fn downstreams<'a>(
+    survey: &mut Survey<'a>,
+    request: &ServiceSpecificRequest,
+    default_allow: bool,
+) -> Result<Side<'a>, Fault> {
     let name = &request.service_name;
     let registered = survey.at.registered_downstreams(name, &request.datacenter, survey.watches)?;
     let mut registered = survey.note(registered);
@@ -74,10 +82,10 @@ fn downstreams(survey: &mut Survey<'_>, request: &ServiceSpecificRequest, defaul
 }
 
 /// Neighbours in one direction.
-struct Side {
+struct Side<'a> {
     links: BTreeMap<GoStr, Link>,
-    /// Instances and mesh endpoints of the neighbours, each once, by node and id.
-    instances: Vec<CheckServiceNode>,
+    /// Instances and mesh endpoints of the neighbours. One may be there several times.
+    instances: Vec<&'a Arc<StoredInstance>>,
 }
 
 struct Link {
@@ -108,9 +116,9 @@ impl Link {
     }
 }
 
-impl Side {
+impl<'a> Side<'a> {
     fn read(
-        survey: &mut Survey<'_>,
+        survey: &mut Survey<'a>,
         registered: &BTreeSet<GoStr>,
         allowed: &BTreeSet<GoStr>,
         decisions: &Decisions<'_>,
@@ -119,18 +127,23 @@ impl Side {
         for name in registered.union(allowed) {
             let reason = if registered.contains(name) { Reason::Registered } else { Reason::Allowed };
             links.insert(name.clone(), Link { reason, decision: decisions.decide(name, false) });
-            for read in [Tables::check_service_nodes, Tables::check_connect_service_nodes] {
-                instances.extend(survey.read(|at, watches| read(at, Peer::LOCAL, name, watches)));
+            for selector in [InstanceSelector::ALL, InstanceSelector::Connect] {
+                instances.extend(survey.read(|at, watches| at.health_instances(Peer::LOCAL, name, selector, watches)));
             }
         }
-        instances.sort_by(|one, other| node_and_id(one).cmp(&node_and_id(other)));
-        instances.dedup_by(|one, other| node_and_id(one) == node_and_id(other));
         Self { links, instances }
+    }
+
+    /// Returns the instances with their checks, each once, ordered by node and id.
+    fn into_instances(mut self, at: &Tables, forms: &FormCache<CheckServiceNode>) -> List<CheckServiceNode> {
+        self.instances.sort_by(|one, other| node_and_id(one).cmp(&node_and_id(other)));
+        self.instances.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        list(forms.list(at, &self.instances))
     }
 
     /// Marks the upstreams that exist only as config entries.
     fn mark_routing(&mut self, survey: &mut Survey<'_>) {
-        let present: BTreeSet<_> = self.instances.iter().flat_map(|one| &one.service).map(|it| &it.service).collect();
+        let present: BTreeSet<_> = self.instances.iter().map(|instance| instance.name()).collect();
         for (name, link) in self.links.iter_mut().filter(|(name, _)| !present.contains(name)) {
             let entry = |kind| survey.read(|at, watches| at.record::<ConfigEntry>(&[kind, name], watches));
             if ROUTING_KINDS.into_iter().find_map(entry).is_some() {
@@ -141,14 +154,13 @@ impl Side {
 
     /// Drops the downstreams that may call but cannot: they are not among `able`, not native, and have no transparent proxy.
     fn keep_able_callers(&mut self, mut able: BTreeSet<GoStr>) {
-        for NodeService { service, proxy, connect, .. } in
-            self.instances.iter().filter_map(|one| one.service.as_deref())
-        {
+        for instance in &self.instances {
+            let proxy = instance.shared_proxy_config();
             able.extend((proxy.mode == ProxyMode::Transparent).then(|| proxy.destination_service_name.clone()));
-            able.extend(connect.native.then(|| service.clone()));
+            able.extend(instance.is_native().then(|| instance.name().clone()));
         }
-        self.instances.retain(|one| {
-            let unable = one.service.as_deref().map(stands_for).filter(|name| !able.contains(*name));
+        self.instances.retain(|instance| {
+            let unable = Some(stands_for(instance)).filter(|name| !able.contains(*name));
             if let Some(name) = unable {
                 self.links.remove(name);
             }
@@ -162,14 +174,14 @@ impl Side {
 }
 
 /// Service for which an instance counts: a proxy's destination, else its own.
-fn stands_for(instance: &NodeService) -> &GoStr {
-    if instance.kind == ServiceKind::ConnectProxy {
-        &instance.proxy.destination_service_name
+fn stands_for(instance: &StoredInstance) -> &GoStr {
+    if *instance.kind() == ServiceKind::ConnectProxy {
+        &instance.shared_proxy_config().destination_service_name
     } else {
-        &instance.service
+        instance.name()
     }
 }
 
-fn node_and_id(one: &CheckServiceNode) -> Option<(&GoStr, &GoStr)> {
-    Some((&one.node.as_ref()?.node, &one.service.as_ref()?.id))
+fn node_and_id(instance: &StoredInstance) -> (&GoStr, &[u8]) {
+    (&instance.node().node, instance.id())
 }

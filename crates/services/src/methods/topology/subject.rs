@@ -1,7 +1,7 @@
 //! The service or gateway whose topology is asked for.
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Peer, is_http};
+use proconsul_state::{InstanceSelector, Peer, is_http};
 use proconsul_structs::{config_entry::ConfigEntry, proxy::ProxyMode, service::ServiceKind};
 use proconsul_types::GoQuoted;
 
@@ -39,12 +39,13 @@ impl Subject {
     }
 
     fn of_service(survey: &mut Survey<'_>, name: &GoStr) -> Self {
-        let endpoints = survey.read(|at, watches| at.connect_service_nodes(Peer::LOCAL, name, watches));
-        let transparent = endpoints.iter().filter(|it| it.service_proxy.mode == ProxyMode::Transparent).count();
+        let endpoints =
+            survey.read(|at, watches| at.catalog_instances(Peer::LOCAL, name, InstanceSelector::Connect, watches));
+        let transparent = endpoints.iter().filter(|it| it.shared_proxy_config().mode == ProxyMode::Transparent).count();
         Self {
             protocol: survey.read(|at, watches| at.protocol_of(name, watches)),
             is_transparent: transparent > 0 && transparent == endpoints.len(),
-            calls_freely: transparent > 0 || endpoints.iter().any(|it| it.service_connect.native),
+            calls_freely: transparent > 0 || endpoints.iter().any(|it| it.is_native()),
             routed: Vec::new(),
         }
     }

@@ -1,12 +1,12 @@
-//! Limit on the data that the state store copies for one write to the catalog.
+//! Limit on the data that one write to the catalog multiplies.
 //!
-//! Each instance has the fields of its node, each check the name and the tags of its service, and each upstream is indexed with its
+//! In responses each instance has the fields of its node, each check the name and the tags of its service, and each upstream is indexed with its
 //! proxy's destination. So a small request can multiply into gigabytes: 200,000 tags and 20,000 checks are 4 billion strings.
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, Tables, WatchSet};
 use proconsul_structs::{
-    Map,
+    List, Map,
     catalog::RegisterRequest,
     check::HealthCheck,
     node::Node,
@@ -75,7 +75,7 @@ impl<'a> Copies<'a> {
 
     fn add_service(&mut self, service: &NodeService, stored_node: usize) -> Result<(), Fault> {
         self.added_services += 1;
-        self.largest_service = self.largest_service.max(size_in_check(service));
+        self.largest_service = self.largest_service.max(size_in_check(&service.service, &service.tags));
         self.add(self.largest_node.max(stored_node))?;
         let upstreams = service.proxy.upstreams.as_ref().map_or(0, Vec::len);
         self.add(upstreams.saturating_mul(service.proxy.destination_service_name.len()))
@@ -86,8 +86,8 @@ impl<'a> Copies<'a> {
         if check.service_id.is_empty() {
             return Ok(());
         }
-        let (_, stored) = self.tables.node_service(Peer::LOCAL, &check.node, &check.service_id, &mut WatchSet::off());
-        self.add(stored.map_or(0, |service| size_in_check(&service)).max(self.largest_service))
+        let stored = self.tables.stored_instance(Peer::LOCAL, &check.node, &check.service_id);
+        self.add(stored.map_or(0, |it| size_in_check(it.name(), it.tags())).max(self.largest_service))
     }
 
     fn add(&mut self, bytes: usize) -> Result<(), Fault> {
@@ -110,8 +110,8 @@ fn node_bytes(texts: [&GoStr; 3], maps: [&Map<GoStr>; 2]) -> usize {
     string_bytes(texts.into_iter().chain(pairs))
 }
 
-fn size_in_check(service: &NodeService) -> usize {
-    string_bytes(service.tags.iter().flatten().chain([&service.service]))
+fn size_in_check(name: &GoStr, tags: &List<GoStr>) -> usize {
+    string_bytes(tags.iter().flatten().chain([name]))
 }
 
 fn string_bytes<'a>(strings: impl Iterator<Item = &'a GoStr>) -> usize {

@@ -1,0 +1,172 @@
+//! Cache of instances in the forms that responses show.
+//!
+//! The state store holds compact rows, and building a form from them takes about as long as encoding it. Queries by service name
+//! repeat, so they take their forms from this cache. A form also keeps its addresses while it is cached, by which
+//! [`Fragments`](super::fragments::Fragments) finds its encoding. Reads of a node or of the whole catalog build forms and drop them.
+use std::{collections::HashMap, mem, sync::Arc};
+
+use foldhash::fast::RandomState;
+use parking_lot::Mutex;
+use proconsul_state::{StoredCheck, StoredInstance, Tables};
+use proconsul_structs::{Shared, health::CheckServiceNode, service::ServiceNode};
+
+/// Estimated size in bytes of the forms in one cache, at most.
+const FORMS_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Estimated size in bytes of the largest form that is cached.
+const FORM_BYTES_MAX: usize = 256 * 1024;
+
+/// Form in which a response shows an instance.
+pub(crate) trait Form: Clone {
+    /// True if it includes the checks that count for the instance.
+    const HAS_CHECKS: bool;
+
+    /// Builds the form.
+    fn build(at: &Tables, instance: &StoredInstance) -> Self;
+}
+
+impl Form for CheckServiceNode {
+    const HAS_CHECKS: bool = true;
+
+    fn build(at: &Tables, instance: &StoredInstance) -> Self {
+        at.with_checks(instance)
+    }
+}
+
+impl Form for Shared<ServiceNode> {
+    const HAS_CHECKS: bool = false;
+
+    fn build(_: &Tables, instance: &StoredInstance) -> Self {
+        instance.row().into()
+    }
+}
+
+/// Cached forms of one kind.
+pub(crate) struct FormCache<T>(Mutex<Generations<T>>);
+
+/// Entries by the address of their instance.
+type Entries<T> = HashMap<usize, Entry<T>, RandomState>;
+
+struct Generations<T> {
+    /// Entries used since the last change of generations.
+    young: Entries<T>,
+    /// Entries of the generation before. They are dropped when the young ones reach half of [`FORMS_BYTES_MAX`].
+    old: Entries<T>,
+    /// Size of the young entries.
+    bytes: usize,
+}
+
+/// A form with the rows that it was built from. Rows are immutable, and no other row can get their addresses while they are held here.
+struct Entry<T> {
+    instance: Arc<StoredInstance>,
+    checks: Box<[Arc<StoredCheck>]>,
+    bytes: usize,
+    form: T,
+}
+
+impl<T: Form> FormCache<T> {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::new(Generations { young: Entries::default(), old: Entries::default(), bytes: 0 }))
+    }
+
+    /// Returns the forms of instances of these tables, from the cache where possible.
+    pub(crate) fn list(&self, at: &Tables, instances: &[&Arc<StoredInstance>]) -> Vec<T> {
+        let (mut forms, mut checks) = (Vec::with_capacity(instances.len()), Vec::new());
+        for instance in instances {
+            proconsul_budget::spend(1);
+            checks.clear();
+            if T::HAS_CHECKS {
+                checks.extend(at.checks_of(instance));
+            }
+            let cached = self.0.lock().find(instance, &checks);
+            forms.push(cached.unwrap_or_else(|| self.build(at, instance, &checks)));
+        }
+        forms
+    }
+
+    fn build(&self, at: &Tables, instance: &Arc<StoredInstance>, checks: &[&Arc<StoredCheck>]) -> T {
+        let form = T::build(at, instance);
+        let bytes = instance.built_bytes() + checks.iter().map(|check| check.built_bytes()).sum::<usize>();
+        if bytes <= FORM_BYTES_MAX {
+            let checks = checks.iter().copied().cloned().collect();
+            self.0.lock().insert(Entry { instance: Arc::clone(instance), checks, bytes, form: form.clone() });
+        }
+        form
+    }
+}
+
+impl<T: Form> Generations<T> {
+    fn find(&mut self, instance: &Arc<StoredInstance>, checks: &[&Arc<StoredCheck>]) -> Option<T> {
+        let current = |entry: &Entry<T>| {
+            let is_current = entry.checks.iter().map(Arc::as_ptr).eq(checks.iter().copied().map(Arc::as_ptr));
+            is_current.then(|| entry.form.clone())
+        };
+        let address = Arc::as_ptr(instance).addr();
+        if let Some(entry) = self.young.get(&address) {
+            return current(entry);
+        }
+        let entry = self.old.remove(&address)?;
+        let form = current(&entry)?;
+        self.insert(entry);
+        Some(form)
+    }
+
+    fn insert(&mut self, entry: Entry<T>) {
+        if self.bytes + entry.bytes > FORMS_BYTES_MAX / 2 {
+            (self.old, self.bytes) = (mem::take(&mut self.young), 0);
+        }
+        self.bytes += entry.bytes;
+        let replaced = self.young.insert(Arc::as_ptr(&entry.instance).addr(), entry);
+        self.bytes -= replaced.map_or(0, |entry| entry.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_state::{Entry as LogEntry, Peer, WatchSet};
+    use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, service::NodeService};
+
+    use super::*;
+
+    /// Registers an instance of `web` on a node with one check, and returns its form.
+    fn register(
+        tables: &mut Tables,
+        cache: &FormCache<CheckServiceNode>,
+        node: &str,
+        output: &str,
+    ) -> CheckServiceNode {
+        let service = NodeService { id: "web".into(), service: "web".into(), ..NodeService::default() };
+        let check =
+            HealthCheck { node: node.into(), check_id: "c".into(), output: output.into(), ..HealthCheck::default() };
+        let request =
+            RegisterRequest { node: node.into(), service: Some(service), check: Some(check), ..Default::default() };
+        tables.advance(tables.catalog_index(Peer::LOCAL) + 1, &LogEntry::Register(Box::new(request)));
+        let instance = tables.stored_instance(Peer::LOCAL, node.as_bytes(), b"web").expect("it is registered");
+        cache.list(tables, &[instance]).remove(0)
+    }
+
+    fn is_reused(one: &CheckServiceNode, other: &CheckServiceNode) -> bool {
+        one.service.as_ref().zip(other.service.as_ref()).is_some_and(|(one, other)| Arc::ptr_eq(&one.0, &other.0))
+    }
+
+    #[test]
+    fn a_form_is_reused_until_one_of_its_rows_changes() {
+        let (mut tables, cache) = (Tables::new(), FormCache::new());
+        let first = register(&mut tables, &cache, "n", "up");
+        assert!(is_reused(&first, &register(&mut tables, &cache, "n", "up")));
+        let changed = register(&mut tables, &cache, "n", "down");
+        assert_ne!(changed, first);
+        assert_eq!(tables.check_service_nodes(Peer::LOCAL, b"web", &mut WatchSet::off()).1, [changed]);
+    }
+
+    #[test]
+    fn the_cache_is_bounded_and_keeps_used_entries() {
+        let (mut tables, cache) = (Tables::new(), FormCache::new());
+        let (often, long) = (register(&mut tables, &cache, "often", ""), "x".repeat(FORM_BYTES_MAX / 2));
+        for node in 0..300 {
+            register(&mut tables, &cache, &node.to_string(), &long);
+            assert!(is_reused(&often, &register(&mut tables, &cache, "often", "")));
+        }
+        let cached = cache.0.lock();
+        assert!(cached.young.values().chain(cached.old.values()).map(|it| it.bytes).sum::<usize>() <= FORMS_BYTES_MAX);
+    }
+}
