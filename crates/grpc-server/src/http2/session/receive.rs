@@ -225,7 +225,8 @@ impl Session {
                 Err(code) => self.stream_error(id, code, events)?,
             },
             None if self.recent_resets.contains(&id) => {}
-            None => self.stream_error(id, ErrorCode::StreamClosed, events)?,
+            // This is no flood: the server may have refused more calls with data under way than it remembers.
+            None => self.put_reset(id, ErrorCode::StreamClosed),
         }
         self.release_connection(0);
         Ok(())
