@@ -62,7 +62,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     fs::create_dir_all(&out)?;
     let root = tempfile::tempdir()?;
     stage(&binary, &root.path().join("usr"))?;
-    println!("{}", debian_package(root.path(), &out)?.display());
+    println!("{}", debian_package(root.path(), &out, 9)?.display());
     println!("{}", archive(root.path(), &out)?.display());
     Ok(())
 }
@@ -81,7 +81,7 @@ fn stage(binary: &Path, usr: &Path) -> Result<()> {
 }
 
 /// The package has no link named `consul`, so that it can be installed beside HashiCorp's.
-fn debian_package(root: &Path, out: &Path) -> Result<PathBuf> {
+fn debian_package(root: &Path, out: &Path, gzip_level: u8) -> Result<PathBuf> {
     let architecture = match ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -93,7 +93,10 @@ fn debian_package(root: &Path, out: &Path) -> Result<PathBuf> {
     write(&root.join("DEBIAN/postinst"), &fs::read(workspace_root().join("dist/debian/postinst"))?, 0o755)?;
     succeed(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
     let package = out.join(format!("proconsul_{VERSION}_{architecture}.deb"));
-    succeed(Command::new("dpkg-deb").args(["--root-owner-group", "-Zgzip", "--build"]).arg(root).arg(&package))?;
+    let level = format!("-z{gzip_level}");
+    succeed(
+        Command::new("dpkg-deb").args(["--root-owner-group", "-Zgzip", &level, "--build"]).arg(root).arg(&package),
+    )?;
     Ok(package)
 }
 
@@ -121,7 +124,8 @@ pub(crate) fn check() -> Result<()> {
     )?;
     let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
     stage(&build_proconsul(Profile::Debug)?, &root.path().join("usr"))?;
-    let package = debian_package(root.path(), out.path())?;
+    // The debug binary is large, and the best compression of it would take most of this step's time.
+    let package = debian_package(root.path(), out.path(), 1)?;
     succeed(Command::new("dpkg-deb").arg("--extract").arg(package).arg(out.path()))?;
     let page = out.path().join("usr/share/man/man1/proconsul.1.gz");
     succeed(Command::new("zgrep").args(["-q", "^.TH proconsul"]).arg(page))?;
