@@ -18,7 +18,11 @@ impl Supervisor {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> BoxFuture<'static, ()> {
-        let (supervisor, task) = (self.clone(), task.boxed());
+        self.guard_boxed(name, task.boxed())
+    }
+
+    fn guard_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        let supervisor = self.clone();
         Box::pin(async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
                 let cause = format!(
@@ -42,7 +46,11 @@ impl Supervisor {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
-        let (supervisor, task) = (self.clone(), self.guard(name, task));
+        self.spawn_endless_guarded(name, self.guard(name, task))
+    }
+
+    fn spawn_endless_guarded(&self, name: &'static str, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+        let supervisor = self.clone();
         tokio::spawn(async move {
             task.await;
             supervisor.fail(format!(

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use proconsul_backend::{CacheReport, CacheStatus, Callable, EncodedBackend, EncodedCall, EncodedReply};
+use proconsul_backend::{CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     GoDuration, HasQueryMeta, HasQueryOptions,
@@ -29,7 +29,13 @@ impl Request {
         &'a self,
         args: &M::Request,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<'a, M> {
-        let reply = EncodedCall::new::<M>(self.origin(), args).map(|call| self.send(call));
+        self.reply_to(EncodedCall::new::<M>(self.origin(), args))
+    }
+
+    /// The part of [`Request::call_encoded`] that is the same for all methods.
+    #[inline(never)]
+    fn reply_to(&self, call: Result<EncodedCall, CallError>) -> impl Future<Output = Result<Bytes>> + Send {
+        let reply = call.map(|call| self.send(call));
         async move {
             let reply = reply?.await?;
             self.report_cache_status();

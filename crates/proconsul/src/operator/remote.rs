@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use clap::Args;
 use proconsul_msgpack::{GoStr, Shaped, from_slice, to_vec};
 use proconsul_structs::{
@@ -80,12 +81,15 @@ impl Remote {
         limit: Duration,
         request: &M::Request,
     ) -> Result<M::Reply> {
-        let (method, request) = (M::ROW.name, to_vec(request)?);
-        let call = async { Session::connect(server, &self.at.tls, method, limit).await?.call(&request).await };
-        let reply = timeout(limit, call)
-            .await
-            .with_context(|| format!("{server} gave no response to {method} in {limit:?}"))??;
+        let method = M::ROW.name;
+        let reply = Box::pin(self.call_encoded(server, limit, method, &to_vec(request)?)).await?;
         from_slice(&reply).with_context(|| format!("the response of {server} to {method} cannot be read"))
+    }
+
+    /// The part of [`call_at`](Self::call_at) that is the same for all methods.
+    async fn call_encoded(&self, server: &str, limit: Duration, method: &'static str, request: &[u8]) -> Result<Bytes> {
+        let call = async { Session::connect(server, &self.at.tls, method, limit).await?.call(request).await };
+        timeout(limit, call).await.with_context(|| format!("{server} gave no response to {method} in {limit:?}"))?
     }
 }
 
