@@ -7,7 +7,7 @@ use super::parked::{ParkedQueries, Ticket};
 
 /// Removes the query from the table of parked queries when it is dropped: the client has gone, or has its answer.
 pub(super) struct ParkedGuard {
-    pub(super) lot: Arc<ParkedQueries>,
+    pub(super) parked_queries: Arc<ParkedQueries>,
     pub(super) ticket: Ticket,
 }
 
@@ -17,6 +17,6 @@ impl Parked for ParkedGuard {
 
 impl Drop for ParkedGuard {
     fn drop(&mut self) {
-        self.lot.leave(self.ticket);
+        self.parked_queries.leave(self.ticket);
     }
 }

@@ -161,18 +161,18 @@ fn answer_or_park(
     (past, until): (u64, Instant),
     evaluate: Evaluate<'_>,
 ) -> Result<Answer, Fault> {
-    let lot = &context.lot;
-    if let Some(parking) = lot.join(method, body, until) {
+    let parked_queries = &context.lot;
+    if let Some(parking) = parked_queries.join(method, body, until) {
         return Ok(Answer::Later(Box::new(parking)));
     }
-    let (moment, mut watches) = (lot.shared().now(&context.store), WatchSet::new());
+    let (moment, mut watches) = (parked_queries.shared().now(&context.store), WatchSet::new());
     let need = Need { is_news: &|version| version.index > past, always_replies: false, news_since: None };
     let Evaluated { version: Version { content, also, .. }, cost, reply } = evaluate(&moment, need, &mut watches)?;
     if let Some(reply) = reply {
         return Ok(Answer::Now(reply));
     }
     let first = FirstEvaluation { at: moment.snapshot.index, content, also, watches, cost };
-    Ok(Answer::Later(Box::new(Parking::new(Arc::clone(lot), query, (method, body), past, until, first))))
+    Ok(Answer::Later(Box::new(Parking::new(Arc::clone(parked_queries), query, (method, body), past, until, first))))
 }
 
 /// End of the wait. The caller's own deadline may come first.

@@ -235,7 +235,18 @@ impl ParkedQueries {
         let (body, query) = (entry.body.clone(), state.query(method)?);
         let (past, content, also, cost) = (entry.past, entry.content, entry.also, entry.cost);
         drop(state);
-        Some(Parking { lot: Arc::clone(self), query, method, body, past, until, looked: None, content, also, cost })
+        Some(Parking {
+            parked_queries: Arc::clone(self),
+            query,
+            method,
+            body,
+            past,
+            until,
+            looked: None,
+            content,
+            also,
+            cost,
+        })
     }
 
     fn park(self: Arc<Self>, parking: Parking, to: ReplyTo) -> Box<dyn Parked> {
@@ -286,7 +297,7 @@ impl ParkedQueries {
         if earliest {
             self.earlier_end.notify_one(); // the timer sleeps until a later deadline
         }
-        Box::new(ParkedGuard { lot: self, ticket })
+        Box::new(ParkedGuard { parked_queries: self, ticket })
     }
 
     /// First millisecond of the table's clock at or after `until`.

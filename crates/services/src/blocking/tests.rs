@@ -88,7 +88,7 @@ async fn a_newer_index_is_answered_at_once() {
     assert_eq!(server.ask("a", 0), found(index, "1"));
     assert_eq!(server.ask("a", index - 1), found(index, "1"));
     assert_eq!(server.ask("missing", index - 1), absent(index), "by the index of the table");
-    assert_eq!(server.counts(), Counts::default(), "nobody waited, and the lot did nothing");
+    assert_eq!(server.counts(), Counts::default(), "nobody waited, and nothing was parked or evaluated");
 }
 
 #[tokio::test(start_paused = true)]

@@ -159,7 +159,7 @@ impl State {
         key
     }
 
-    /// Converts watches to keys of this lot's index.
+    /// Converts watches to keys of the index of parked queries.
     pub(super) fn watched(&self, watches: &WatchSet) -> Watched {
         watches.watches().iter().map(|watch| self.watches.key(watch)).collect()
     }

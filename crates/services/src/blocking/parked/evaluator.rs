@@ -37,7 +37,7 @@ enum Ends {
 
 impl ParkedQueries {
     /// Evaluates entries whose watches changed, and ends waits that are over, until the future is dropped. One such future runs
-    /// per lot.
+    /// for each `ParkedQueries`.
     pub async fn run(self: Arc<Self>) {
         tokio::join!(self.run_timer(), join_all(Cost::ALL.map(|cost| self.run_worker(cost))));
     }
@@ -57,10 +57,10 @@ impl ParkedQueries {
 
     /// Evaluates entries of a class for one [`THREAD_SLICE`]. Returns true if more may be queued.
     async fn evaluate_on_thread(self: &Arc<Self>, cost: Cost) -> bool {
-        let lot = Arc::clone(self);
+        let parked_queries = Arc::clone(self);
         let slice = spawn_blocking(move || {
             let began = time::Instant::now();
-            while lot.evaluate_some(cost) {
+            while parked_queries.evaluate_some(cost) {
                 if began.elapsed() >= THREAD_SLICE {
                     return true;
                 }

@@ -10,7 +10,7 @@ use super::{Cost, ErasedQuery, ParkedQueries};
 
 /// Query that is about to be parked.
 pub(in crate::blocking) struct Parking {
-    pub(super) lot: Arc<ParkedQueries>,
+    pub(super) parked_queries: Arc<ParkedQueries>,
     pub(super) query: Arc<dyn ErasedQuery>,
     pub(super) method: u16,
     /// Request without fields at their defaults, see [`sparse`].
@@ -39,7 +39,7 @@ pub(in crate::blocking) struct FirstEvaluation {
 impl Parking {
     /// Creates a query whose first evaluation found nothing new.
     pub(in crate::blocking) fn new(
-        lot: Arc<ParkedQueries>,
+        parked_queries: Arc<ParkedQueries>,
         query: Arc<dyn ErasedQuery>,
         (method, body): (u16, &[u8]),
         past: u64,
@@ -48,7 +48,7 @@ impl Parking {
     ) -> Self {
         let body = sparse(body).map_or_else(|| Box::from(body), Vec::into_boxed_slice);
         let FirstEvaluation { at, content, also, watches, cost } = first;
-        Self { lot, query, method, body, past, until, looked: Some((at, watches)), content, also, cost }
+        Self { parked_queries, query, method, body, past, until, looked: Some((at, watches)), content, also, cost }
     }
 }
 
@@ -60,8 +60,8 @@ pub(super) fn sparse(body: &[u8]) -> Option<Vec<u8>> {
 
 impl Park for Parking {
     fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
-        let lot = Arc::clone(&self.lot);
-        lot.park(*self, to)
+        let parked_queries = Arc::clone(&self.parked_queries);
+        parked_queries.park(*self, to)
     }
 }
 

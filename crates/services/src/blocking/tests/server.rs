@@ -140,11 +140,11 @@ impl Server {
 
     pub(super) fn with_query(ask: impl FnOnce(Writer) -> Box<Evaluate>, parked_max: usize) -> Self {
         let store = Arc::new(Store::new());
-        let lot = ParkedQueries::bounded(Arc::clone(&store), QueryTimes::default(), parked_max);
-        store.follow(&lot);
+        let parked_queries = ParkedQueries::bounded(Arc::clone(&store), QueryTimes::default(), parked_max);
+        store.follow(&parked_queries);
         let writer = Writer { store: Arc::clone(&store), index: Arc::default() };
-        let evaluator = tokio::spawn(Arc::clone(&lot).run());
-        let context = Arc::new(stub::over(store, lot));
+        let evaluator = tokio::spawn(Arc::clone(&parked_queries).run());
+        let context = Arc::new(stub::over(store, parked_queries));
         let mut methods = Methods::new(&Services::around(&context));
         methods.add::<Get>(query(&context, TestQuery(ask(writer.clone()))));
         // Every table has been written to: an index of zero would be answered as one.
