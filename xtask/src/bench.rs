@@ -2,10 +2,13 @@
 //!
 //! Both get the same loads from the same generator (`tests/interop/go/cmd/load`). They alternate in every round, so that
 //! other work on the machine affects both. Ratios carry over to other machines; absolute figures do not.
+//!
+//! `--report` compares whole servers with Consul instead. `docs/benchmarks.md` describes all benchmarks.
 
 mod acl; // the cost of ACLs
-mod loads; // the loads, their figures and goals
+mod loads; // the loads and their figures
 mod micro; // the crates' own criterion benches
+mod report; // whole servers beside Consul, for docs/performance.md
 mod router; // calls to other servers, beside Go's
 mod samples; // figures of all rounds, and their medians
 mod structs; // our codec and Go's, on large replies
@@ -29,14 +32,19 @@ use samples::{Samples, Side};
 const USAGE: &str = "\
 cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] [--server PATH] [--consul PATH]
                   [--against H:P --against-pid N [--against-port plain|tls|mtls|grpc]]...
+cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds N] [--units N] [--limit TIME] [--server PATH]
 
+  --report         the figures of docs/performance.md, and its chart docs/datacenter.svg. --only selects among the parts
+                   datacenter, calls, catalog, raft, http, client and proxies
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
   --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and
                    read by our codec and by Go's. `router`: calls to other servers, and faults of these, which the full run leaves out.
                    `raft`: our Raft beside hashicorp/raft, left out too; `raft/PART,PART` of writes, reads, recovery, snapshot, failover
                    `acl`: calls with ACLs off and on, and 100,000 tokens, left out too
-  --units N        so many connections, parked queries or keys, where a load is about so many
+                   `datacenter`: three durable servers with TLS and ACLs under simulated agents, left out too
+  --units N        so many connections, parked queries, keys or agents, where a load is about so many
+  --limit TIME     the datacenter skips phases to keep each size to about this time, such as 8m
   --no-micro       leave the crates' micro-benches out
   --server PATH    run this server binary, do not build one; for `raft`, the example kv_server
   --consul PATH    also measure this Consul, which is started like the others, for loads on a port without TLS
@@ -67,6 +75,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         return Ok(());
     };
     let go = Go::find()?.context("a bench compares with a Go server, and Go is not installed")?;
+    if options.report || options.only.as_deref() == Some(report::DATACENTER) {
+        let parts = report::select(options.only.as_deref())?;
+        return report::run(&go, &parts, &options.proconsul()?, &options);
+    }
     if options.only.as_deref() == Some(structs::NAME) {
         println!("{}", structs::run(options.quick)?);
         return Ok(());
@@ -79,11 +91,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         println!("{}", router::run(&peers, options.rounds, options.quick)?);
         return Ok(());
     }
-    let ours = match &options.server {
-        Some(path) => path.clone(),
-        None => servers::build_proconsul(Profile::Release)?,
-    };
-    let bench = Bench { options: &options, peers, ours, bare_tonic: OnceCell::new() };
+    let bench = Bench { options: &options, peers, ours: options.proconsul()?, bare_tonic: OnceCell::new() };
     if options.only.as_deref() == Some(acl::NAME) {
         println!("{}\n{}", table::head(&options.repeat, options.rounds)?, bench.acl()?);
         return Ok(());
@@ -97,7 +105,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 
     println!("{}", table::head(&options.repeat, options.rounds)?);
     let title = |load: &Load| options.title(load);
-    println!("{}", table::goals(&samples, title, options.has_other()));
+    println!("{}", table::figures(&samples, title, options.has_other()));
     println!("{}", table::calls(&samples, title));
     let mut failures = samples.failures().to_vec();
     if let Some(micro) = &micro {
@@ -113,10 +121,13 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 }
 
 struct Options {
+    report: bool,
     quick: bool,
     rounds: usize,
     only: Option<String>,
     units: Option<u32>,
+    /// Time for each size of the datacenter, in Go's notation.
+    limit: Option<String>,
     micro: bool,
     server: Option<PathBuf>,
     consul: Option<PathBuf>,
@@ -137,10 +148,12 @@ impl Options {
     /// `None` when help was asked for.
     fn parse(args: &[String]) -> Result<Option<Self>> {
         let mut options = Self {
+            report: false,
             quick: false,
             rounds: ROUNDS_MIN,
             only: None,
             units: None,
+            limit: None,
             micro: true,
             server: None,
             consul: None,
@@ -151,10 +164,12 @@ impl Options {
         while let Some(arg) = args.next() {
             let mut value = || args.next().with_context(|| format!("{arg} needs a value"));
             match arg.as_str() {
+                "--report" => options.report = true,
                 "--quick" => options.quick = true,
                 "--rounds" => options.rounds = value()?.parse().context("--rounds")?,
                 "--only" => options.only = Some(value()?.clone()),
                 "--units" => options.units = Some(value()?.parse().context("--units")?),
+                "--limit" => options.limit = Some(value()?.clone()),
                 "--no-micro" => options.micro = false,
                 "--server" => options.server = Some(value()?.into()),
                 "--consul" => options.consul = Some(value()?.into()),
@@ -174,6 +189,7 @@ impl Options {
             }
         }
         ensure!(options.rounds >= ROUNDS_MIN, "--rounds is at least {ROUNDS_MIN}");
+        ensure!(!options.report || options.consul.is_some(), "--report needs --consul");
         ensure!(options.against.iter().all(|against| against.pid.is_some()), "--against needs its --against-pid");
         let is_plain = |against: &Against| against.port == Port::Plain;
         ensure!(
@@ -181,6 +197,11 @@ impl Options {
             "either --consul or --against, not both"
         );
         Ok(Some(options))
+    }
+
+    /// Returns the binary of `--server`, or builds one.
+    fn proconsul(&self) -> Result<PathBuf> {
+        self.server.clone().map_or_else(|| servers::build_proconsul(Profile::Release), Ok)
     }
 
     /// True if there is a server to compare with beside the floor.

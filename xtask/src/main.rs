@@ -1,7 +1,7 @@
 //! The workspace's own commands: `cargo xtask`. Start at [`COMMANDS`].
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "each text says why it cannot fail")]
 
-mod bench; // our server compared with the Go floor server, as a table
+mod bench; // our server compared with Consul and with the Go floor server
 mod ci; // the steps of the build machine
 mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
@@ -35,7 +35,7 @@ struct Command {
 const COMMANDS: &[Command] = &[
     command("test", "all cross-crate tests: recorded behaviour, fuzz corpora", cross::run),
     command("interop", "Go peers made of HashiCorp's modules against our server, and the reverse", interop::run),
-    command("bench", "our server beside a Go server on HashiCorp's modules, as a table", bench::run),
+    command("bench", "our server beside Consul or a minimal Go server, as tables", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("package", "package every crate; check the binary and the example from the archives", package::run),
     command("dist", "an archive and a Debian package of the release binary", dist::run),

@@ -1,4 +1,4 @@
-//! The loads, one row each, and their goals: fractions of Consul's figures where Consul was measured, else of the Go floor's.
+//! The loads of the main run, and the figures that each has in the table.
 
 use super::samples::Side;
 use crate::interop::servers::Server;
@@ -148,21 +148,6 @@ pub(crate) struct Figure {
     pub(crate) key: &'static str,
     /// Name in the table, with the unit.
     pub(crate) label: &'static str,
-    /// Goal of the figure.
-    pub(crate) goal: Goal,
-}
-
-/// Upper limit that a figure should meet.
-#[derive(Clone, Copy)]
-pub(crate) enum Goal {
-    /// At most this fraction of the Go floor's figure in the same run.
-    OfFloor(f64),
-    /// At most this fraction of the figure of the `--against` server, which should be Consul.
-    OfOther(f64),
-    /// At most this value.
-    AtMost(f64),
-    /// No goal; the figure is only shown.
-    Unset,
 }
 
 /// The key of resident memory per connection or query.
@@ -172,115 +157,75 @@ const PEAK: &str = "peak_rss_mb";
 /// Figures that need a server process which has just started.
 pub(crate) const OF_FRESH_PROCESSES: [&str; 2] = [MEMORY, PEAK];
 
-const fn figure(key: &'static str, label: &'static str, goal: Goal) -> Figure {
-    Figure { key, label, goal }
+const fn figure(key: &'static str, label: &'static str) -> Figure {
+    Figure { key, label }
 }
 
-const fn cpu(goal: f64) -> Figure {
-    Figure { goal: Goal::OfFloor(goal), ..CPU }
-}
-
-const fn cpu_of_consul(goal: f64) -> Figure {
-    Figure { goal: Goal::OfOther(goal), ..CPU }
-}
-
-const fn p50(goal: f64) -> Figure {
-    Figure { goal: Goal::OfFloor(goal), ..P50 }
-}
-
-const fn p50_of_consul(goal: f64) -> Figure {
-    Figure { goal: Goal::OfOther(goal), ..P50 }
-}
-
-const fn p99(goal: f64) -> Figure {
-    Figure { goal: Goal::OfFloor(goal), ..P99 }
-}
-
-const fn p99_of_consul(goal: f64) -> Figure {
-    Figure { goal: Goal::OfOther(goal), ..P99 }
-}
-
-const fn bytes(goal: f64) -> Figure {
-    Figure { goal: Goal::AtMost(goal), ..BYTES }
-}
-
-const CPU: Figure = figure("server_cpu_us_per_op", "CPU per call, µs", Goal::Unset);
-const P50: Figure = figure("p50_us", "p50, µs", Goal::Unset);
-const P99: Figure = figure("p99_us", "p99, µs", Goal::Unset);
-const BYTES: Figure = figure(MEMORY, "memory each, bytes", Goal::Unset);
-const BYTES_A_KEY: Figure = figure(MEMORY, "memory a key, bytes", Goal::Unset);
-const WRITES: Figure = figure("writes_per_s", "writes answered a second", Goal::Unset);
-const OTHER_WRITE: Figure = figure("other_write_cpu_us", "CPU per write that concerns none, µs", Goal::Unset);
-const WAKE_TIME: Figure = figure("wake_all_ms", "time until all are awake, ms", Goal::OfOther(0.05));
-const WAKE_CPU: Figure = figure("wake_cpu_us_per_unit", "CPU per waking, µs", Goal::OfOther(0.05));
-const LAST_EVENT: Figure = figure("last_event_ms", "time until the last has an event, ms", Goal::OfOther(0.25));
-const EVENT_CPU: Figure = figure("event_cpu_us", "CPU per event and subscriber, µs", Goal::OfOther(0.125));
-const LAST_STATE: Figure = figure("last_state_ms", "time until the last has its state, ms", Goal::Unset);
-const STATE_CPU: Figure = figure("state_cpu_us", "CPU per subscriber, µs", Goal::Unset);
-const PEAK_MB: Figure = figure(PEAK, "peak memory of the server, MB", Goal::Unset);
-const ALL_WRITTEN: Figure = figure("all_ms", "time until all are answered, ms", Goal::OfOther(1.0));
-const PING_P50: Figure = figure("p50_us", "p50 of a ping, µs", Goal::AtMost(10_000.0));
-const PING_MAX: Figure = figure("max_us", "slowest of 101 pings, µs", Goal::Unset);
-const SAVED: Figure = figure("save_mb_per_s", "saved, MB/s of state: more is better", Goal::Unset);
-const SAVE_CPU: Figure = figure("save_cpu_ms", "CPU to save, ms", Goal::Unset);
-const RESTORED: Figure = figure("restore_mb_per_s", "restored, MB/s of state: more is better", Goal::Unset);
-const RESTORE_CPU: Figure = figure("restore_cpu_ms", "CPU to restore, ms", Goal::Unset);
+const CPU: Figure = figure("server_cpu_us_per_op", "CPU per call, µs");
+const P50: Figure = figure("p50_us", "p50, µs");
+const P99: Figure = figure("p99_us", "p99, µs");
+const BYTES: Figure = figure(MEMORY, "memory each, bytes");
+const BYTES_A_KEY: Figure = figure(MEMORY, "memory a key, bytes");
+const WRITES: Figure = figure("writes_per_s", "writes answered a second");
+const OTHER_WRITE: Figure = figure("other_write_cpu_us", "CPU per write that concerns none, µs");
+const WAKE_TIME: Figure = figure("wake_all_ms", "time until all are awake, ms");
+const WAKE_CPU: Figure = figure("wake_cpu_us_per_unit", "CPU per waking, µs");
+const LAST_EVENT: Figure = figure("last_event_ms", "time until the last has an event, ms");
+const EVENT_CPU: Figure = figure("event_cpu_us", "CPU per event and subscriber, µs");
+const LAST_STATE: Figure = figure("last_state_ms", "time until the last has its state, ms");
+const STATE_CPU: Figure = figure("state_cpu_us", "CPU per subscriber, µs");
+const PEAK_MB: Figure = figure(PEAK, "peak memory of the server, MB");
+const ALL_WRITTEN: Figure = figure("all_ms", "time until all are answered, ms");
+const PING_P50: Figure = figure("p50_us", "p50 of a ping, µs");
+const PING_MAX: Figure = figure("max_us", "slowest of 101 pings, µs");
+const SAVED: Figure = figure("save_mb_per_s", "saved, MB/s of state: more is better");
+const SAVE_CPU: Figure = figure("save_cpu_ms", "CPU to save, ms");
+const RESTORED: Figure = figure("restore_mb_per_s", "restored, MB/s of state: more is better");
+const RESTORE_CPU: Figure = figure("restore_cpu_ms", "CPU to restore, ms");
 
 /// The client's certificate and its key.
 const CLIENT: (&str, &str) = ("certs/client.pem", "certs/client-key.pem");
 
 /// Every load, in the table's order. "AxB" is A connections with B calls in flight on each.
 pub(crate) static LOADS: &[Load] = &[
-    Load::new("ping 1x1", &["-scenario", "status-ping"], &[cpu(0.35), p50(0.6)]),
-    Load::new("kv-get 1x1", &["-scenario", "kv-get"], &[cpu_of_consul(0.22), p50_of_consul(0.35)]),
-    Load::new("ping 1x64", &["-scenario", "status-ping", "-inflight", "64"], &[cpu(0.1)]),
-    Load::new("kv-get 1x64", &["-scenario", "kv-get", "-inflight", "64"], &[cpu_of_consul(0.04)]),
+    Load::new("ping 1x1", &["-scenario", "status-ping"], &[CPU, P50]),
+    Load::new("kv-get 1x1", &["-scenario", "kv-get"], &[CPU, P50]),
+    Load::new("ping 1x64", &["-scenario", "status-ping", "-inflight", "64"], &[CPU]),
+    Load::new("kv-get 1x64", &["-scenario", "kv-get", "-inflight", "64"], &[CPU]),
     Load::new(
         "ping 4x16, HashiCorp's client",
         &["-scenario", "status-ping", "-conns", "4", "-inflight", "16", "-client", "hashicorp"],
-        &[cpu(0.5)],
+        &[CPU],
     ),
     Load::new(
         "kv-get 4x16, HashiCorp's client",
         &["-scenario", "kv-get", "-conns", "4", "-inflight", "16", "-client", "hashicorp"],
-        &[cpu_of_consul(0.2)],
+        &[CPU],
     ),
-    Load::new("ping 16x16", &["-scenario", "status-ping", "-conns", "16", "-inflight", "16"], &[p99(0.2)]),
-    Load::new("kv-get 16x16", &["-scenario", "kv-get", "-conns", "16", "-inflight", "16"], &[p99_of_consul(0.05)]),
-    Load::new("kv-get of 64 KiB 1x1", &["-scenario", "kv-get-64k"], &[cpu_of_consul(0.2)]),
-    Load::new("kv-put 1x64", &["-scenario", "kv-put", "-inflight", "64"], &[cpu_of_consul(0.1)]),
+    Load::new("ping 16x16", &["-scenario", "status-ping", "-conns", "16", "-inflight", "16"], &[P99]),
+    Load::new("kv-get 16x16", &["-scenario", "kv-get", "-conns", "16", "-inflight", "16"], &[P99]),
+    Load::new("kv-get of 64 KiB 1x1", &["-scenario", "kv-get-64k"], &[CPU]),
+    Load::new("kv-put 1x64", &["-scenario", "kv-put", "-inflight", "64"], &[CPU]),
     Load::new(
         "service nodes, 100 instances, 1x4: made anew",
         &["-scenario", "service-nodes", "-inflight", "4", "-anew"],
-        &[cpu_of_consul(0.05)],
+        &[CPU],
     ),
     Load::new(
         "service nodes, 100 instances, 1x4: nothing changed",
         &["-scenario", "service-nodes", "-inflight", "4"],
-        &[cpu_of_consul(0.02)],
+        &[CPU],
     ),
-    Load::new(
-        "health, 100 instances, 1x4: made anew",
-        &["-scenario", "health", "-inflight", "4", "-anew"],
-        &[cpu_of_consul(0.04)],
-    ),
-    Load::new(
-        "health, 100 instances, 1x4: nothing changed",
-        &["-scenario", "health", "-inflight", "4"],
-        &[cpu_of_consul(0.02)],
-    ),
+    Load::new("health, 100 instances, 1x4: made anew", &["-scenario", "health", "-inflight", "4", "-anew"], &[CPU]),
+    Load::new("health, 100 instances, 1x4: nothing changed", &["-scenario", "health", "-inflight", "4"], &[CPU]),
     Load::new(
         "reads beside 10,000 writes/s",
         &["-scenario", "reads-and-writes", "-rate", "10000"],
         &[P50, P99, WRITES],
     ),
-    Load::new("accept, ping, close", &["-scenario", "accept", "-conns", "8"], &[cpu_of_consul(0.4)]),
-    Load::new(
-        "accept, ping, close: TLS 1.3, full",
-        &["-scenario", "accept", "-conns", "8", "-tls", "byte"],
-        &[cpu_of_consul(0.45)],
-    )
-    .on(Port::Tls),
+    Load::new("accept, ping, close", &["-scenario", "accept", "-conns", "8"], &[CPU]),
+    Load::new("accept, ping, close: TLS 1.3, full", &["-scenario", "accept", "-conns", "8", "-tls", "byte"], &[CPU])
+        .on(Port::Tls),
     Load::new(
         "accept, ping, close: TLS 1.3, resumed",
         &["-scenario", "accept", "-conns", "8", "-tls", "byte", "-resume"],
@@ -290,18 +235,17 @@ pub(crate) static LOADS: &[Load] = &[
     Load::new(
         "accept, ping, close: mTLS, full",
         &["-scenario", "accept", "-conns", "8", "-tls", "byte", "-cert", CLIENT.0, "-key", CLIENT.1],
-        &[cpu_of_consul(0.5)],
+        &[CPU],
     )
     .on(Port::MutualTls),
     Load::new(
         "accept, ping, close: mTLS by ALPN, full",
         &["-scenario", "accept", "-conns", "8", "-tls", "alpn", "-cert", CLIENT.0, "-key", CLIENT.1],
-        &[cpu_of_consul(0.5)],
+        &[CPU],
     )
     .on(Port::MutualTls),
-    Load::new("gRPC features 1x1", &["-scenario", "grpc-features"], &[cpu_of_consul(0.143)]).on(Port::Grpc),
-    Load::new("gRPC features 1x64", &["-scenario", "grpc-features", "-inflight", "64"], &[cpu_of_consul(0.111)])
-        .on(Port::Grpc),
+    Load::new("gRPC features 1x1", &["-scenario", "grpc-features"], &[CPU]).on(Port::Grpc),
+    Load::new("gRPC features 1x64", &["-scenario", "grpc-features", "-inflight", "64"], &[CPU]).on(Port::Grpc),
     Load::new("gRPC health 1x1, byte 8 of the server port", &["-scenario", "grpc-health"], &[CPU, P50])
         .on(Port::GrpcBesideBare),
     Load::new("gRPC health 1x64, byte 8 of the server port", &["-scenario", "grpc-health", "-inflight", "64"], &[CPU])
@@ -310,9 +254,8 @@ pub(crate) static LOADS: &[Load] = &[
         .on(Port::GrpcBesideBare),
     Load::new("gRPC stream 1x64, byte 8 of the server port", &["-scenario", "grpc-stream", "-inflight", "64"], &[CPU])
         .on(Port::GrpcBesideBare),
-    Load::new("idle connection, bare", &["-scenario", "idle"], &[bytes(3.0 * 1024.0)]).with_units(5_000),
-    Load::new("idle connection, one used stream", &["-scenario", "idle-used-stream"], &[bytes(4.0 * 1024.0)])
-        .with_units(5_000),
+    Load::new("idle connection, bare", &["-scenario", "idle"], &[BYTES]).with_units(5_000),
+    Load::new("idle connection, one used stream", &["-scenario", "idle-used-stream"], &[BYTES]).with_units(5_000),
     Load::new("idle connection in TLS, bare", &["-scenario", "idle", "-tls", "byte"], &[BYTES])
         .on(Port::Tls)
         .with_units(2_000),
@@ -325,19 +268,19 @@ pub(crate) static LOADS: &[Load] = &[
     Load::new("idle gRPC connection in TLS, one call made", &["-scenario", "grpc-idle", "-tls", "alpn"], &[BYTES])
         .on(Port::GrpcTls)
         .with_units(2_000),
-    Load::new("# parked queries, identical", IDENTICAL, &[bytes(600.0), WAKE_TIME, WAKE_CPU]).with_units(10_000),
-    Load::new("# parked queries, distinct keys", DISTINCT, &[bytes(600.0), OTHER_WRITE, WAKE_TIME, WAKE_CPU])
+    Load::new("# parked queries, identical", IDENTICAL, &[BYTES, WAKE_TIME, WAKE_CPU]).with_units(10_000),
+    Load::new("# parked queries, distinct keys", DISTINCT, &[BYTES, OTHER_WRITE, WAKE_TIME, WAKE_CPU])
         .with_units(10_000),
-    Load::new("# parked queries, identical", IDENTICAL, &[bytes(600.0), WAKE_TIME, WAKE_CPU]).with_units(100_000),
-    Load::new("# parked queries, distinct keys", DISTINCT, &[bytes(600.0), OTHER_WRITE, WAKE_TIME, WAKE_CPU])
+    Load::new("# parked queries, identical", IDENTICAL, &[BYTES, WAKE_TIME, WAKE_CPU]).with_units(100_000),
+    Load::new("# parked queries, distinct keys", DISTINCT, &[BYTES, OTHER_WRITE, WAKE_TIME, WAKE_CPU])
         .with_units(100_000),
-    Load::new("# subscribers on one connection", SUBSCRIBERS, &[bytes(5.0 * 1024.0), LAST_EVENT, EVENT_CPU])
+    Load::new("# subscribers on one connection", SUBSCRIBERS, &[BYTES, LAST_EVENT, EVENT_CPU])
         .with_units(1_000)
         .without_floor(),
-    Load::new("# subscribers on own connections", OWN_CONNECTIONS, &[bytes(16.0 * 1024.0), LAST_EVENT, EVENT_CPU])
+    Load::new("# subscribers on own connections", OWN_CONNECTIONS, &[BYTES, LAST_EVENT, EVENT_CPU])
         .with_units(1_000)
         .without_floor(),
-    Load::new("# subscribers on 10 connections", TEN_CONNECTIONS, &[bytes(5.0 * 1024.0), LAST_EVENT, EVENT_CPU])
+    Load::new("# subscribers on 10 connections", TEN_CONNECTIONS, &[BYTES, LAST_EVENT, EVENT_CPU])
         .with_units(10_000)
         .without_floor(),
     Load::new("# subscribers return on 10 connections", RETURNING, &[LAST_STATE, STATE_CPU, PEAK_MB])

@@ -5,28 +5,41 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::loads::{Goal, Load};
+use super::loads::Load;
 use super::micro::Micro;
 use super::samples::{Samples, Side};
 use crate::interop::servers::workspace_root;
 
 /// Introduction of the tables: date, machine, commit, and the command that repeats the run.
 pub(crate) fn head(arguments: &str, rounds: usize) -> Result<String> {
-    let date = first_line(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"])).context("asking for the date")?;
-    let commit = first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"]).current_dir(workspace_root()))
-        .unwrap_or_else(|| "unknown".into());
-    let cores = std::thread::available_parallelism().map_or(0, usize::from);
+    let (date, machine, commit) = (date()?, machine(), commit());
     let command = format!("cargo xtask bench {arguments}");
     Ok(format!(
-        "{date}, {cores} cores ({cpu}), commit {commit}; medians of {rounds} rounds, servers in turn in every round. To \
+        "{date}, {machine}, commit {commit}; medians of {rounds} rounds, servers in turn in every round. To \
          repeat: `{command}`. CPU is user and system time of the server's process, memory its growth in a fresh process; \
          \"AxB\" is A connections with B calls in flight on each. Trust ratios, not absolutes.\n",
-        cpu = processor(),
         command = command.trim_end(),
     ))
 }
 
-fn first_line(command: &mut Command) -> Option<String> {
+/// The present date and time.
+pub(super) fn date() -> Result<String> {
+    first_line(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"])).context("asking for the date")
+}
+
+/// The workspace's commit, abbreviated.
+pub(super) fn commit() -> String {
+    first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"]).current_dir(workspace_root()))
+        .unwrap_or_else(|| "unknown".into())
+}
+
+/// The number and the model of the cores.
+pub(super) fn machine() -> String {
+    format!("{} cores ({})", std::thread::available_parallelism().map_or(0, usize::from), processor())
+}
+
+/// The first line that a command prints, if the command succeeds.
+pub(super) fn first_line(command: &mut Command) -> Option<String> {
     let out = command.output().ok().filter(|out| out.status.success())?;
     Some(String::from_utf8_lossy(&out.stdout).lines().next()?.trim().to_owned())
 }
@@ -37,9 +50,9 @@ fn processor() -> String {
     model.map_or_else(|| std::env::consts::ARCH.to_owned(), |(_, name)| name.trim().to_owned())
 }
 
-/// Table of the loads' figures: ours, the floor's, their ratio, and the goal.
-pub(crate) fn goals(samples: &Samples, title: impl Fn(&Load) -> String, against: bool) -> String {
-    let mut rows = Rows::new(&["load", "figure", "ours", "Go floor", "ratio", "goal", "reached"]);
+/// Table of the loads' figures: ours, the floor's and their ratio, and with `against` those of the third server.
+pub(crate) fn figures(samples: &Samples, title: impl Fn(&Load) -> String, against: bool) -> String {
+    let mut rows = Rows::new(&["load", "figure", "ours", "Go floor", "ratio"]);
     if against {
         rows.head.extend(["other", "ours to other"].map(str::to_owned));
     }
@@ -47,21 +60,8 @@ pub(crate) fn goals(samples: &Samples, title: impl Fn(&Load) -> String, against:
         for figure in load.figures {
             let of = |side| samples.median(load, side, figure.key);
             let (ours, floor, other) = (of(Side::Ours), of(Side::Floor), of(Side::Against));
-            let (goal, reached) = match figure.goal {
-                Goal::OfFloor(most) => (format!("≤ {most} of floor"), ratio(ours, floor).map(|part| part <= most)),
-                Goal::OfOther(most) => (format!("≤ {most} of Consul"), ratio(ours, other).map(|part| part <= most)),
-                Goal::Unset => ("–".to_owned(), None),
-                Goal::AtMost(most) => (format!("≤ {}", number(Some(most))), ours.map(|value| value <= most)),
-            };
-            let mut row = vec![
-                title(load),
-                figure.label.to_owned(),
-                number(ours),
-                number(floor),
-                number(ratio(ours, floor)),
-                goal,
-                reached.map_or("–", |yes| if yes { "yes" } else { "no" }).to_owned(),
-            ];
+            let mut row =
+                vec![title(load), figure.label.to_owned(), number(ours), number(floor), number(ratio(ours, floor))];
             if against {
                 row.extend([number(other), number(ratio(ours, other))]);
             }

@@ -66,6 +66,15 @@ impl Go {
         })
     }
 
+    /// Builds the program `cmd/NAME` of the module into its `bin`, whatever the state of the other programs.
+    pub(crate) fn build_program(&self, module: &Path, name: &str) -> Result<PathBuf> {
+        let program = module.join("bin").join(name);
+        let mut build = Command::new("go");
+        build.args(["build", "-o"]).arg(&program).arg(format!("./cmd/{name}")).current_dir(module);
+        ensure!(build.status().context("running `go build`")?.success(), "the Go program {name} does not build");
+        Ok(program)
+    }
+
     /// Vets a module, and builds programs of it into `bin`.
     pub(crate) fn build_packages(&self, module: &Path, packages: &[&str], bin: &Path) -> Result<()> {
         std::fs::create_dir_all(bin).with_context(|| format!("making {}", bin.display()))?;

@@ -1,6 +1,6 @@
 // Command agentbench measures the CPU time and memory that the HTTP API, DNS and HTTP checks cost in proconsul and in Consul.
 //
-//	go run ./cmd/agentbench -proconsul PATH -consul PATH [-only server|client]
+//	go run ./cmd/agentbench -proconsul PATH -consul PATH [-only server|client] [-rounds N] [-quick]
 //
 // The first table compares one server of each with a data directory, and the second a client agent of each in front of one Consul
 // server. All run on free ports of 127.0.0.1. The figures come from /proc, so it needs Linux.
@@ -10,99 +10,121 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"proconsul.test/interop/agentproc"
+	"proconsul.test/interop/figures"
 )
 
 type server struct{ *agentproc.Server }
 
-func start(binary string) *server { return &server{agentproc.Start(binary)} }
-
 const (
-	clients      = 16
-	instances    = 100
-	waiters      = 5000
-	checks       = 1000
-	checkSeconds = 10
+	clients   = 16
+	instances = 100
+	waiters   = 5000
+	checks    = 1000
 )
+
+// Lengths of the measurements, which -rounds and -quick change.
+var (
+	rounds        = 3
+	roundLength   = time.Second
+	checkInterval = 10 * time.Second
+)
+
+// syncTime is the time that an agent gets to write the first results of its checks to the catalog.
+const syncTime = 3 * time.Second
 
 // A measurement returns one figure of one server.
 type measurement struct {
-	name   string
-	rounds int
-	run    func(*server) float64
+	name string
+	run  func(*server) float64
 }
 
 // requests are measured on servers and on client agents.
 var requests = []measurement{
-	{"key read, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/kv/a")) }},
-	{"health of 100 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/health/service/web")) }},
-	{"DNS answer for 3 instances, CPU µs", 3, func(s *server) float64 { return s.cpuPerCall(s.resolver) }},
+	{"HTTP key read: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/kv/a")) }},
+	{"HTTP health of 100 instances: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/health/service/web")) }},
+	{"DNS over UDP, 3 instances: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.resolver) }},
 }
 
+// ofServers are measured once, on new servers of both programs at the same time.
 var ofServers = []measurement{
-	{"waiting query, bytes", 1, waitingQuery},
-	{"1,000 HTTP checks at 10 s, CPU ms a second", 1, httpChecks},
+	{"5,000 blocking queries, a connection each: memory each, bytes", waitingQuery},
+	{"1,000 HTTP checks every 10 s: CPU, ms per second", httpChecks},
 }
 
 func main() {
 	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary")
 	only := flag.String("only", "", "one table: server or client")
+	flag.IntVar(&rounds, "rounds", rounds, "rounds of requests, and starts of a client agent; the tables show medians")
+	quick := flag.Bool("quick", false, "two short rounds, and checks every 2 s")
 	flag.Parse()
-	if *ours == "" || *theirs == "" {
-		log.Fatal("give -proconsul and -consul")
+	if *ours == "" || *theirs == "" || rounds < 1 || !slices.Contains([]string{"", "server", "client"}, *only) {
+		flag.Usage()
+		os.Exit(2)
 	}
-	const header = " | proconsul | Consul | ratio |\n|---|--:|--:|--:|"
-	if *only != "client" {
-		fmt.Println("| server" + header)
-		for _, m := range slices.Concat(requests, ofServers) {
-			row(m.name, compare(m, *ours, *theirs))
+	if *quick {
+		rounds, roundLength, checkInterval = 2, 300*time.Millisecond, 2*time.Second
+	}
+	agentproc.StopOnSignal()
+	exitCode := 0
+	try := func(name string, part func()) {
+		defer agentproc.StopAll()
+		if !agentproc.Try(name, part) {
+			exitCode = 1
 		}
+	}
+	if *only != "client" {
+		figures.Head("one server", "Consul")
+		try("requests", func() { compareRequests(startAll(*ours, *theirs)) })
+		for _, m := range ofServers {
+			try(m.name, func() { figures.Row(m.name, together(m.run, startAll(*ours, *theirs))) })
+		}
+		fmt.Println()
 	}
 	if *only != "server" {
-		fmt.Println("\n| client agent" + header)
-		compareClients(*theirs, *ours, *theirs)
+		figures.Head("client agent", "Consul")
+		try("client agent", func() { compareClients(*theirs, *ours, *theirs) })
+		fmt.Println()
 	}
+	os.Exit(exitCode)
 }
 
-func row(name string, figures []float64) {
-	fmt.Printf("| %s | %.1f | %.1f | 1/%.1f |\n", name, figures[0], figures[1], figures[1]/figures[0])
+// startAll returns a new server of each binary, with the data that the requests read.
+func startAll(binaries ...string) []*server {
+	servers := make([]*server, len(binaries))
+	agentproc.Together(len(binaries), func(i int) {
+		servers[i] = &server{agentproc.Start(binaries[i])}
+		servers[i].fill()
+	})
+	return servers
 }
 
-// compare measures a new server of each binary.
-func compare(m measurement, binaries ...string) []float64 {
-	var servers []*server
-	for _, binary := range binaries {
-		s := start(binary)
-		defer s.Stop()
-		s.fill()
-		servers = append(servers, s)
-	}
-	return alternate(m, servers)
+// together measures processes at the same time. It suits loads that leave the machine mostly idle.
+func together(measure func(*server) float64, servers []*server) []float64 {
+	measured := make([]float64, len(servers))
+	agentproc.Together(len(servers), func(i int) { measured[i] = measure(servers[i]) })
+	return measured
 }
 
-// alternate measures processes in alternating rounds, and returns the median of each.
-func alternate(m measurement, servers []*server) []float64 {
-	figures := make([][]float64, len(servers))
-	for range m.rounds {
-		for i, s := range servers {
-			figures[i] = append(figures[i], m.run(s))
+// compareRequests measures each kind of request in alternating rounds, and prints the median of each process.
+func compareRequests(servers []*server) {
+	for _, m := range requests {
+		measured := make([][]float64, len(servers))
+		for range rounds {
+			for i, s := range servers {
+				measured[i] = append(measured[i], m.run(s))
+			}
 		}
+		figures.Row(m.name, figures.Each(measured, figures.Median))
 	}
-	return each(figures, median)
-}
-
-func median(figures []float64) float64 {
-	slices.Sort(figures)
-	return figures[len(figures)/2]
 }
 
 func (s *server) fill() {
@@ -115,27 +137,27 @@ func (s *server) fill() {
 	}
 }
 
-// cpuPerCall runs the calls of several clients for two seconds. `connect` makes one client.
+// cpuPerCall runs the calls of several clients for one round. `connect` makes one client.
 func (s *server) cpuPerCall(connect func() func()) float64 {
-	var calls atomic.Int64
-	var group sync.WaitGroup
-	before, end := s.CPU(), time.Now().Add(2*time.Second)
-	for range clients {
-		group.Add(1)
-		go func() {
-			defer group.Done()
-			for call := connect(); time.Now().Before(end); calls.Add(1) {
-				call()
-			}
-		}()
+	// Each client makes its first call before the round, so that connecting does not count.
+	connected := make([]func(), clients)
+	for i := range connected {
+		connected[i] = connect()
+		connected[i]()
 	}
-	group.Wait()
+	var calls atomic.Int64
+	before, end := s.CPU(), time.Now().Add(roundLength)
+	agentproc.Together(clients, func(i int) {
+		for ; time.Now().Before(end); calls.Add(1) {
+			connected[i]()
+		}
+	})
 	return float64((s.CPU() - before).Microseconds()) / float64(calls.Load())
 }
 
 func (s *server) getter(path string) func() func() {
 	return func() func() {
-		client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
+		client := &http.Client{Transport: &http.Transport{DisableCompression: true, ResponseHeaderTimeout: time.Minute}}
 		return func() {
 			response := agentproc.Must(client.Get("http://" + s.HTTP + path))
 			defer response.Body.Close()
@@ -177,15 +199,22 @@ func httpChecks(s *server) float64 {
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { probes.Add(1) }))
 	defer target.Close()
 	for i := range checks {
-		s.Put("/v1/agent/check/register", fmt.Sprintf(`{"Name": "c%d", "HTTP": %q, "Interval": "%ds"}`, i, target.URL, checkSeconds))
+		s.Put("/v1/agent/check/register", fmt.Sprintf(`{"Name": "c%d", "HTTP": %q, "Interval": "%s"}`, i, target.URL, checkInterval))
 	}
 	// Every check has run and is in the catalog by then.
-	time.Sleep(2 * checkSeconds * time.Second)
-	before, probed := s.CPU(), probes.Load()
-	time.Sleep(2 * checkSeconds * time.Second)
-	if got := probes.Load() - probed; got < 2*checks*9/10 {
+	time.Sleep(checkInterval + syncTime)
+	defer s.Stop()
+	probed := probes.Load()
+	cpu := s.cpuPerSecond(checkInterval)
+	if got := probes.Load() - probed; got < checks*9/10 {
 		panic(fmt.Sprint("only ", got, " probes arrived"))
 	}
-	defer s.Stop()
-	return (s.CPU() - before).Seconds() * 1000 / (2 * checkSeconds)
+	return cpu
+}
+
+// cpuPerSecond waits, and returns the milliseconds of CPU time that the process has used in each second.
+func (s *server) cpuPerSecond(wait time.Duration) float64 {
+	before := s.CPU()
+	time.Sleep(wait)
+	return (s.CPU() - before).Seconds() * 1000 / wait.Seconds()
 }

@@ -1,6 +1,6 @@
 // Command proxybench measures what connected proxies cost in proconsul and in Consul.
 //
-//	go run ./cmd/proxybench -proconsul PATH -consul PATH -proxies 500,5000
+//	go run ./cmd/proxybench -proconsul PATH -consul PATH [-proxies 500,5000] [-rounds N] [-quick]
 //
 // Each is one server with a data directory and without ACLs. Every service has 10 instances on nodes of their own, and every sidecar
 // has 5 TCP upstreams and a connection of its own. The figures come from /proc, so it needs Linux.
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"proconsul.test/interop/agentproc"
+	"proconsul.test/interop/figures"
 )
 
 const (
@@ -28,42 +29,55 @@ const (
 )
 
 var figureNames = []string{
-	"memory a proxy, KiB",
-	"connecting, CPU ms a proxy",
-	"connecting, ms until the last proxy",
-	"wildcard intention, CPU ms",
-	"wildcard intention, ms until the last proxy",
-	"elections",
+	"memory for each proxy, KiB",
+	"connecting: CPU for each proxy, ms",
+	"connecting: time until the last is configured, ms",
+	"a wildcard intention: CPU, ms",
+	"a wildcard intention: time until the last has it, ms",
 }
 
 func main() {
 	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary; without it only proconsul is measured")
 	counts := flag.String("proxies", "500,5000", "numbers of proxies, each a multiple of 10")
+	rounds := flag.Int("rounds", 1, "rounds, each with a new server of each binary; the table shows medians")
+	quick := flag.Bool("quick", false, "one round with 50 proxies")
 	flag.Parse()
-	if *ours == "" {
-		log.Fatal("give -proconsul")
+	if *ours == "" || *rounds < 1 {
+		log.Fatal("give -proconsul, and at least one round")
 	}
-	fmt.Println("| proxies | figure | proconsul | Consul | ratio |\n|--:|---|--:|--:|--:|")
+	if *quick {
+		*counts, *rounds = "50", 1
+	}
+	binaries := []string{*ours}
+	if *theirs != "" {
+		binaries = append(binaries, *theirs)
+	}
+	agentproc.StopOnSignal()
 	for _, text := range strings.Split(*counts, ",") {
 		count, err := strconv.Atoi(text)
 		if err != nil || count < 2*instances || count%instances != 0 {
 			log.Fatalf("-proxies: %q is not a multiple of 10 from 20 upwards", text)
 		}
-		own, other := measure(*ours, count), []float64(nil)
-		if *theirs != "" {
-			other = measure(*theirs, count)
-		}
-		for i, name := range figureNames {
-			consul, ratio := "", ""
-			if other != nil {
-				consul = fmt.Sprintf("%.1f", other[i])
-				if own[i] > 0 {
-					ratio = fmt.Sprintf("1/%.1f", other[i]/own[i])
-				}
-			}
-			fmt.Printf("| %d | %s | %.1f | %s | %s |\n", count, name, own[i], consul, ratio)
+		compare(binaries, count, *rounds)
+	}
+}
+
+// compare prints the table for one number of proxies.
+func compare(binaries []string, count, rounds int) {
+	// The figures by binary and round.
+	measured := make([][][]float64, len(binaries))
+	for range rounds {
+		for i, binary := range binaries {
+			measured[i] = append(measured[i], measure(binary, count))
 		}
 	}
+	figures.Head(fmt.Sprint(count, " proxies"), "Consul")
+	for row, name := range figureNames {
+		figures.Row(name, figures.Each(measured, func(rounds [][]float64) float64 {
+			return figures.Median(figures.Each(rounds, func(round []float64) float64 { return round[row] }))
+		}))
+	}
+	fmt.Println()
 }
 
 // measure returns the figures of one new server, in the order of figureNames.
@@ -93,8 +107,11 @@ func measure(binary string, count int) []float64 {
 	s.Put("/v1/config", `{"Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "`+marker+`", "Action": "deny"}]}`)
 	spreading := progress.await(&progress.updated, count).Sub(start)
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
+	if elections := s.Term() - term; elections > 0 {
+		log.Printf("%s had %d elections under %d proxies", binary, elections, count)
+	}
 	n := float64(count)
-	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(s.CPU() - cpu), ms(spreading), float64(s.Term() - term)}
+	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(s.CPU() - cpu), ms(spreading)}
 }
 
 // register writes the sidecars to the catalog. Nothing dials their addresses.
