@@ -1,4 +1,4 @@
-//! The allocator, and the return of freed memory to the operating system. `docs/performance.md` compares the candidates.
+//! The allocator, and the return of freed memory to the operating system. Decision 0037 compares the candidates.
 use std::{io, thread, time::Duration};
 
 use mimalloc::MiMalloc;
