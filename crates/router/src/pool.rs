@@ -25,6 +25,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
+use proconsul_yamux::OpenError;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub use silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE};
 use table::{Dial, Dialled, Pooled, Table};
@@ -46,8 +47,8 @@ const PING: Call<'_> = Call { method: "Status.Ping", body: &[0x80], timeout: Non
 /// Sessions with servers. Clones are the same pool.
 ///
 /// Calls share one session a server. It is dialled at the first call, by one dial for all calls that wait. A session that is over,
-/// or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a share of calls and
-/// connections of its own.
+/// has no stream left, or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a share
+/// of calls and connections of its own.
 #[derive(Clone)]
 pub struct Pool(Arc<Inner>);
 
@@ -75,7 +76,7 @@ impl Pool {
     /// Calls a method of a server within [`Call::timeout`], the time for a connection included. Must be used within a tokio
     /// runtime. Dropping the future cancels the call.
     ///
-    /// The call is made once. If a session turns out to be over before anything was sent, another one is tried.
+    /// The call is made once. If a session turns out to be over or full before anything was sent, another one is tried.
     ///
     /// # Errors
     /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
@@ -106,7 +107,7 @@ impl Pool {
             pooled.used();
             let answer = pooled.session.call(call).await;
             if let Err(cause) = &answer
-                && cause.ends_the_session()
+                && (cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))))
             {
                 drop(self.0.forget(to, &pooled));
                 if cause.is_unsent() && !is_second {

@@ -133,6 +133,20 @@ async fn a_server_that_leaves_costs_no_call_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_without_a_free_stream_is_followed_by_another() {
+    let (net, to) = (Net::default(), server("dc1", 1));
+    let pool = pool(&net);
+    let slow = begin(&pool, &to).await;
+    net.sessions()[0].full.store(true, SeqCst);
+    for answer in join_all([READ, WRITE, READ].map(|call| pool.call(&to, call))).await {
+        answer.expect("it goes to a new session");
+    }
+    let calls: Vec<_> = net.sessions().iter().map(|session| session.calls()).collect();
+    assert_eq!(calls, [1, 3]);
+    slow.await.expect("no panic").expect("it ends on the old session");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_is_tried_once_more_if_its_session_was_stale() {
     let (net, to) = (Net::default(), server("dc1", 1));
     let pool = pool(&net);

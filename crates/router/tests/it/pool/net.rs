@@ -48,6 +48,8 @@ pub(crate) struct FakeSession {
     pub(crate) frozen: AtomicBool,
     /// Fails the next calls before anything is sent, although the session seems to be well.
     pub(crate) stale: AtomicBool,
+    /// Has no stream left.
+    pub(crate) full: AtomicBool,
     calls: AtomicUsize,
 }
 
@@ -144,6 +146,9 @@ impl Session for FakeSession {
         Box::pin(async move {
             if self.stale.load(SeqCst) {
                 return Err(Cause::Open(OpenError::RemoteGoAway));
+            }
+            if self.full.load(SeqCst) {
+                return Err(Cause::Open(OpenError::TooManyStreams(1)));
             }
             self.calls.fetch_add(1, SeqCst);
             if call.method == "Slow" {
