@@ -13,6 +13,7 @@ mod detection; // the first bytes of a connection
 mod dns; // DNS queries and answers
 mod gossip; // gossip between members of a pool
 mod hcl; // configuration files
+mod http2; // input of a gRPC connection
 mod login; // templates of bind names, bearer tokens
 mod mesh_certificate; // requests, certificates and names of the service mesh
 mod messages; // protobuf messages
@@ -36,6 +37,7 @@ pub use detection::detection;
 pub use dns::dns_query;
 pub use gossip::{Seed, gossip_packets, gossip_seeds, gossip_snapshot, gossip_stream, gossip_tags};
 pub use hcl::hcl;
+pub use http2::http2;
 pub use login::{bearer_tokens, interpolation};
 pub use mesh_certificate::mesh_certificate;
 pub use messages::messages;
@@ -54,6 +56,7 @@ pub type Target = (&'static str, fn(&[u8]));
 pub const TARGETS: &[Target] = &[
     ("detection", detection),
     ("yamux", yamux),
+    ("http2", http2),
     ("msgpack_value", msgpack_value),
     ("msgpack_request", msgpack_request),
     ("netrpc_header", netrpc_header),
