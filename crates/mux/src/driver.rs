@@ -14,6 +14,7 @@ mod log; // limits repeated log lines to one a minute
 mod registry; // registry of live and recently closed connections
 mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
+mod socket; // socket whose responses carry the acknowledgements
 mod stream; // connection type for handlers, plain or TLS
 mod tls; // TLS handshakes and the reasons of failed ones
 mod tls_stream; // TLS connection that holds no buffer while idle

@@ -145,7 +145,7 @@ impl<H: Serve> Dispatcher<H> {
             found = self.detect(tcp, entry) => found,
             () = self.stopped() => return Err(Reason::Stopped),
         };
-        let Routed { row, route, io } = match found {
+        let Routed { row, route, mut io } = match found {
             Ok(found) => found,
             Err(refusal) => {
                 if let Some(row) = refusal.row {
@@ -157,6 +157,9 @@ impl<H: Serve> Dispatcher<H> {
         self.registry.set_route(entry, row);
         match route {
             Some(route) if self.handler.serves(route) => {
+                if route == Route::RpcMulti {
+                    io.socket_mut().defer_acks();
+                }
                 Ok(Accepted { route, io, peer: entry.peer(), entry: Arc::clone(entry) })
             }
             _ => {

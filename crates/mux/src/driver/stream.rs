@@ -15,10 +15,10 @@ use tokio::{
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::{Entry, Rewind, tls_stream::TlsStream};
+use super::{Entry, Rewind, socket::Socket, tls_stream::TlsStream};
 
 /// A TLS connection. Boxed, so that a plain connection is smaller than a TLS session.
-pub(super) type TlsIo = Box<TlsStream<TcpStream>>;
+pub(super) type TlsIo = Box<TlsStream<Socket>>;
 
 /// A connection of the port. Written bytes need no flush, as on a socket. Bytes read and written are counted in its [`Entry`],
 /// without TLS overhead.
@@ -35,14 +35,14 @@ pub struct Stream {
 
 #[derive(Debug)]
 enum Io {
-    Plain(Rewind<TcpStream>),
+    Plain(Rewind<Socket>),
     Tls(TlsIo),
 }
 
 impl Stream {
     /// Creates a plain connection with the bytes that were read ahead.
     pub(super) fn plain(ahead: Bytes, tcp: TcpStream, entry: Arc<Entry>) -> Self {
-        Self { io: Io::Plain(Rewind::new(ahead, tcp)), ended: false, entry }
+        Self { io: Io::Plain(Rewind::new(ahead, Socket::new(tcp))), ended: false, entry }
     }
 
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
@@ -51,15 +51,19 @@ impl Stream {
         Self { io: Io::Tls(io), ended: false, entry }
     }
 
+    pub(super) fn socket_mut(&mut self) -> &mut Socket {
+        match &mut self.io {
+            Io::Plain(io) => io.get_mut(),
+            Io::Tls(io) => io.socket_mut(),
+        }
+    }
+
     /// Has `runtime` watch the socket from now on, so that a task there waits for no other runtime.
     ///
     /// # Errors
     /// An error of the operating system. The connection stays where it is.
     pub fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
-        let tcp = match &mut self.io {
-            Io::Plain(io) => io.get_mut(),
-            Io::Tls(io) => io.socket_mut(),
-        };
+        let tcp = &mut self.socket_mut().tcp;
         let _entered = runtime.enter();
         *tcp = TcpStream::from_std(SockRef::from(&*tcp).try_clone()?.into())?;
         Ok(())

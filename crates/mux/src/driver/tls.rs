@@ -22,7 +22,7 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    TlsFacts, detect::first_bytes, handshake_queue::HandshakeQueue, lingering_close, stream::TlsIo,
+    TlsFacts, detect::first_bytes, handshake_queue::HandshakeQueue, lingering_close, socket::Socket, stream::TlsIo,
     tls_stream::TlsStream,
 };
 use crate::{
@@ -93,7 +93,7 @@ impl<'q> Handshake<'q> {
         });
         match chosen {
             Ok((config, sni)) => this.finish(config, sni).await,
-            Err((error, alert)) => Err(refuse(this.tcp, &alert, &error).await),
+            Err((error, alert)) => Err(refuse(Socket::new(this.tcp), &alert, &error).await),
         }
     }
 
@@ -157,7 +157,7 @@ impl<'q> Handshake<'q> {
     /// Responds to the first message, and completes the handshake. A refused client gets an alert.
     async fn finish(self, config: Arc<ServerConfig>, sni: Option<Box<str>>) -> Result<Established, Failed> {
         let Self { tcp, mut ahead, deadline, queue } = self;
-        let mut io = Box::new(TlsStream::new(config, tcp).map_err(|error| failed(&error))?);
+        let mut io = Box::new(TlsStream::new(config, Socket::new(tcp)).map_err(|error| failed(&error))?);
         let mut respond = || {
             io.receive_first(&mut std::mem::take(&mut ahead))?;
             // What the socket does not take now is sent by `poll_handshake`.
@@ -173,8 +173,8 @@ impl<'q> Handshake<'q> {
             result = timeout_at(deadline, poll_fn(|cx| io.poll_handshake(cx))).await.map_err(|_| TIMED_OUT)?;
         }
         if let Err(error) = result {
-            let (tcp, alert) = io.into_parts();
-            return Err(refuse(tcp, &alert, &error).await);
+            let (socket, alert) = io.into_parts();
+            return Err(refuse(socket, &alert, &error).await);
         }
         let session = io.state();
         if let Err(error) = check_resumed(session, SystemTime::now()) {
@@ -197,10 +197,10 @@ fn server_name(hello: &Accepted) -> Option<Box<str>> {
 }
 
 /// Closes the connection of a failed handshake so that the client can read `alert`.
-async fn refuse(tcp: TcpStream, alert: &[u8], error: &io::Error) -> Failed {
+async fn refuse(socket: Socket, alert: &[u8], error: &io::Error) -> Failed {
     let failed = failed(error);
     if failed.reason != Reason::TlsCutOff {
-        lingering_close::close(tcp, alert).await;
+        lingering_close::close(socket, alert).await;
     }
     failed
 }

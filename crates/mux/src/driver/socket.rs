@@ -1,0 +1,172 @@
+//! An accepted socket that can save the acknowledgement of a request.
+//!
+//! HashiCorp's yamux writes the header and the body of a frame as two small TCP segments. When a read takes two small segments and
+//! empties the socket, Linux acknowledges them at once, in a packet that costs as much as the response a moment later. So this socket
+//! only peeks at small requests, and takes their bytes at the beginning of the next read. By then the response has carried the
+//! acknowledgement.
+use std::{
+    io::{self, Read},
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
+
+/// Size of a read above which the next read does not peek. Larger transfers are acknowledged anyway, and would be copied twice.
+const SMALL_READ_BYTES: usize = 2048;
+
+#[derive(Debug)]
+pub(super) struct Socket {
+    pub(super) tcp: TcpStream,
+    /// Bytes that the reader has got, and that are still in the kernel's queue.
+    peeked: usize,
+    defers_acks: bool,
+    last_read_was_small: bool,
+}
+
+impl Socket {
+    pub(super) fn new(tcp: TcpStream) -> Self {
+        Self { tcp, peeked: 0, defers_acks: false, last_read_was_small: true }
+    }
+
+    /// Lets responses carry the acknowledgements from now on. It costs one more system call for each small read.
+    pub(super) fn defer_acks(&mut self) {
+        self.defers_acks = true;
+    }
+
+    /// Takes the peeked bytes out of the kernel's queue, with the unfilled part of `into` as scratch space.
+    ///
+    /// It asks for one byte more. If there is none, the short read tells the runtime that the queue is empty, which saves a system call.
+    /// Otherwise that byte is appended to `into`.
+    fn poll_discard(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        while self.peeked > 0 {
+            let mut scratch = into.take(self.peeked + 1);
+            ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut scratch))?;
+            let (count, next) = (scratch.filled().len(), scratch.filled().get(self.peeked).copied());
+            self.peeked = if count == 0 { 0 } else { self.peeked.saturating_sub(count) };
+            into.put_slice(next.as_slice());
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.defers_acks || into.remaining() == 0 {
+            return Pin::new(&mut self.tcp).poll_read(cx, into);
+        }
+        let start = into.filled().len();
+        ready!(self.poll_discard(cx, into))?;
+        let (before, peeks) = (into.filled().len(), self.last_read_was_small);
+        let polled = match peeks {
+            _ if into.remaining() == 0 => Poll::Ready(Ok(())),
+            true => self.tcp.poll_peek(cx, into).map_ok(drop),
+            false => Pin::new(&mut self.tcp).poll_read(cx, into),
+        };
+        // A byte that has left the kernel's queue is returned in any case. After an error, the next read finds the end.
+        if before == start {
+            ready!(polled)?;
+        }
+        if peeks {
+            self.peeked = into.filled().len() - before;
+        }
+        self.last_read_was_small = into.filled().len() - start <= SMALL_READ_BYTES;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.tcp).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tcp).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tcp).poll_shutdown(cx)
+    }
+}
+
+/// TCP resets a connection that is closed with bytes in its queue, and the peer could lose the last response.
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if self.peeked > 0 {
+            // The socket does not block, and is closed whatever happens.
+            let _ = io::copy(&mut (&*SockRef::from(&self.tcp)).take(self.peeked as u64), &mut io::sink());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    use super::{Socket, TcpStream};
+
+    async fn pair() -> (TcpStream, Socket) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let client = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("a connection");
+        client.set_nodelay(true).expect("an option");
+        let mut socket = Socket::new(listener.accept().await.expect("a connection").0);
+        socket.defer_acks();
+        (client, socket)
+    }
+
+    #[tokio::test]
+    async fn a_small_request_stays_in_the_kernel_until_the_next_read_and_a_close_is_no_reset() {
+        let ((mut client, mut socket), mut bytes) = (pair().await, [0; 64]);
+        client.write_all(b"first").await.expect("written");
+        socket.read_exact(&mut bytes[..5]).await.expect("a request");
+        assert_eq!(socket.tcp.peek(&mut bytes).await.expect("it is still queued"), 5);
+        assert!(is_pending(socket.read(&mut bytes)));
+        assert!(is_pending(socket.tcp.peek(&mut bytes)));
+
+        client.write_all(b"second").await.expect("written");
+        socket.read_exact(&mut bytes[..6]).await.expect("a request");
+        assert_eq!(&bytes[..6], b"second");
+        drop(socket);
+        assert_eq!(client.read(&mut bytes).await.expect("a clean end"), 0);
+    }
+
+    fn is_pending(future: impl Future) -> bool {
+        std::pin::pin!(future).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending()
+    }
+
+    #[tokio::test]
+    async fn every_byte_is_read_once_whatever_the_sizes_of_writes_and_reads() {
+        let (mut client, mut socket) = pair().await;
+        let sent: Vec<u8> = (0..400_000_u32).map(|at| (at % 251) as u8).collect();
+        let writes = async {
+            let mut rest = &sent[..];
+            for size in [12, 200, 1, 1, 5000, 12, 30_000, 3, 700].into_iter().cycle() {
+                let Some(piece) = rest.split_off(..size.min(rest.len())).filter(|piece| !piece.is_empty()) else {
+                    break;
+                };
+                client.write_all(piece).await.expect("written");
+                tokio::task::yield_now().await;
+            }
+            client.shutdown().await.expect("closed");
+        };
+        let reads = async {
+            let (mut received, mut bytes) = (Vec::new(), vec![0; 65_536]);
+            for size in [65_536, 1, 2, 100, 1, 65_536, 13, 3000].into_iter().cycle() {
+                match socket.read(&mut bytes[..size]).await.expect("bytes") {
+                    0 => break,
+                    count => received.extend_from_slice(&bytes[..count]),
+                }
+            }
+            received
+        };
+        let ((), received) = tokio::join!(writes, reads);
+        assert!(received == sent);
+    }
+}
