@@ -85,6 +85,16 @@ async fn lists_equal_single_reads(rules: &str, default_allow: bool) {
         assert_eq!(names(&answer[list], pointer), *readable, "{method}");
         assert_eq!(answer["ResultsFilteredByACLs"], readable.len() < NAMES.len(), "{method}");
     }
+    // Each node adds a tag to `web`, and an instance of a service that the token may read only by default.
+    for name in NAMES {
+        for service in [json!({"ID": "web", "Service": "web", "Tags": [name]}), json!({"ID": "db", "Service": "db"})] {
+            server.log(Entry::Register(typed(&json!({"Node": name, "Address": "10.0.0.1", "Service": service}))));
+        }
+    }
+    let answer = ask(&server, "Catalog.ListServices", json!({})).await;
+    assert_eq!(names(&answer["Services"]["web"], ""), nodes);
+    assert_eq!(answer["Services"].get("db").is_some(), default_allow && !nodes.is_empty());
+    assert_eq!(answer["ResultsFilteredByACLs"], nodes.len() < NAMES.len() || !default_allow);
 }
 
 fn rule() -> impl Strategy<Value = String> {

@@ -11,6 +11,7 @@ mod model;
 mod records;
 mod replay;
 mod resources;
+mod rows;
 mod sessions;
 mod txn;
 
