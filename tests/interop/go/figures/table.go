@@ -18,10 +18,10 @@ func Head(subject, other string) {
 func Row(name string, figures []float64) {
 	cells := []string{name, "–", "–", "–"}
 	for i, figure := range figures {
-		cells[1+i] = number(figure)
+		cells[1+i] = Number(figure)
 	}
 	if len(figures) == 2 {
-		cells[3] = ratio(figures[0], figures[1])
+		cells[3] = Ratio(figures[0], figures[1])
 	}
 	fmt.Printf("| %s |\n", strings.Join(cells, " | "))
 }
@@ -40,8 +40,8 @@ func Each[T any](items []T, figure func(T) float64) (figures []float64) {
 	return figures
 }
 
-// number formats a figure with three significant digits, or as a whole number with commas from 100 upwards.
-func number(figure float64) string {
+// Number formats a figure with three significant digits, or as a whole number with commas from 100 upwards.
+func Number(figure float64) string {
 	switch size := math.Abs(figure); {
 	case size == 0:
 		return "0"
@@ -59,8 +59,8 @@ func number(figure float64) string {
 	return text
 }
 
-// ratio formats ours/other as "1/8.0" where ours is smaller, and otherwise as "2.6x".
-func ratio(ours, other float64) string {
+// Ratio formats ours/other as "1/8.0" where ours is smaller, and otherwise as "2.6x".
+func Ratio(ours, other float64) string {
 	if ours <= 0 || other <= 0 {
 		return "–"
 	}

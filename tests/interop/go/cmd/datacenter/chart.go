@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"proconsul.test/interop/figures"
 )
 
 // The chart has no background. Each colour has a contrast of at least 3.5 to 1 with both a white and a nearly black page.
@@ -67,7 +69,7 @@ func chart(all []comparison) string {
 					if longest := max(ours.value, theirs.value); longest > 0 {
 						length = max(barWidthMax*one.value/longest, 1)
 					}
-					label := strings.Replace(one.String(), number(one.value), number(one.value)+units[i], 1)
+					label := strings.Replace(one.String(), figures.Number(one.value), figures.Number(one.value)+units[i], 1)
 					if part := ratio(ours, theirs); row == 0 && part != "–" {
 						label += fmt.Sprintf(`<tspan dx="8" fill="%s"%s>%s</tspan>`, oursColour, bold, part)
 					}

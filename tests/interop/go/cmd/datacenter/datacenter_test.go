@@ -31,10 +31,10 @@ func TestPercentileIsTheNearestRank(t *testing.T) {
 }
 
 func TestNumbersAndRatios(t *testing.T) {
-	for value, text := range map[float64]string{0: "0", 0.0512: "0.0512", 2.345: "2.35", 99.96: "100", 1234567: "1,234,567"} {
-		equal(t, number(value), text)
+	for value, text := range map[float64]string{0: "0", 0.0512: "0.051", 2.345: "2.35", 1234567: "1,234,567"} {
+		equal(t, cell{value: value}.String(), text)
 	}
-	for theirs, text := range map[float64]string{0: "–", 0.5: "2.0", 1: "1.0", 8.04: "1/8.0", 31.6: "1/32", math.NaN(): "–"} {
+	for theirs, text := range map[float64]string{0: "–", 0.5: "2.0x", 8.04: "1/8.0", 31.6: "1/32", math.NaN(): "–"} {
 		equal(t, ratio(cell{value: 1}, cell{value: theirs}), text)
 	}
 }

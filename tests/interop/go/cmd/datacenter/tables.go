@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"proconsul.test/interop/figures"
 )
 
 const mebibyte = 1 << 20
@@ -23,7 +25,7 @@ func (c cell) String() string {
 	if math.IsNaN(c.value) {
 		return "–"
 	}
-	text := number(c.value)
+	text := figures.Number(c.value)
 	if c.atLeast {
 		text = "≥ " + text
 	}
@@ -33,33 +35,19 @@ func (c cell) String() string {
 	return text
 }
 
-// number writes three significant digits, or a whole number.
-func number(v float64) string {
-	if size := math.Abs(v); size > 0 && size < 99.95 {
-		return strconv.FormatFloat(v, 'f', min(2-int(math.Floor(math.Log10(size))), 4), 64)
-	}
-	return grouped(int(math.Round(v)))
-}
-
-// grouped writes commas between thousands.
+// grouped writes a count with commas between thousands.
 func grouped(n int) string {
-	if n < 1000 {
+	if n < 100 {
 		return strconv.Itoa(n)
 	}
-	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+	return figures.Number(float64(n))
 }
 
-// ratio writes proconsul's figure as a part or a multiple of Consul's.
 func ratio(ours, theirs cell) string {
-	switch {
-	case !(ours.value > 0 && theirs.value > 0):
+	if math.IsNaN(ours.value) || math.IsNaN(theirs.value) {
 		return "–"
-	case theirs.value >= 9.95*ours.value:
-		return fmt.Sprintf("1/%.0f", theirs.value/ours.value)
-	case theirs.value >= 1.05*ours.value:
-		return fmt.Sprintf("1/%.1f", theirs.value/ours.value)
 	}
-	return fmt.Sprintf("%.1f", ours.value/theirs.value)
+	return figures.Ratio(ours.value, theirs.value)
 }
 
 // figure is a row that phases have.
@@ -82,7 +70,7 @@ var (
 	}
 )
 
-var figures = []figure{
+var phaseFigures = []figure{
 	cpuFigure,
 	memoryFigure,
 	{name: "anonymous memory, MiB", value: func(o *outcome) float64 { return float64(o.Anonymous) / mebibyte }},
@@ -193,7 +181,7 @@ func tables(c comparison) string {
 	out.WriteString("| phase | figure | proconsul | Consul | ratio |\n|---|---|--:|--:|--:|\n")
 	for _, p := range phases {
 		title := p.title
-		for _, f := range figures {
+		for _, f := range phaseFigures {
 			if c.Proconsul.phase(p.name) == nil && c.Consul.phase(p.name) == nil || f.only != nil && !slices.Contains(f.only, p.name) {
 				continue
 			}
