@@ -6,6 +6,7 @@
 //! To add a topic, add its row there. The compiler then asks for its source of events, and a new kind of payload asks for its
 //! readers and its encoding. Source: `agent/consul/state/*_events.go`; golden group `subscribe`.
 mod batch; // events of one index, with their encoding
+mod event; // an event as a batch keeps it
 mod feed; // publishes the changes of a store
 mod messages; // encoded events as gRPC messages
 mod payload; // what an event holds, and who may read it
@@ -39,14 +40,14 @@ pub fn read(tables: &Tables, subject: &Subject) -> Snapshot<EventBatch> {
         let mut events = found.events.into_iter();
         iter::from_fn(|| EventBatch::apart(index, events.by_ref().take(TOGETHER_MAX).collect())).collect()
     } else {
-        EventBatch::new(index, found.events).into_iter().collect()
+        EventBatch::of(index, found.events).into_iter().collect()
     };
     Snapshot { index: found.index, batches }
 }
 
 /// Events that lead a subscriber of a subject from the earlier to the later state. `None` if nothing changed for it.
 pub fn diff(compared: &Comparison<'_>, subject: &Subject, index: u64) -> Option<EventBatch> {
-    EventBatch::new(index, subject.topic().row().source.changes(compared, subject.selection()))
+    EventBatch::of(index, subject.topic().row().source.changes(compared, subject.selection()))
 }
 
 /// Adds everything that the state of a subject depends on.

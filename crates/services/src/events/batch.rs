@@ -7,6 +7,7 @@ use proconsul_stream::Batch;
 
 use super::{
     Payload,
+    event::Event,
     messages::{EVENTS_BYTES_MAX, Messages, is_one, unframed},
     wire,
 };
@@ -27,7 +28,9 @@ pub enum Unencodable {
 #[derive(Debug)]
 pub struct EventBatch {
     index: u64,
-    events: Box<[Payload]>,
+    events: Box<[Event]>,
+    /// The events in full. They are built only for a subscriber within the server.
+    payloads: OnceLock<Box<[Payload]>>,
     /// True if each event is a message of its own.
     is_apart: bool,
     encoded: OnceLock<Result<Messages, Unencodable>>,
@@ -36,18 +39,22 @@ pub struct EventBatch {
 impl EventBatch {
     /// Creates a batch. `None` without events.
     pub fn new(index: u64, events: Vec<Payload>) -> Option<Self> {
-        let events = events.into_boxed_slice();
-        (!events.is_empty()).then(|| Self { index, events, is_apart: false, encoded: OnceLock::new() })
+        Self::of(index, events.into_iter().map(Event::from).collect())
+    }
+
+    pub(super) fn of(index: u64, events: Vec<Event>) -> Option<Self> {
+        let (events, payloads, encoded) = (events.into_boxed_slice(), OnceLock::new(), OnceLock::new());
+        (!events.is_empty()).then_some(Self { index, events, payloads, is_apart: false, encoded })
     }
 
     /// Creates a part of a snapshot in which each event is a message of its own. `None` without events.
-    pub(super) fn apart(index: u64, events: Vec<Payload>) -> Option<Self> {
-        Some(Self { is_apart: true, ..Self::new(index, events)? })
+    pub(super) fn apart(index: u64, events: Vec<Event>) -> Option<Self> {
+        Some(Self { is_apart: true, ..Self::of(index, events)? })
     }
 
     /// The events, in the order in which they take effect.
     pub fn events(&self) -> &[Payload] {
-        &self.events
+        self.payloads.get_or_init(|| self.events.iter().map(|event| event.payload().into_owned()).collect())
     }
 
     /// True if subscribers receive all events in one message, and so take them together. A batch that cannot be encoded counts, too.
@@ -86,23 +93,19 @@ impl EventBatch {
     /// # Errors
     /// An event has no protobuf form.
     pub fn framed_for(&self, rights: &Rights) -> Result<Option<Bytes>, Unencodable> {
-        if rights.allows_all() {
+        if rights.allows_all() || self.events.iter().all(|event| event.is_visible_to(rights)) {
             return self.encoded().map(|messages| Some(messages.framed().clone()));
         }
         let visible = self.visible_to(rights);
         if visible.is_empty() {
             return Ok(None);
         }
-        let all = self.encoded()?;
-        if visible.len() == self.events.len() {
-            return Ok(Some(all.framed().clone()));
-        }
-        Ok(Some(self.arrange(&all.of(&visible)).framed().clone()))
+        Ok(Some(self.arrange(&self.encoded()?.of(&visible)).framed().clone()))
     }
 
     /// Places of the events that a caller may read.
     fn visible_to(&self, rights: &Rights) -> Vec<usize> {
-        (0..self.events.len()).filter(|at| self.events[*at].is_visible_to(rights)).collect()
+        (0..self.events.len()).filter(|at| rights.allows_all() || self.events[*at].is_visible_to(rights)).collect()
     }
 
     fn encoded(&self) -> Result<&Messages, Unencodable> {
@@ -110,7 +113,7 @@ impl EventBatch {
     }
 
     fn encode(&self) -> Result<Messages, Unencodable> {
-        let events = self.events.iter().map(|event| wire::encode(self.index, event));
+        let events = self.events.iter().map(|event| wire::encode(self.index, &event.payload()));
         Ok(self.arrange(&events.collect::<Result<Vec<_>, _>>()?))
     }
 
@@ -130,6 +133,6 @@ impl Batch for EventBatch {
     }
 
     fn weight(&self) -> usize {
-        size_of::<Self>() + self.events.iter().map(Payload::weight).sum::<usize>()
+        size_of::<Self>() + self.events.iter().map(Event::weight).sum::<usize>()
     }
 }

@@ -80,7 +80,7 @@ impl Payload {
     /// Estimate of the bytes that the event holds besides the records of the store.
     pub(super) fn weight(&self) -> usize {
         let records = match self {
-            Self::Health(_, one) => 2 + one.checks.as_ref().map_or(0, Vec::len),
+            Self::Health(_, one) => return health_weight(one.checks.as_ref().map_or(0, Vec::len)),
             Self::CaRoots(roots) => 4 * roots.len(),
             Self::ReadyServers(servers) => servers.len(),
             Self::Key(Op::Set, entry) => return RECORD_BYTES + entry.value.as_ref().map_or(0, bytes::Bytes::len),
@@ -89,4 +89,9 @@ impl Payload {
         };
         size_of::<Self>() + records * RECORD_BYTES
     }
+}
+
+/// [Weight](Payload::weight) of an instance with its node and this many checks.
+pub(super) fn health_weight(checks: usize) -> usize {
+    size_of::<Payload>() + (2 + checks) * RECORD_BYTES
 }

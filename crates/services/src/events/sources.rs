@@ -7,14 +7,14 @@ use proconsul_state::{Comparison, Difference, Tables, WatchSet};
 pub(super) use catalog::{Checks, Endpoints, Health, Nodes, ReadyServers, ServiceNames};
 pub(super) use records::{CaRoots, ConfigEntries, Keys, Sessions};
 
-use super::{Op, Payload, Selection};
+use super::{Op, Selection, event::Event};
 
 /// State of a subject.
 pub(super) struct Found {
     /// At least the index of the state's last change; zero if there was none.
     pub(super) index: u64,
     /// One event for each record, in the order in which the store lists them.
-    pub(super) events: Vec<Payload>,
+    pub(super) events: Vec<Event>,
 }
 
 /// Source of a topic's events. Applied to the earlier state that `read` returns, the events of `changes` lead to the later one.
@@ -23,7 +23,7 @@ pub(super) trait Source: Sync {
     fn read(&self, tables: &Tables, of: &Selection) -> Found;
 
     /// Finds the events between two states.
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload>;
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event>;
 
     /// Adds everything that the state depends on.
     fn watch(&self, tables: &Tables, of: &Selection, watches: &mut WatchSet);
@@ -35,16 +35,16 @@ pub(super) trait Source: Sync {
 }
 
 /// Events for records that came, changed or went. A record whose identity changed is removed first.
-fn updates<T: Clone>(
+fn updates<T: Clone, E: Into<Event>>(
     changes: impl IntoIterator<Item = Difference<T>>,
     is_same: impl Fn(&T, &T) -> bool,
-    event: impl Fn(Op, T) -> Payload,
-) -> Vec<Payload> {
+    event: impl Fn(Op, T) -> E,
+) -> Vec<Event> {
     let mut events = Vec::new();
     for Difference { before, after } in changes {
         let stays = before.as_ref().zip(after.as_ref()).is_some_and(|(old, new)| is_same(old, new));
-        events.extend(before.filter(|_| !stays).map(|old| event(Op::Removed, old)));
-        events.extend(after.map(|new| event(Op::Set, new)));
+        events.extend(before.filter(|_| !stays).map(|old| event(Op::Removed, old).into()));
+        events.extend(after.map(|new| event(Op::Set, new).into()));
     }
     events
 }

@@ -30,11 +30,51 @@ use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
+use proconsul_structs::check::HealthCheck;
 use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The rows that an instance with its checks is built from. It shares them with the state store, so it is cheap to keep.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct StoredHealth {
+    instance: Arc<StoredInstance>,
+    checks: Box<[Arc<StoredCheck>]>,
+}
+
+impl StoredHealth {
+    /// The instance.
+    pub fn instance(&self) -> &StoredInstance {
+        &self.instance
+    }
+
+    /// Number of the checks that count for the instance.
+    pub fn check_count(&self) -> usize {
+        self.checks.len()
+    }
+
+    /// Builds the form that responses show.
+    pub fn build(&self) -> CheckServiceNode {
+        joined(&self.instance, shared(self.checks.iter()))
+    }
+}
+
+impl std::fmt::Debug for StoredHealth {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.build().fmt(f)
+    }
+}
+
+fn joined(instance: &StoredInstance, checks: Vec<Shared<HealthCheck>>) -> CheckServiceNode {
+    CheckServiceNode {
+        node: Some(Shared(Arc::clone(instance.node()))),
+        service: Some(instance.service().into()),
+        checks: (!checks.is_empty()).then_some(checks),
+    }
+}
 
 impl Tables {
     /// Returns the instances of a service with their checks, ordered by lower-case node name and service id, and
@@ -179,12 +219,13 @@ impl Tables {
     /// Builds an instance with its node and [its checks](Self::checks_of).
     #[doc(hidden)]
     pub fn with_checks(&self, instance: &StoredInstance) -> CheckServiceNode {
-        let checks = shared(self.checks_of(instance));
-        CheckServiceNode {
-            node: Some(Shared(Arc::clone(instance.node()))),
-            service: Some(instance.service().into()),
-            checks: (!checks.is_empty()).then_some(checks),
-        }
+        joined(instance, shared(self.checks_of(instance)))
+    }
+
+    /// Like [`with_checks`](Self::with_checks), without building the result.
+    #[doc(hidden)]
+    pub fn stored_health(&self, instance: &Arc<StoredInstance>) -> StoredHealth {
+        StoredHealth { instance: Arc::clone(instance), checks: self.checks_of(instance).cloned().collect() }
     }
 
     /// Returns the index to report for a service name, by the rules in the module documentation. `exists` is true if the name

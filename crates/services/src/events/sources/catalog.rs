@@ -2,7 +2,10 @@
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Comparison, Difference, KindName, Peer, StoredCheck, Tables, Watch, WatchSet};
+use proconsul_state::{
+    Comparison, Difference, InstanceSelector, KindName, Peer, StoredCheck, StoredHealth, StoredInstance, Tables, Watch,
+    WatchSet,
+};
 use proconsul_structs::{
     Shared,
     check::CRITICAL,
@@ -12,7 +15,7 @@ use proconsul_structs::{
 };
 
 use super::{Found, Source, updates};
-use crate::events::{Op, Payload, ReadyServer, Selection};
+use crate::events::{Op, Payload, ReadyServer, Selection, event::Event};
 
 /// Metadata of a server's service: the ports of its external gRPC interface, the preferred one first.
 const GRPC_PORTS: [&str; 2] = ["grpc_tls_port", "grpc_port"];
@@ -25,14 +28,15 @@ pub(in crate::events) struct Health;
 impl Source for Health {
     fn read(&self, tables: &Tables, of: &Selection) -> Found {
         let (peer, name) = of.peer_and_name();
-        let (index, found) = tables.check_service_nodes(peer, name.unwrap_or_default(), &mut WatchSet::off());
+        let (index, found) =
+            tables.health_instances(peer, name.unwrap_or_default(), InstanceSelector::ALL, &mut WatchSet::off());
         // The second index covers instances that took another name, which the first one does not show.
-        Found { index: index.max(tables.passed_over_index(peer)), events: found.into_iter().map(registered).collect() }
+        Found { index: index.max(tables.passed_over_index(peer)), events: registered(tables, found) }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let (peer, name) = of.peer_and_name();
-        instances(compared.instances(peer, name.unwrap_or_default()))
+        instances(compared.stored_instances(peer, name.unwrap_or_default()))
     }
 
     fn watch(&self, _: &Tables, of: &Selection, watches: &mut WatchSet) {
@@ -52,17 +56,14 @@ impl Source for Endpoints {
     fn read(&self, tables: &Tables, of: &Selection) -> Found {
         let (peer, name) = of.peer_and_name();
         let name = name.unwrap_or_default();
-        let (index, found) = tables.check_connect_service_nodes(peer, name, &mut WatchSet::off());
+        let (index, found) = tables.health_instances(peer, name, InstanceSelector::Connect, &mut WatchSet::off());
         // The second index covers endpoints that left, which the first one does not show.
-        Found {
-            index: index.max(tables.connect_index(peer, name)),
-            events: found.into_iter().map(registered).collect(),
-        }
+        Found { index: index.max(tables.connect_index(peer, name)), events: registered(tables, found) }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let (peer, name) = of.peer_and_name();
-        instances(compared.endpoints(peer, name.unwrap_or_default()))
+        instances(compared.stored_endpoints(peer, name.unwrap_or_default()))
     }
 
     fn watch(&self, tables: &Tables, of: &Selection, watches: &mut WatchSet) {
@@ -75,31 +76,17 @@ impl Source for Endpoints {
     }
 }
 
-fn registered(one: CheckServiceNode) -> Payload {
-    Payload::Health(Op::Set, one)
+fn registered(tables: &Tables, instances: Vec<&Arc<StoredInstance>>) -> Vec<Event> {
+    instances.into_iter().map(|instance| Event::Instance(Op::Set, tables.stored_health(instance))).collect()
 }
 
-fn instances(changes: Vec<Difference<CheckServiceNode>>) -> Vec<Payload> {
-    let event = |op, one| match op {
-        Op::Set => registered(one),
-        Op::Removed => Payload::Health(op, removed(one)),
-    };
-    updates(changes, is_same_instance, event)
+fn instances(changes: Vec<Difference<StoredHealth>>) -> Vec<Event> {
+    updates(changes, |old, new| is_same_instance(old.instance(), new.instance()), Event::Instance)
 }
 
 /// True if subscribers take both for one instance. They compare names and ids exactly, unlike the store.
-fn is_same_instance(old: &CheckServiceNode, new: &CheckServiceNode) -> bool {
-    let node = |one: &CheckServiceNode| one.node.as_ref().map(|node| node.node.clone());
-    let id = |one: &CheckServiceNode| one.service.as_ref().map(|service| service.id.clone());
-    node(old) == node(new) && id(old) == id(new)
-}
-
-/// Announcement of a removed instance: the name and peer of its node, and its service as it was.
-fn removed(CheckServiceNode { node, service, .. }: CheckServiceNode) -> CheckServiceNode {
-    let named = |node: Shared<Node>| {
-        Shared::from(Node { node: node.node.clone(), peer_name: node.peer_name.clone(), ..Node::default() })
-    };
-    CheckServiceNode { node: node.map(named), service, checks: None }
+fn is_same_instance(old: &StoredInstance, new: &StoredInstance) -> bool {
+    old.node().node == new.node().node && old.id() == new.id()
 }
 
 /// Names of typical services.
@@ -108,10 +95,13 @@ pub(in crate::events) struct ServiceNames;
 impl Source for ServiceNames {
     fn read(&self, tables: &Tables, _: &Selection) -> Found {
         let (index, names) = tables.names_of_kind(&ServiceKind::Typical, &mut WatchSet::off());
-        Found { index, events: names.iter().map(|row| Payload::ServiceName(Op::Set, row.name.clone())).collect() }
+        Found {
+            index,
+            events: names.iter().map(|row| Payload::ServiceName(Op::Set, row.name.clone()).into()).collect(),
+        }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, _: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, _: &Selection) -> Vec<Event> {
         let is_same = |old: &&Arc<KindName>, new: &&Arc<KindName>| old.name == new.name;
         let event = |op, row: &Arc<KindName>| Payload::ServiceName(op, row.name.clone());
         updates(compared.names_of_kind(&ServiceKind::Typical), is_same, event)
@@ -136,10 +126,10 @@ impl Source for Nodes {
             }
             None => tables.nodes(peer, off),
         };
-        Found { index, events: nodes.into_iter().map(|node| Payload::Node(Op::Set, node)).collect() }
+        Found { index, events: nodes.into_iter().map(|node| Payload::Node(Op::Set, node).into()).collect() }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let (peer, name) = of.peer_and_name();
         let event = |op, node: &Arc<Node>| Payload::Node(op, Shared(Arc::clone(node)));
         updates(compared.nodes(peer, name), |old, new| old.node == new.node, event)
@@ -162,10 +152,10 @@ impl Source for Checks {
             Some(node) => tables.node_checks(peer, node, off),
             None => tables.checks(peer, off),
         };
-        Found { index, events: checks.into_iter().map(|check| Payload::Check(Op::Set, check)).collect() }
+        Found { index, events: checks.into_iter().map(|check| Payload::Check(Op::Set, check).into()).collect() }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let (peer, node) = of.peer_and_name();
         let is_same = |old: &&Arc<StoredCheck>, new: &&Arc<StoredCheck>| {
             old.node_name() == new.node_name() && old.id() == new.id()
@@ -205,12 +195,12 @@ fn ready(tables: &Tables) -> (u64, Vec<ReadyServer>) {
 impl Source for ReadyServers {
     fn read(&self, tables: &Tables, _: &Selection) -> Found {
         let (index, servers) = ready(tables);
-        Found { index, events: vec![Payload::ReadyServers(servers)] }
+        Found { index, events: vec![Payload::ReadyServers(servers).into()] }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, _: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, _: &Selection) -> Vec<Event> {
         let (before, after) = (ready(compared.before()).1, ready(compared.after()).1);
-        if before == after { Vec::new() } else { vec![Payload::ReadyServers(after)] }
+        if before == after { Vec::new() } else { vec![Payload::ReadyServers(after).into()] }
     }
 
     fn watch(&self, _: &Tables, _: &Selection, watches: &mut WatchSet) {

@@ -6,7 +6,7 @@ use proconsul_state::{Comparison, RecordTable, Tables, Watch, WatchSet};
 use proconsul_structs::{Shared, config_entry::ConfigEntry, connect_ca::CaRoot};
 
 use super::{Found, Source, updates};
-use crate::events::{Op, Payload, Selection};
+use crate::events::{Op, Payload, Selection, event::Event};
 
 /// Config entries of the kind with this word, by name.
 pub(in crate::events) struct ConfigEntries(pub(in crate::events) &'static str);
@@ -22,10 +22,10 @@ impl Source for ConfigEntries {
             Selection::All => tables.config_entries_of_kind(self.0.as_bytes(), off),
         };
         let known = entries.into_iter().filter(|entry| has_message(entry));
-        Found { index, events: known.map(|entry| Payload::ConfigEntry(Op::Set, entry)).collect() }
+        Found { index, events: known.map(|entry| Payload::ConfigEntry(Op::Set, entry).into()).collect() }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let kind = self.0.as_bytes();
         let changes: Vec<_> = match of {
             Selection::Named(name) => compared.records::<ConfigEntry>(&[kind, &name.name]).collect(),
@@ -55,10 +55,10 @@ pub(in crate::events) struct CaRoots;
 impl Source for CaRoots {
     fn read(&self, tables: &Tables, _: &Selection) -> Found {
         let (index, roots) = tables.records::<CaRoot>(&mut WatchSet::off());
-        Found { index, events: vec![Payload::CaRoots(roots)] }
+        Found { index, events: vec![Payload::CaRoots(roots).into()] }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let changed = compared.records::<CaRoot>(&[]).next().is_some();
         if changed { self.read(compared.after(), of).events } else { Vec::new() }
     }
@@ -85,11 +85,11 @@ impl Source for Keys {
         let (_, mut entries) = tables.kv_list(&prefix, &mut WatchSet::off());
         // The store also lists the key `a` below the prefix `a` with a zero byte, as Consul does.
         entries.retain(|entry| entry.key.starts_with(&prefix));
-        let events = entries.into_iter().map(|entry| Payload::Key(Op::Set, entry)).collect();
+        let events = entries.into_iter().map(|entry| Payload::Key(Op::Set, entry).into()).collect();
         Found { index: tables.kv_index(), events }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         updates(compared.keys(&prefix(of)), |_, _| true, |op, entry| Payload::Key(op, Arc::clone(entry)))
     }
 
@@ -108,10 +108,10 @@ impl Source for Sessions {
             Some(node) => tables.node_sessions(node, off),
             None => tables.sessions(off),
         };
-        Found { index, events: sessions.into_iter().map(|session| Payload::Session(Op::Set, session)).collect() }
+        Found { index, events: sessions.into_iter().map(|session| Payload::Session(Op::Set, session).into()).collect() }
     }
 
-    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Payload> {
+    fn changes(&self, compared: &Comparison<'_>, of: &Selection) -> Vec<Event> {
         let changes = compared.sessions(of.peer_and_name().1);
         let event = |op, session: &Arc<_>| Payload::Session(op, Shared(Arc::clone(session)));
         updates(changes, |old, new| old.id == new.id, event)

@@ -8,7 +8,7 @@ use std::{
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_proto::pbsubscribe::SubscribeRequest;
-use proconsul_state::{Entry, Snapshot, Store};
+use proconsul_state::{Entry, Peer, Snapshot, Store, WatchSet};
 use proconsul_stream::{Batch, End, Limits, Message};
 use proconsul_structs::{
     Token,
@@ -276,4 +276,19 @@ fn a_record_without_a_message_ends_the_subscription() {
     world.feed.catch_up();
     assert!(matches!(encoded(), Poll::Ready(Err(Ended::Unencodable(_)))));
     assert_eq!(encoded(), Poll::Ready(Err(Ended::Ended(End::Reset))));
+}
+
+/// A built instance refers to its node, so the references to the node count the built forms.
+#[tokio::test]
+async fn a_batch_keeps_no_built_instance_for_a_subscriber_that_takes_bytes() {
+    let mut world = World::new();
+    world.web("n1", 1);
+    let (_, node) = world.store.snapshot().node(Peer::LOCAL, b"n1", &mut WatchSet::off());
+    let node = node.expect("it is registered").0;
+    let references = Arc::strong_count(&node);
+    let batch = next_batch(&mut world.feed.subscribe(&health("web"), 0).unwrap());
+    assert!(!batch.message().unwrap().is_empty());
+    assert_eq!(Arc::strong_count(&node), references);
+    assert_eq!(batch.events().len(), 1);
+    assert_eq!(Arc::strong_count(&node), references + 1);
 }

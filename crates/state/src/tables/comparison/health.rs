@@ -12,9 +12,9 @@ use super::{Comparison, Difference};
 use crate::compact::RowChange;
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
-use crate::tables::Tables;
 use crate::tables::keys::of_peer;
 use crate::tables::services::{BY_DESTINATION, BY_SERVICE, StoredInstance};
+use crate::tables::{StoredHealth, Tables};
 
 /// Folded nodes and ids of one peer's instances, in the order in which responses list them.
 type Keys = BTreeSet<[GoStr; 2]>;
@@ -43,6 +43,12 @@ impl Comparison<'_> {
     /// The instances of one service with their checks, as [`Tables::check_service_nodes`] lists them. An instance that took another
     /// name is gone under the old one.
     pub fn instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<Difference<CheckServiceNode>> {
+        built(self.stored_instances(peer, service))
+    }
+
+    /// Like [`instances`](Self::instances), without building the result.
+    #[doc(hidden)]
+    pub fn stored_instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<Difference<StoredHealth>> {
         let has_name = |_: &Tables, instance: &StoredInstance| fold::same(instance.name(), service);
         self.differences(peer, self.touched_instances(peer, service), has_name)
     }
@@ -51,6 +57,12 @@ impl Comparison<'_> {
     /// got another destination is gone under the old one, and so are the instances of a gateway that no longer stands in front of the
     /// service.
     pub fn endpoints(&self, peer: Peer<'_>, name: &[u8]) -> Vec<Difference<CheckServiceNode>> {
+        built(self.stored_endpoints(peer, name))
+    }
+
+    /// Like [`endpoints`](Self::endpoints), without building the result.
+    #[doc(hidden)]
+    pub fn stored_endpoints(&self, peer: Peer<'_>, name: &[u8]) -> Vec<Difference<StoredHealth>> {
         let prefix = of_peer(peer, [name]);
         let moved =
             self.after.services.by_destination.since(&self.before.services.by_destination, &prefix, &BY_DESTINATION);
@@ -117,7 +129,7 @@ impl Comparison<'_> {
         peer: Peer<'_>,
         touched: Keys,
         belongs: impl Fn(&Tables, &StoredInstance) -> bool,
-    ) -> Vec<Difference<CheckServiceNode>> {
+    ) -> Vec<Difference<StoredHealth>> {
         let mut found = Vec::new();
         for [node, id] in &touched {
             let [old, new] = [self.before, self.after]
@@ -128,8 +140,8 @@ impl Comparison<'_> {
                     self.before.checks_of(it).map(Arc::as_ptr).eq(self.after.checks_of(it).map(Arc::as_ptr))
                 });
             if !is_same {
-                let before = old.map(|instance| self.before.with_checks(instance));
-                found.push(Difference { before, after: new.map(|instance| self.after.with_checks(instance)) });
+                let before = old.map(|instance| self.before.stored_health(instance));
+                found.push(Difference { before, after: new.map(|instance| self.after.stored_health(instance)) });
             }
         }
         found
@@ -147,6 +159,11 @@ impl Tables {
         let mut rows = self.gateways.serving(service);
         rows.any(|row| row.gateway_kind == ServiceKind::TerminatingGateway && fold::same(&row.gateway.name, gateway))
     }
+}
+
+fn built(changes: Vec<Difference<StoredHealth>>) -> Vec<Difference<CheckServiceNode>> {
+    let build = |stored: Option<StoredHealth>| stored.as_ref().map(StoredHealth::build);
+    changes.into_iter().map(|change| Difference { before: build(change.before), after: build(change.after) }).collect()
 }
 
 fn key(instance: &StoredInstance) -> [GoStr; 2] {
