@@ -79,7 +79,8 @@ pub trait Query: Send + Sync + 'static {
     }
 
     /// True if the answer depends only on the snapshot, on the questions that [`evaluate`](Self::evaluate) asks of the permissions, and on
-    /// the request without its token, index and wait time. Blocking queries with different tokens then share evaluations.
+    /// the request without its token and wait time. `MinQueryIndex` may decide only on "not modified". Blocking
+    /// queries with different tokens then share evaluations.
     fn is_shareable(&self) -> bool {
         false
     }
@@ -219,7 +220,8 @@ impl<Q: Query> BoundQuery<Q> {
         // With ACLs off, equal queries are one entry anyway. A dry run must report the accesses of each token.
         let is_shared =
             self.query.is_shareable() && rights.authorizer().is_some() && !self.context.authorizers.reports_accesses();
-        match is_shared.then(|| Key::new(Q::Method::INDEX, body, is_anonymous(request.token()))).flatten() {
+        let options = request.query_options().filter(|_| is_shared);
+        match options.and_then(|options| Key::new(Q::Method::INDEX, body, options)) {
             Some(key) => self.context.lot.shared().find_or_evaluate(key, (at, need), (&rights, watches), &evaluate),
             None => evaluate(&rights, watches),
         }
@@ -291,7 +293,7 @@ pub(crate) fn complete(meta: &mut QueryMeta, leadership: &dyn Leadership, token:
 }
 
 /// True without a token, and for the anonymous token's well-known secret.
-fn is_anonymous(token: Option<&Token>) -> bool {
+pub(super) fn is_anonymous(token: Option<&Token>) -> bool {
     token.is_none_or(|token| token.is_anonymous() || token.reveal() == ANONYMOUS_SECRET)
 }
 

@@ -231,7 +231,7 @@ impl ParkedQueries {
         }
         let sparse = sparse(body);
         let key = state.find(method, sparse.as_deref().unwrap_or(body))?;
-        let entry = state.entries.get(key as usize).filter(|entry| !entry.flags.has(Flag::Dirty))?;
+        let entry = state.entries.get(key as usize).filter(|entry| entry.is_current())?;
         let (body, query) = (entry.body.clone(), state.query(method)?);
         let (past, content, also, cost) = (entry.past, entry.content, entry.also, entry.cost);
         drop(state);

@@ -17,9 +17,16 @@ use proconsul_budget::spent;
 use proconsul_msgpack::without_defaults_and;
 use proconsul_netrpc::{Fault, Reply, encoded};
 use proconsul_state::{Snapshot, Store, Watch, WatchSet};
+use proconsul_structs::{
+    acl::{AclPolicy, AclRole, AclToken},
+    query::QueryOptions,
+};
 use tokio::time::Instant;
 
-use super::parked::{Cost, Evaluated, Version};
+use super::{
+    method::is_anonymous,
+    parked::{Cost, Evaluated, Version},
+};
 use crate::{Rights, acl::transcript::Transcript};
 
 /// Time for which an evaluation is shared. A follower's reply has the time of its last contact with the leader, which is out of date by
@@ -71,14 +78,17 @@ pub(super) struct Key {
     method: u16,
     /// Anonymous callers are not told that a reply was filtered.
     is_anonymous: bool,
+    /// Index at which the caller gets "not modified" instead of the content; zero if it always gets the content.
+    unmodified_at: u64,
     request: Vec<u8>,
 }
 
 impl Key {
-    /// `None` for a request in an unusual encoding, whose evaluations are not shared.
-    pub(super) fn new(method: u16, body: &[u8], is_anonymous: bool) -> Option<Self> {
+    /// `None` for a request in an unusual encoding, whose evaluations are not shared. `options` are those of `body`.
+    pub(super) fn new(method: u16, body: &[u8], options: &QueryOptions) -> Option<Self> {
         let request = without_defaults_and(&[b"Token", b"MinQueryIndex", b"MaxQueryTime"], body)?;
-        Some(Self { method, is_anonymous, request })
+        let unmodified_at = if options.allow_not_modified_response { options.min_query_index } else { 0 };
+        Some(Self { method, is_anonymous: is_anonymous(Some(&options.token)), unmodified_at, request })
     }
 }
 
@@ -171,6 +181,8 @@ impl SharedEvaluations {
 impl State {
     fn candidates(&self, key: &Key, moment: &Moment, need: Need<'_>) -> Vec<Arc<Evaluation>> {
         let Some(variants) = self.by_request.get(key).filter(|_| moment.epoch == self.epoch) else { return Vec::new() };
+        // The caller's permissions are the newest, and must not be applied to data from before they were granted.
+        let need = Need { news_since: need.news_since.map(|since| since.max(acl_index(&moment.snapshot))), ..need };
         let now = Instant::now();
         variants.iter().filter(|one| now < one.ends && one.meets(need, moment.snapshot.index)).cloned().collect()
     }
@@ -204,6 +216,12 @@ impl State {
             self.order.pop_front();
         }
     }
+}
+
+/// Index of the last write of a token, role or policy.
+fn acl_index(at: &Snapshot) -> u64 {
+    let off = &mut WatchSet::off();
+    at.record::<AclToken>(&[], off).0.max(at.record::<AclRole>(&[], off).0).max(at.record::<AclPolicy>(&[], off).0)
 }
 
 /// Encodes a reply, unless it is encoded.

@@ -51,6 +51,15 @@ pub(super) struct Entry {
     pub(super) flags: Flags,
 }
 
+impl Entry {
+    /// True if the entry's next answer shows every change so far, so that a new query may join it. An evaluation that is under way may
+    /// be a shared one, from an older snapshot.
+    pub(super) fn is_current(&self) -> bool {
+        let may_be_older = self.flags.has(Flag::Evaluating) && self.flags.has(Flag::OnlyChanged);
+        !self.flags.has(Flag::Dirty) && !may_be_older
+    }
+}
+
 /// A fact about an entry. They share one byte, because a server may have a million entries.
 #[derive(Clone, Copy)]
 pub(super) enum Flag {

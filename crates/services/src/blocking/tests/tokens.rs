@@ -11,9 +11,10 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Parked};
-use proconsul_state::{Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
+use proconsul_state::{Entry, Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
 use proconsul_structs::{
     Method, Token,
+    acl::{AclPolicy, AclPolicyBatchSetRequest},
     kvs::{DirEntry, IndexedDirEntries, KeyRequest},
     methods::kvs::List,
     query::{QueryMeta, QueryOptions},
@@ -115,7 +116,10 @@ impl World {
     }
 
     fn call(&self, token: &str, past: u64) -> Answer {
-        let query_options = QueryOptions { token: Token::new(token), min_query_index: past, ..QueryOptions::default() };
+        self.call_with(QueryOptions { token: Token::new(token), min_query_index: past, ..QueryOptions::default() })
+    }
+
+    fn call_with(&self, query_options: QueryOptions) -> Answer {
         let request = KeyRequest { key: "app/".into(), query_options, ..KeyRequest::default() };
         let body = proconsul_msgpack::to_vec(&request).unwrap();
         let (peer, received) = (([127, 0, 0, 1], 1).into(), Instant::now().into());
@@ -209,4 +213,34 @@ async fn an_evaluation_ends_with_its_time_and_with_a_restore() {
     let store = &world.server.context.store;
     store.replace(Snapshot { index: store.snapshot().index, ..Snapshot::default() });
     assert!(matches!(world.call("admin-3", 1), Answer::Later(_)), "the restored store has no key, and no index");
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_allow_not_modified_share_only_with_callers_of_their_index() {
+    let world = World::new(false);
+    for (token, min_query_index) in [("admin-1", 1), ("admin-2", 2), ("admin-3", 2)] {
+        let token = Token::new(token);
+        world.call_with(QueryOptions {
+            token,
+            min_query_index,
+            allow_not_modified_response: true,
+            ..Default::default()
+        });
+    }
+    assert_eq!(world.evaluated(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_evaluation_from_before_an_acl_write_answers_no_woken_query() {
+    let world = World::new(false);
+    let _parked = world.park_all();
+    let writer = &world.server.writer;
+    writer.set("app/new", "1");
+    assert_eq!(world.ask("admin-early"), (KEYS + 1, false));
+    writer.delete("app/new");
+    let policy =
+        AclPolicy { id: "00000000-0000-0000-0000-0000000000aa".into(), name: "a".into(), ..AclPolicy::default() };
+    let entry = Entry::AclPolicySet(Box::new(AclPolicyBatchSetRequest { policies: Some(vec![policy.into()]) }));
+    writer.store.apply(writer.index.fetch_add(1, SeqCst) + 1, &entry);
+    world.assert_answered(KEYS).await;
 }
