@@ -26,14 +26,15 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
-use crate::{Connection, ConnectionError, Surface, http2::Session};
+use crate::{
+    Connection, ConnectionError, Surface,
+    http2::{BACKLOG_BYTES_STOP_SERVING, Session},
+};
 use calls::Calls;
 pub(crate) use {request_body::BodyReader, wakeups::Wakeups};
 
 /// Size of a thread's read buffer.
 const READ_BYTES: usize = 64 * 1024;
-/// Unwritten bytes from which on no call is advanced.
-const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
 /// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
 /// Rounds of one turn at most. Then the task yields to others.
@@ -175,7 +176,9 @@ impl Driver {
                 self.session.handle_timeout(Instant::now().into_std())?;
             }
             self.calls.take_wakeups(&mut self.session);
-            while self.can_serve() && !is_turn_over(steps) {
+            // Once the output is full it is written first, so that calls do not queue for a socket that has room.
+            let was_congested = self.session.is_congested();
+            while self.can_serve() && self.session.is_congested() == was_congested && !is_turn_over(steps) {
                 self.calls.step(&mut self.session);
                 steps += 1;
             }
@@ -210,8 +213,8 @@ impl Driver {
         self.session.output().len()
     }
 
-    fn can_serve(&mut self) -> bool {
-        self.backlog() < BACKLOG_BYTES_STOP_SERVING && self.calls.has_work(&self.session)
+    fn can_serve(&self) -> bool {
+        self.calls.has_work(&self.session)
     }
 
     /// Passes the next bytes of the client to the session, and returns their number. Zero: the client has closed the connection.

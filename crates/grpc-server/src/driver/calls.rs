@@ -124,7 +124,9 @@ impl Calls {
         if let Some(stream) = self.runnable.pop_front() {
             self.resume(stream, true, session);
         }
-        if let Some(request) = session.next_request() {
+        if !session.is_congested()
+            && let Some(request) = session.next_request()
+        {
             self.start(*request, session);
         }
     }

@@ -23,6 +23,10 @@ pub(super) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
+/// Unwritten output from which on no data is sent and no call begins. Calls that have begun still run up to their next data: a handler
+/// that is not polled would keep the locks that it shares with other connections, and miss its deadline.
+pub(crate) const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
+
 /// Frames a second that advance no call: settings, priorities, empty and unknown frames, and frames that cause a stream error.
 pub(super) const WASTED_FRAMES_MAX: usize = 10_000;
 /// Streams that are remembered after the server has reset them, so that frames that were under way are ignored.

@@ -13,7 +13,10 @@ use http::request::Parts;
 use super::{
     frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
     hpack,
-    limits::{FloodMeter, HEADER_LIST_BYTES_MAX, RECEIVE_WINDOW_BYTES, REMEMBERED_RESETS_MAX, UNREAD_BYTES_MAX},
+    limits::{
+        BACKLOG_BYTES_STOP_SERVING, FloodMeter, HEADER_LIST_BYTES_MAX, RECEIVE_WINDOW_BYTES, REMEMBERED_RESETS_MAX,
+        UNREAD_BYTES_MAX,
+    },
     liveness::{KeepaliveTimeout, Liveness},
 };
 
@@ -221,9 +224,14 @@ impl Session {
         None
     }
 
-    /// Returns false if neither [`next_request`](Self::next_request) nor [`next_sender`](Self::next_sender) has anything to return.
+    /// Returns true while so much output is unwritten that no data is sent, and the caller should take no request.
+    pub fn is_congested(&self) -> bool {
+        self.output.len() >= BACKLOG_BYTES_STOP_SERVING
+    }
+
+    /// Returns false if there is no reason to call [`next_request`](Self::next_request) or [`next_sender`](Self::next_sender).
     pub fn has_work(&self) -> bool {
-        !self.new_requests.is_empty() || (self.send_window > 0 && !self.senders.is_empty())
+        !self.is_congested() && (!self.new_requests.is_empty() || (self.send_window > 0 && !self.senders.is_empty()))
     }
 
     /// Notes that bytes of a request's body have been read, so that the client may send more.

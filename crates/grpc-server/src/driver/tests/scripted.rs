@@ -140,7 +140,7 @@ async fn an_endless_response_yields_to_other_calls_and_to_other_connections() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_read_stops_its_calls_then_its_reads_and_fails_its_keepalive() {
+async fn a_client_that_does_not_read_stops_its_responses_then_its_reads_and_fails_its_keepalive() {
     let mut script = Script::new(1 << 30);
     script.socket.is_full = true;
     script.exchange(&call(1, "Endless"));
@@ -159,6 +159,27 @@ async fn a_client_that_does_not_read_stops_its_calls_then_its_reads_and_fails_it
     assert!(script.turn().is_pending());
     tokio::time::sleep(crate::EXTERNAL_KEEPALIVE_TIMEOUT + Duration::from_secs(1)).await;
     assert!(matches!(script.turn(), Poll::Ready(Err(ConnectionError::KeepaliveTimeout))));
+}
+
+/// A handler may hold a lock that other connections need, so a client must not be able to freeze it.
+#[tokio::test(start_paused = true)]
+async fn handlers_that_have_begun_run_and_expire_while_their_client_does_not_read() {
+    let mut script = Script::new(1 << 30);
+    let with_deadline = [block("/t.T/Deaf"), field("grpc-timeout", "5S")].concat();
+    script.exchange(&[headers(1, &with_deadline, true), headers(3, &block("/t.T/Unary"), false)].concat());
+    script.socket.is_full = true;
+    script.exchange(&call(5, "Endless"));
+    assert!(script.driver.session.is_congested());
+    script.exchange(&[frame(DATA, END_STREAM, 3, &message(b"hi")), call(7, "Feed")].concat());
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    script.exchange(&[]);
+    let backlog = split(script.driver.session.output());
+    let others: Vec<_> = backlog.iter().filter(|sent| sent.stream != 5).map(|sent| (sent.kind, sent.stream)).collect();
+    assert_eq!(others, [(HEADERS, 3), (HEADERS, 1)], "both handlers have returned; data and the new call wait");
+    script.socket.is_full = false;
+    script.exchange(&[]);
+    let waiting: Vec<_> = script.driver.calls.connection().calls().iter().map(|call| call.row.path).collect();
+    assert!(waiting.len() == 2 && waiting.contains(&"/t.T/Feed") && waiting.contains(&"/t.T/Endless"), "{waiting:?}");
 }
 
 #[tokio::test(start_paused = true)]

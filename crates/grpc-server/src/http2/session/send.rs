@@ -20,11 +20,12 @@ impl Session {
         }
     }
 
-    /// Sends as many of `bytes` as fit into one frame and into the client's windows, and returns their number. If that is not all,
-    /// [`next_sender`](Self::next_sender) returns the stream when it is its turn again.
+    /// Sends as many of `bytes` as fit into one frame and into the client's windows, and returns their number, which is zero while the
+    /// session is congested. If that is not all, [`next_sender`](Self::next_sender) returns the stream when it is its turn again.
     pub fn send_data(&mut self, id: u32, bytes: &[u8]) -> usize {
+        let room = self.room();
         let Some(stream) = self.streams.get_mut(&id) else { return bytes.len() };
-        let window = stream.send_window.clamp(0, self.send_window.into()) as usize;
+        let window = stream.send_window.clamp(0, room.into()) as usize;
         let count = bytes.len().min(window).min(PAYLOAD_BYTES_MAX);
         if count > 0 {
             stream.send_window -= count as i64;
@@ -41,7 +42,7 @@ impl Session {
 
     /// Returns the next stream that had more to send and may go on. Streams take turns, one frame each.
     pub fn next_sender(&mut self) -> Option<u32> {
-        while self.send_window > 0 {
+        while self.room() > 0 {
             let id = self.senders.pop_front()?;
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.sender = Sender::Idle;
@@ -71,6 +72,11 @@ impl Session {
         if self.remove(id).is_some() {
             self.put_reset(id, code);
         }
+    }
+
+    /// Returns the data bytes that the connection can send now.
+    fn room(&self) -> u32 {
+        if self.is_congested() { 0 } else { self.send_window }
     }
 
     /// Closes a stream whose response is complete. A client that is still sending is told to stop (RFC 9113, 8.1).

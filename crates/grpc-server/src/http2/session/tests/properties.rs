@@ -53,6 +53,7 @@ fn encode(step: &Step, last: &mut u32) -> Vec<u8> {
 fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), Violation>) {
     let (mut peer, mut last, endless) = (Peer::new(&[]), 1, vec![0; 20_000]);
     peer.open(1);
+    let mut sent = Vec::new();
     let result = groups.iter().try_for_each(|group| {
         let bytes: Vec<u8> = group.iter().flat_map(|step| encode(step, &mut last)).collect();
         bytes.chunks(cut).try_for_each(|piece| peer.try_send(piece))?;
@@ -63,6 +64,7 @@ fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), 
         while let Some(stream) = peer.session.next_sender() {
             peer.session.send_data(stream, &endless);
         }
+        sent.extend(peer.frames());
         let session = &peer.session;
         let unread = session.streams.values().map(|stream| stream.receive_window.unread).sum::<u32>();
         assert_eq!(session.receive_window.unread, unread);
@@ -70,7 +72,8 @@ fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), 
         assert!(!session.streams.values().any(is_stuck));
         Ok(())
     });
-    (peer.frames(), peer.events, result)
+    sent.extend(peer.frames());
+    (sent, peer.events, result)
 }
 
 proptest! {
