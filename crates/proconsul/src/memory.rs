@@ -1,7 +1,7 @@
 //! The allocator, and the return of freed memory to the operating system. Decision 0037 compares the candidates.
-use std::{io, thread, time::Duration};
+use std::{ffi::c_long, io, thread, time::Duration};
 
-use mimalloc::MiMalloc;
+use mimalloc::{MiMalloc, sys::mi_option_arena_purge_immediate_size};
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -9,9 +9,14 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// Time between two returns of freed memory.
 const RETURN_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Size in KiB from which a freed block is returned at once. Otherwise the allocator soon divides the block among its size classes, and
+/// all of it stays resident although little is used. Every start frees such a block: the buffer for a segment of Raft's log.
+const RETURN_AT_ONCE_KIB: c_long = 8 * 1024;
+
 /// Starts the thread that returns freed memory. By itself the allocator does that only while the process allocates, so an idle
 /// server would keep it.
 pub(crate) fn return_freed_memory() -> io::Result<()> {
+    mimalloc::option_set(mi_option_arena_purge_immediate_size, RETURN_AT_ONCE_KIB);
     let returning = || {
         loop {
             thread::sleep(RETURN_INTERVAL);
