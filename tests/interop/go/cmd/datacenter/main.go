@@ -74,7 +74,7 @@ func main() {
 	quick := flag.Bool("quick", false, "a smoke test with short phases")
 	only := flag.String("phases", strings.Join(phaseNames(), ","), "the phases to run; their order is fixed")
 	chartFile, jsonFile := flag.String("chart", "", "write a chart to this SVG file"), flag.String("json", "", "write all figures to this file")
-	limit := flag.Duration("limit", 0, "skip phases, except the leader's death, to keep each size to about this time for both programs")
+	limit := flag.Duration("limit", 0, "skip phases, except rest, deploy and leader, to keep each size to about this time for both programs")
 	isWorker := flag.Bool("worker", false, "internal: simulate agents for the parent process")
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds)

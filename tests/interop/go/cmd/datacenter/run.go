@@ -48,16 +48,13 @@ type selection struct {
 }
 
 // hasTimeFor estimates whether a phase, and the leader's death after it, end before the deadline. A return takes about as long as
-// the first connection did, and the leader's death half as long.
+// the first connection did, and the leader's death half as long. The three main phases always run.
 func (r *run) hasTimeFor(phase string, deadline time.Time) bool {
-	if deadline.IsZero() || phase == "leader" {
+	if deadline.IsZero() || phase == "rest" || phase == "deploy" || phase == "leader" {
 		return true
 	}
 	needed := r.pace.Window.Seconds() + r.Connecting.Seconds/2
-	switch phase {
-	case "deploy":
-		needed += float64(r.Agents / r.pace.Replacements)
-	case "return":
+	if phase == "return" {
 		needed += r.Connecting.Seconds
 	}
 	return needed < time.Until(deadline).Seconds()

@@ -16,7 +16,7 @@ import (
 const (
 	// agentsPerWorkerMax keeps a worker below 20,000 descriptors: an agent has up to four connections.
 	agentsPerWorkerMax = 2500
-	// workerMemory is the soft limit of a worker's memory, about twice what its agents need.
+	// workerMemory is the soft limit of a worker's memory. With all its agents connected, a worker has up to 850 MB.
 	workerMemory = 1280 << 20
 	// connectingMax is how many agents of a worker connect at a time before the first phase.
 	connectingMax = 16
