@@ -36,7 +36,7 @@ pub use checks::StoredCheck;
 pub use comparison::{Comparison, Difference};
 pub use dump::NodeWithAll;
 pub use exports::Exports;
-pub use health::StoredHealth;
+pub use health::{HealthBuilder, StoredHealth};
 pub use index::{Indexes, PeerIndexes};
 pub use kinds::KindName;
 pub use kv::{EmptyKey, KvRead};

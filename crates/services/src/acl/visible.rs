@@ -3,11 +3,15 @@
 //! Each filter demands the same accesses as Consul for each item, in the same order. Permissions on names cover only this cluster's
 //! names. Items imported from a peer are visible to callers that may change at least one service, or read all. Source:
 //! `aclfilter`, `policy_authorizer.go`.
-use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    sync::Arc,
+};
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::StoredInstance;
+use proconsul_state::{StoredCheck, StoredInstance};
 use proconsul_structs::{
     List, Shared,
     catalog::ServiceName,
@@ -83,6 +87,14 @@ pub(crate) fn health_checks(rights: &Rights, list: &mut List<Shared<HealthCheck>
     filter(rights, list, |rights, item| health_check(rights, item))
 }
 
+/// Like [`health_checks`], before the checks are built.
+pub(crate) fn stored_checks(rights: &Rights, list: &mut List<&Arc<StoredCheck>>) -> bool {
+    filter(rights, list, |rights, item| {
+        node(rights, item.peer_name(), &item.node_name().into())
+            && service_if_any(rights, item.peer_name(), item.service_name())
+    })
+}
+
 /// True if the caller may see a check: its node, and its service if it has one.
 pub(crate) fn health_check(rights: &Rights, item: &HealthCheck) -> bool {
     node(rights, &item.peer_name, &item.node) && service_if_any(rights, &item.peer_name, &item.service_name)
@@ -101,6 +113,20 @@ pub(crate) fn check_service_nodes(rights: &Rights, list: &mut List<CheckServiceN
         let is_visible = check_service_node(rights, item);
         if is_visible {
             allowed.replace(Some(own.clone()));
+        }
+        is_visible
+    })
+}
+
+/// Like [`check_service_nodes`], before the instances are built.
+pub(crate) fn stored_check_service_nodes(rights: &Rights, list: &mut List<&Arc<StoredInstance>>) -> bool {
+    let allowed = Cell::new(None);
+    filter(rights, list, |rights, &item| {
+        let own = Some((item.peer_name(), item.name()));
+        let is_visible = node(rights, item.peer_name(), &item.node().node)
+            && (allowed.get() == own || service(rights, item.peer_name(), item.name()));
+        if is_visible {
+            allowed.set(own);
         }
         is_visible
     })

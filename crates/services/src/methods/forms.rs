@@ -7,7 +7,7 @@ use std::{collections::HashMap, mem, sync::Arc};
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use proconsul_state::{StoredCheck, StoredInstance, Tables};
+use proconsul_state::{HealthBuilder, StoredCheck, StoredInstance, Tables};
 use proconsul_structs::{Shared, health::CheckServiceNode, service::ServiceNode};
 
 /// Estimated size in bytes of the forms in one cache, at most.
@@ -21,21 +21,21 @@ pub(crate) trait Form: Clone {
     const HAS_CHECKS: bool;
 
     /// Builds the form.
-    fn build(at: &Tables, instance: &StoredInstance) -> Self;
+    fn build(builder: &mut HealthBuilder<'_>, instance: &StoredInstance) -> Self;
 }
 
 impl Form for CheckServiceNode {
     const HAS_CHECKS: bool = true;
 
-    fn build(at: &Tables, instance: &StoredInstance) -> Self {
-        at.with_checks(instance)
+    fn build(builder: &mut HealthBuilder<'_>, instance: &StoredInstance) -> Self {
+        builder.build(instance)
     }
 }
 
 impl Form for Shared<ServiceNode> {
     const HAS_CHECKS: bool = false;
 
-    fn build(_: &Tables, instance: &StoredInstance) -> Self {
+    fn build(_: &mut HealthBuilder<'_>, instance: &StoredInstance) -> Self {
         instance.row().into()
     }
 }
@@ -71,6 +71,7 @@ impl<T: Form> FormCache<T> {
     /// Returns the forms of instances of these tables, from the cache where possible.
     pub(crate) fn list(&self, at: &Tables, instances: &[&Arc<StoredInstance>]) -> Vec<T> {
         let (mut forms, mut checks) = (Vec::with_capacity(instances.len()), Vec::new());
+        let mut builder = HealthBuilder::new(at);
         for instance in instances {
             proconsul_budget::spend(1);
             checks.clear();
@@ -78,13 +79,18 @@ impl<T: Form> FormCache<T> {
                 checks.extend(at.checks_of(instance));
             }
             let cached = self.0.lock().find(instance, &checks);
-            forms.push(cached.unwrap_or_else(|| self.build(at, instance, &checks)));
+            forms.push(cached.unwrap_or_else(|| self.build(&mut builder, instance, &checks)));
         }
         forms
     }
 
-    fn build(&self, at: &Tables, instance: &Arc<StoredInstance>, checks: &[&Arc<StoredCheck>]) -> T {
-        let form = T::build(at, instance);
+    fn build(
+        &self,
+        builder: &mut HealthBuilder<'_>,
+        instance: &Arc<StoredInstance>,
+        checks: &[&Arc<StoredCheck>],
+    ) -> T {
+        let form = T::build(builder, instance);
         let bytes = instance.built_bytes() + checks.iter().map(|check| check.built_bytes()).sum::<usize>();
         if bytes <= FORM_BYTES_MAX {
             let checks = checks.iter().copied().cloned().collect();

@@ -20,6 +20,7 @@ use crate::{
     Context, Services,
     blocking::query,
     call::{Methods, future},
+    methods::forms::FormCache,
 };
 
 /// Error for an unknown prepared query. Agents match on it.
@@ -37,9 +38,11 @@ pub(crate) fn register(methods: &mut Methods) {
     methods.add::<Apply>(apply.without_token().timed(&metric::PREPARED_QUERY_APPLY));
     let explain = future(|services, _, request| read::explain(services, request));
     methods.add::<Explain>(explain.without_token().timed(&metric::PREPARED_QUERY_EXPLAIN));
-    let execute = future(|services, _, request| execute::stored(services, request));
+    let forms = Arc::new(FormCache::new());
+    let remote_forms = Arc::clone(&forms);
+    let execute = future(move |services, _, request| execute::stored(services, Arc::clone(&forms), request));
     methods.add::<Execute>(execute.without_token().timed(&metric::PREPARED_QUERY_EXECUTE));
-    let remote = future(|services, _, request| execute::sent(services, request));
+    let remote = future(move |services, _, request| execute::sent(services, Arc::clone(&remote_forms), request));
     methods.add::<ExecuteRemote>(remote.without_token().timed(&metric::PREPARED_QUERY_EXECUTE_REMOTE));
 }
 
@@ -62,6 +65,6 @@ impl Services {
         if request.query_options.require_consistent || self.context.check_destination(&request).is_err() {
             return self.calls.send::<Execute>(&request).await;
         }
-        Ok(execute::stored(Arc::clone(self), request).await?)
+        Ok(execute::stored(Arc::clone(self), Arc::new(FormCache::new()), request).await?)
     }
 }

@@ -151,13 +151,14 @@ impl Tables {
         pairs: &BTreeMap<GoStr, GoStr>,
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<HealthCheck>>) {
-        let (_, mut checks) = self.service_checks(peer, service, watches);
+        watches.add(|| Watch::service_checks(peer, service));
+        let mut checks = self.checks.by_service.rows(&of_peer(peer, [service])).collect();
         self.keep_on_nodes(&mut checks, pairs, watches);
         let own = match self.indexes.service(peer, service) {
             0 => self.checks_with_nodes_index(peer).max(self.indexes.of(peer).services),
             own => own,
         };
-        (own, checks)
+        (own, shared(checks.into_iter()))
     }
 
     /// The checks in one state, letter case aside, in order of folded nodes and ids; all of them if it is [`ANY`]. Watches
@@ -168,16 +169,8 @@ impl Tables {
         state: &[u8],
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<HealthCheck>>) {
-        if state == ANY.as_bytes() {
-            return self.checks(peer, watches);
-        }
-        watches.add(|| Watch::checks_in_state(peer, state));
-        let found = if is_passing(state) {
-            shared(self.stored_checks(peer).filter(|check| is_passing(check.status())))
-        } else {
-            shared(self.checks.by_state.rows(&of_peer(peer, [state])))
-        };
-        (self.indexes.of(peer).checks, found)
+        let (index, found) = self.stored_checks_in_state(peer, state, None, watches);
+        (index, shared(found.into_iter()))
     }
 
     /// Like [`checks_in_state`](Self::checks_in_state), for nodes whose metadata has all of the pairs. Watches the nodes too.
@@ -189,9 +182,31 @@ impl Tables {
         pairs: &BTreeMap<GoStr, GoStr>,
         watches: &mut WatchSet,
     ) -> (u64, Vec<Shared<HealthCheck>>) {
-        let (index, mut checks) = self.checks_in_state(peer, state, watches);
-        self.keep_on_nodes(&mut checks, pairs, watches);
-        (index, checks)
+        let (index, found) = self.stored_checks_in_state(peer, state, Some(pairs), watches);
+        (index, shared(found.into_iter()))
+    }
+
+    /// Like [`checks_in_state`](Self::checks_in_state) or [`checks_in_state_by_node_meta`](Self::checks_in_state_by_node_meta), without
+    /// building the result.
+    #[doc(hidden)]
+    pub fn stored_checks_in_state(
+        &self,
+        peer: Peer<'_>,
+        state: &[u8],
+        pairs: Option<&BTreeMap<GoStr, GoStr>>,
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<&Arc<StoredCheck>>) {
+        let is_any = state == ANY.as_bytes();
+        watches.add(|| if is_any { Watch::checks(peer) } else { Watch::checks_in_state(peer, state) });
+        let mut found = if is_any || is_passing(state) {
+            self.stored_checks(peer).filter(|check| is_any || is_passing(check.status())).collect()
+        } else {
+            self.checks.by_state.rows(&of_peer(peer, [state])).collect()
+        };
+        if let Some(pairs) = pairs {
+            self.keep_on_nodes(&mut found, pairs, watches);
+        }
+        (self.indexes.of(peer).checks, found)
     }
 
     /// Index of the last change of any check or node.
@@ -208,7 +223,7 @@ impl Tables {
 
     /// Every check as it is stored, in order of folded nodes and ids. Watches nothing.
     #[doc(hidden)]
-    pub fn stored_checks(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredCheck>> {
+    pub fn stored_checks(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredCheck>> + use<'_> {
         self.checks.by_node.below(&of_peer(peer, []))
     }
 
@@ -244,7 +259,7 @@ impl Tables {
     /// Keeps the checks on nodes with this metadata, and watches every node that was looked up.
     fn keep_on_nodes(
         &self,
-        checks: &mut Vec<Shared<HealthCheck>>,
+        checks: &mut Vec<&Arc<StoredCheck>>,
         pairs: &BTreeMap<GoStr, GoStr>,
         watches: &mut WatchSet,
     ) {
@@ -252,16 +267,16 @@ impl Tables {
         let mut last: Option<(GoStr, bool)> = None;
         checks.retain(|check| {
             if let Some((node, fits)) = &last
-                && *node == check.node
+                && node.as_bytes() == check.node_name()
             {
                 return *fits;
             }
-            let peer = peer_of(check);
+            let (peer, name) = (check.peer(), check.node_name());
             nodes += 1;
-            watches.add(|| if nodes < NODE_WATCHES_MAX { Watch::node(peer, &check.node) } else { Watch::nodes(peer) });
-            let node = self.nodes.by_name(peer, &check.node);
+            watches.add(|| if nodes < NODE_WATCHES_MAX { Watch::node(peer, name) } else { Watch::nodes(peer) });
+            let node = self.nodes.by_name(peer, name);
             let fits = node.is_some_and(|node| satisfies(&node.meta, pairs));
-            last = Some((check.node.clone(), fits));
+            last = Some((name.into(), fits));
             fits
         });
     }

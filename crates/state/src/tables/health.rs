@@ -28,13 +28,14 @@ use super::kinds::index_word;
 use super::{InstanceSelector, StoredCheck, StoredInstance, Tables};
 use crate::peer::Peer;
 use crate::watch::{Watch, WatchSet};
+use foldhash::fast::RandomState;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The rows that an instance with its checks is built from. It shares them with the state store, so it is cheap to keep.
@@ -65,6 +66,34 @@ impl StoredHealth {
 impl std::fmt::Debug for StoredHealth {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.build().fmt(f)
+    }
+}
+
+/// Builder of the instances of one list. A check of a node counts for every instance on the node, and is built only once.
+#[doc(hidden)]
+pub struct HealthBuilder<'a> {
+    tables: &'a Tables,
+    /// By the address of their rows, which the tables keep alive.
+    node_checks: HashMap<usize, Shared<HealthCheck>, RandomState>,
+}
+
+impl<'a> HealthBuilder<'a> {
+    /// Creates a builder for instances of these tables.
+    pub fn new(tables: &'a Tables) -> Self {
+        Self { tables, node_checks: HashMap::default() }
+    }
+
+    /// Builds an instance with its node and [its checks](Tables::checks_of).
+    pub fn build(&mut self, instance: &StoredInstance) -> CheckServiceNode {
+        let checks = self.tables.checks_of(instance).map(|stored| {
+            let build = || Shared::from(stored.check());
+            if stored.service_id().is_empty() {
+                self.node_checks.entry(Arc::as_ptr(stored).addr()).or_insert_with(build).clone()
+            } else {
+                build()
+            }
+        });
+        joined(instance, checks.collect())
     }
 }
 
@@ -104,7 +133,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
         let (index, found) = self.health_instances(peer, service, InstanceSelector::Tagged(tags), watches);
-        (index, found.into_iter().map(|instance| self.with_checks(instance)).collect())
+        (index, self.with_checks(&found))
     }
 
     /// Returns the index that [`check_service_nodes`](Self::check_service_nodes) would report, without building the
@@ -126,7 +155,7 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
         let (index, found) = self.health_instances(peer, service, InstanceSelector::Connect, watches);
-        (index, found.into_iter().map(|instance| self.with_checks(instance)).collect())
+        (index, self.with_checks(&found))
     }
 
     /// Like [`check_service_tag_nodes`](Self::check_service_tag_nodes) or
@@ -177,17 +206,14 @@ impl Tables {
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
         let (index, gateways) = self.gateways_serving(service, kind, watches);
-        (index, gateways.into_iter().map(|instance| self.with_checks(instance)).collect())
+        (index, self.with_checks(&gateways))
     }
 
     /// Returns every service instance with its checks, ordered by lower-case node name and service id. Watches the
     /// nodes, services and checks tables, and reports the highest of their indexes.
     pub fn service_dump(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<CheckServiceNode>) {
-        watches.add(|| Watch::all_services(peer));
-        watches.add(|| Watch::nodes(peer));
-        watches.add(|| Watch::checks(peer));
-        let found = self.services.of(peer).map(|instance| self.with_checks(instance)).collect();
-        (self.catalog_index(peer), found)
+        let (index, found) = self.dump_instances(peer, None, watches);
+        (index, self.with_checks(&found))
     }
 
     /// Returns every instance of one service kind with its checks, ordered by lower-case node name and service id, and
@@ -198,9 +224,26 @@ impl Tables {
         kind: &ServiceKind,
         watches: &mut WatchSet,
     ) -> (u64, Vec<CheckServiceNode>) {
+        let (index, found) = self.dump_instances(peer, Some(kind), watches);
+        (index, self.with_checks(&found))
+    }
+
+    /// Like [`service_dump`](Self::service_dump) or [`service_dump_of_kind`](Self::service_dump_of_kind), without building the result.
+    #[doc(hidden)]
+    pub fn dump_instances(
+        &self,
+        peer: Peer<'_>,
+        kind: Option<&ServiceKind>,
+        watches: &mut WatchSet,
+    ) -> (u64, Vec<&Arc<StoredInstance>>) {
+        let Some(kind) = kind else {
+            watches.add(|| Watch::all_services(peer));
+            watches.add(|| Watch::nodes(peer));
+            watches.add(|| Watch::checks(peer));
+            return (self.catalog_index(peer), self.stored_instances(peer).collect());
+        };
         watches.add(|| Watch::service_kind(peer, &GoStr::from(kind)));
-        let of_kind = self.services.of(peer).filter(|instance| instance.kind() == kind);
-        let found = of_kind.map(|instance| self.with_checks(instance)).collect();
+        let found = self.stored_instances(peer).filter(|instance| instance.kind() == kind).collect();
         (self.indexes.service_kind(peer, &index_word(kind)), found)
     }
 
@@ -216,13 +259,14 @@ impl Tables {
         self.checks.counting_for(instance)
     }
 
-    /// Builds an instance with its node and [its checks](Self::checks_of).
+    /// Builds instances with their nodes and [their checks](Self::checks_of).
     #[doc(hidden)]
-    pub fn with_checks(&self, instance: &StoredInstance) -> CheckServiceNode {
-        joined(instance, shared(self.checks_of(instance)))
+    pub fn with_checks(&self, instances: &[&Arc<StoredInstance>]) -> Vec<CheckServiceNode> {
+        let mut builder = HealthBuilder::new(self);
+        instances.iter().map(|instance| builder.build(instance)).collect()
     }
 
-    /// Like [`with_checks`](Self::with_checks), without building the result.
+    /// Returns the rows of an instance and of its checks.
     #[doc(hidden)]
     pub fn stored_health(&self, instance: &Arc<StoredInstance>) -> StoredHealth {
         StoredHealth { instance: Arc::clone(instance), checks: self.checks_of(instance).cloned().collect() }

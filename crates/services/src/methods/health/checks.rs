@@ -42,16 +42,15 @@ impl Query for InState {
     ) -> Result<Found<IndexedHealthChecks>, Fault> {
         let (peer, at) = (Peer::named(&request.peer_name), view.at);
         let filter = RowFilter::new(&request.query_options.filter)?;
-        let (found, also) = match &request.node_meta_filters {
-            Some(pairs) if !pairs.is_empty() => {
-                let found = at.checks_in_state_by_node_meta(peer, &request.state, pairs, watches);
-                (found, Some(at.checks_with_nodes_index(peer)))
-            }
-            _ => (at.checks_in_state(peer, &request.state, watches), None),
-        };
-        let (mut checks, hidden) = filter_visible(view, list(found.1), &filter)?;
+        let pairs = request.node_meta_filters.as_ref().filter(|pairs| !pairs.is_empty());
+        let (index, found) = at.stored_checks_in_state(peer, &request.state, pairs, watches);
+        // Only what the caller may see is built.
+        let mut found = list(found);
+        let hidden = visible::stored_checks(view.rights, &mut found);
+        let checks = found.map(|found| found.iter().map(|stored| Shared::from(stored.check())).collect());
+        let mut checks = filter.keep(checks, |check| check)?;
         near(view, &request.source, &mut checks);
-        Ok(answer(found.0, also, checks, hidden))
+        Ok(answer(index, pairs.map(|_| at.checks_with_nodes_index(peer)), checks, hidden))
     }
 }
 

@@ -2,13 +2,14 @@
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_proto::pbpeering::Peering;
-use proconsul_state::{NodeWithAll, Peer, Tables, WatchSet};
+use proconsul_state::{NodeWithAll, Peer, Tables, Watch, WatchSet};
 use proconsul_structs::{
     List, Shared,
     catalog::NodeSpecificRequest,
     health::CheckServiceNode,
     internal::{IndexedNodeDump, IndexedNodesWithGateways, NodeInfo, ServiceDumpRequest},
     methods::internal as methods,
+    node::Node,
     query::{DcSpecificRequest, QueryMeta},
     service::{CONSUL_SERVICE, NodeService},
 };
@@ -37,10 +38,11 @@ impl Query for OneNode {
         request: &NodeSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedNodeDump>, Fault> {
-        let (index, found) = at.node_with_all(Peer::named(&request.peer_name), &request.node, watches);
-        let mut dump = found.map(|found| vec![info_of(found)]);
-        let filtered = filter_nodes(rights, &mut dump);
-        let reply = IndexedNodeDump { dump: share(dump), imported_dump: None, query_meta: meta(index, filtered) };
+        let peer = Peer::named(&request.peer_name);
+        watches.add(|| Watch::node_checks(peer, &request.node));
+        let (index, (_, node)) = (at.catalog_index(peer), at.node(peer, &request.node, watches));
+        let (dump, filtered) = visible_infos(at, rights, node.into_iter().collect());
+        let reply = IndexedNodeDump { dump, imported_dump: None, query_meta: meta(index, filtered) };
         Ok(Found { something: true, also: None, reply })
     }
 }
@@ -61,14 +63,20 @@ impl Query for EveryNode {
         if !request.peer_name.is_empty() {
             return Err(WireText::peer_not_supported(GoQuoted(&request.peer_name.to_str_lossy())).into());
         }
-        let (index, found) = at.nodes_with_all(Peer::LOCAL, watches);
-        let (imported_index, imported) = of_all_peers(at, watches, |peer, watches| at.nodes_with_all(peer, watches));
+        let nodes_of = |peer: Peer<'_>, watches: &mut WatchSet| {
+            watches.add(|| Watch::all_services(peer));
+            watches.add(|| Watch::checks(peer));
+            (at.catalog_index(peer), at.nodes(peer, watches).1)
+        };
+        let (index, found) = nodes_of(Peer::LOCAL, watches);
+        let (imported_index, imported) = of_all_peers(at, watches, nodes_of);
         let index = index.max(imported_index);
-        let [mut dump, mut imported] = [found, imported].map(|nodes| nil_if_empty(nodes.into_iter().map(info_of)));
-        let filtered = filter_nodes(rights, &mut dump) | filter_nodes(rights, &mut imported);
+        let [(dump, filtered), (imported, imported_filtered)] =
+            [found, imported].map(|nodes| visible_infos(at, rights, nodes));
+        let filtered = filtered || imported_filtered;
         let reply = IndexedNodeDump {
-            dump: filter.keep(share(dump), |info| info)?,
-            imported_dump: filter.keep(share(imported), |info| info)?,
+            dump: filter.keep(dump, |info| info)?,
+            imported_dump: filter.keep(imported, |info| info)?,
             query_meta: meta(index, filtered),
         };
         Ok(Found { something: true, also: None, reply })
@@ -88,26 +96,27 @@ impl Query for Services {
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedNodesWithGateways>, Fault> {
         let filter = RowFilter::<CheckServiceNode>::new(&request.query_options.filter)?;
-        let dump = |peer: Peer<'_>, watches: &mut WatchSet| match request.use_service_kind {
-            true => at.service_dump_of_kind(peer, &request.service_kind, watches),
-            false => at.service_dump(peer, watches),
-        };
+        let kind = request.use_service_kind.then_some(&request.service_kind);
+        let dump = |peer: Peer<'_>, watches: &mut WatchSet| at.dump_instances(peer, kind, watches);
         let (mut index, found) = dump(Peer::named(&request.peer_name), watches);
-        let mut reply = IndexedNodesWithGateways::default();
+        let (mut nodes, mut imported, mut gateways) = (None, None, Vec::new());
         if !request.peer_name.is_empty() {
-            reply.imported_nodes = nil_if_empty(found);
+            imported = nil_if_empty(found);
         } else if request.nodes_only {
-            reply.nodes = nil_if_empty(found);
+            nodes = nil_if_empty(found);
         } else {
-            let (imported_index, imported) = of_all_peers(at, watches, dump);
-            let (gateways_index, gateways) = at.every_gateway_service(watches);
+            let (imported_index, of_peers) = of_all_peers(at, watches, dump);
+            let (gateways_index, rows) = at.every_gateway_service(watches);
             index = index.max(imported_index).max(gateways_index);
-            (reply.nodes, reply.imported_nodes, reply.gateways) =
-                (nil_if_empty(found), nil_if_empty(imported), Some(gateways));
+            (nodes, imported, gateways) = (nil_if_empty(found), nil_if_empty(of_peers), rows);
         }
-        let filtered = visible::check_service_nodes(rights, &mut reply.nodes)
-            | visible::gateway_services(rights, reply.gateways.get_or_insert_default())
-            | visible::check_service_nodes(rights, &mut reply.imported_nodes);
+        let filtered = visible::stored_check_service_nodes(rights, &mut nodes)
+            | visible::gateway_services(rights, &mut gateways)
+            | visible::stored_check_service_nodes(rights, &mut imported);
+        // Only what the caller may see is built.
+        let [nodes, imported_nodes] = [nodes, imported].map(|list| list.map(|list| at.with_checks(&list)));
+        let mut reply =
+            IndexedNodesWithGateways { nodes, imported_nodes, gateways: Some(gateways), ..Default::default() };
         // Consul filters imported rows only in this case. A filtered list is never nil.
         reply.nodes = filter.keep(reply.nodes, |row| row)?;
         if !request.nodes_only {
@@ -159,19 +168,20 @@ fn version_of(service: &NodeService) -> Option<&GoStr> {
     (service.id == CONSUL_SERVICE && !version.is_empty()).then_some(version)
 }
 
-/// Removes nodes, services and checks that the caller may not see. True if any were removed.
-fn filter_nodes(rights: &Rights, dump: &mut List<NodeInfo>) -> bool {
-    let Some(nodes) = dump else { return false };
-    let mut filtered = rights.filter(nodes, |rights, info| visible::node(rights, &info.peer_name, &info.node));
-    for NodeInfo { node, services, checks, .. } in nodes {
-        filtered |= visible::services_of(rights, node, services);
-        filtered |= visible::health_checks(rights, checks);
+/// Returns the nodes with their services and checks, as far as the caller may see them, and whether any were hidden. What is hidden
+/// on a node is dropped before the next node is built.
+fn visible_infos(at: &Tables, rights: &Rights, mut nodes: Vec<Shared<Node>>) -> (List<Shared<NodeInfo>>, bool) {
+    if nodes.is_empty() {
+        return (None, false);
     }
-    filtered
-}
-
-fn share(dump: List<NodeInfo>) -> List<Shared<NodeInfo>> {
-    dump.map(|infos| infos.into_iter().map(Shared::from).collect())
+    let mut filtered = rights.filter(&mut nodes, |rights, node| visible::node(rights, &node.peer_name, &node.node));
+    let infos = nodes.iter().filter_map(|node| {
+        let mut info = info_of(at.node_with_all(Peer::named(&node.peer_name), &node.node, &mut WatchSet::off()).1?);
+        filtered |= visible::services_of(rights, &info.node, &mut info.services);
+        filtered |= visible::health_checks(rights, &mut info.checks);
+        Some(Shared::from(info))
+    });
+    (Some(infos.collect()), filtered)
 }
 
 fn meta(index: u64, results_filtered_by_acls: bool) -> QueryMeta {

@@ -1,6 +1,6 @@
 //! `Internal.GatewayServiceDump` and `Internal.ServiceGateways`: services behind a gateway, and gateways in front of a service.
 use proconsul_netrpc::Fault;
-use proconsul_state::{Peer, Snapshot, WatchSet};
+use proconsul_state::{HealthBuilder, InstanceSelector, Peer, Snapshot, WatchSet};
 use proconsul_structs::{
     Shared,
     catalog::ServiceSpecificRequest,
@@ -33,9 +33,9 @@ impl Query for BehindGateway {
         vet(view, request)?;
         let peer = Peer::named(&request.peer_name);
         let (mut index, served) = view.at.gateway_services(&request.service_name, watches);
-        let mut dump = Vec::new();
+        let (mut dump, mut builder) = (Vec::new(), HealthBuilder::new(view.at));
         for by in served {
-            index = index.max(instances(view.at, peer, by, &mut dump, watches));
+            index = index.max(instances(view.at, &mut builder, peer, by, &mut dump, watches));
         }
         let mut dump = list(dump);
         let hidden = visible::service_infos(view.rights, &mut dump);
@@ -47,16 +47,19 @@ impl Query for BehindGateway {
 /// Adds the instances that belong to one row, or the row alone if there are none. Returns their index.
 fn instances(
     at: &Snapshot,
+    builder: &mut HealthBuilder<'_>,
     peer: Peer<'_>,
     by: Shared<GatewayService>,
     dump: &mut Vec<Shared<ServiceInfo>>,
     watches: &mut WatchSet,
 ) -> u64 {
-    let (index, found) = at.check_service_nodes(peer, &by.service.name, watches);
+    let (index, found) = at.health_instances(peer, &by.service.name, InstanceSelector::ALL, watches);
     let alone = found.is_empty().then(CheckServiceNode::default);
-    dump.extend(found.into_iter().chain(alone).map(|CheckServiceNode { node, service, checks }| {
-        Shared::from(ServiceInfo { node, service, checks, gateway_service: Some(by.clone()) })
-    }));
+    dump.extend(found.into_iter().map(|instance| builder.build(instance)).chain(alone).map(
+        |CheckServiceNode { node, service, checks }| {
+            Shared::from(ServiceInfo { node, service, checks, gateway_service: Some(by.clone()) })
+        },
+    ));
     index
 }
 

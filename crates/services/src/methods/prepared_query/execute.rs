@@ -19,21 +19,25 @@ use crate::{
     Context, Failure, Rights, Services, View,
     acl::visible,
     blocking::complete,
-    methods::{catalog::filtered, health::services::node_and_peer, near::sort_near},
+    methods::{catalog::filtered, forms::FormCache, health::services::node_and_peer, near::sort_near},
 };
 
 /// Number of nearest instances among which one on the source node moves to the front.
 const FRONT: usize = 10;
 
 /// Runs a stored query here and, without a result, at its failover targets.
-pub(super) async fn stored(services: Arc<Services>, request: PreparedQueryExecuteRequest) -> Result<Response, Failure> {
+pub(super) async fn stored(
+    services: Arc<Services>,
+    forms: Arc<FormCache<CheckServiceNode>>,
+    request: PreparedQueryExecuteRequest,
+) -> Result<Response, Failure> {
     let context = &services.context;
     let query = resolve(context, &request)?;
     if !query.service.sameness_group.is_empty() {
         // Only a snapshot of Consul Enterprise has such a query.
         return Ok(Response::default());
     }
-    let mut reply = search(context, &query, request.connect, &request.query_options.token).await?;
+    let mut reply = search(context, &forms, &query, request.connect, &request.query_options.token).await?;
     let Some(nodes @ [_, ..]) = reply.nodes.as_deref_mut() else {
         return Ok(failover::run(&services, &query, &request, reply).await);
     };
@@ -49,17 +53,25 @@ pub(super) async fn stored(services: Arc<Services>, request: PreparedQueryExecut
 /// Runs a query that another datacenter has sent. It neither sorts nor fails over.
 pub(super) async fn sent(
     services: Arc<Services>,
+    forms: Arc<FormCache<CheckServiceNode>>,
     request: PreparedQueryExecuteRemoteRequest,
 ) -> Result<Response, Failure> {
-    let reply = search(&services.context, &request.query, request.connect, &request.query_options.token).await?;
+    let reply =
+        search(&services.context, &forms, &request.query, request.connect, &request.query_options.token).await?;
     Ok(limited(reply, request.limit))
 }
 
 /// Finds the instances that the query's token may see, or without one the caller's. Their order is random.
-async fn search(context: &Context, query: &PreparedQuery, connect: bool, caller: &Token) -> Result<Response, Failure> {
+async fn search(
+    context: &Context,
+    forms: &FormCache<CheckServiceNode>,
+    query: &PreparedQuery,
+    connect: bool,
+    caller: &Token,
+) -> Result<Response, Failure> {
     let token = if query.token.is_anonymous() { caller } else { &query.token };
     let rights = context.rights_or_forward(Some(token)).await?;
-    let mut nodes = select::instances(&context.store.snapshot(), &query.service, connect);
+    let mut nodes = select::instances(&context.store.snapshot(), forms, &query.service, connect);
     let mut query_meta = filtered(0, visible::check_service_nodes(&rights, &mut nodes));
     complete(&mut query_meta, &*context.leadership, Some(token));
     fastrand::shuffle(nodes.as_deref_mut().unwrap_or_default());

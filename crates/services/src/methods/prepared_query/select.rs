@@ -2,7 +2,7 @@
 use std::{borrow::Cow, collections::HashSet};
 
 use proconsul_msgpack::GoStr;
-use proconsul_state::{Peer, Tables, WatchSet, satisfies};
+use proconsul_state::{InstanceSelector, Peer, Tables, WatchSet, satisfies};
 use proconsul_structs::{
     List, Map,
     check::{CRITICAL, PASSING},
@@ -11,12 +11,18 @@ use proconsul_structs::{
 };
 use proconsul_types::fold::fold;
 
-use crate::methods::catalog::list;
+use crate::methods::{catalog::list, forms::FormCache};
 
 /// Finds a query's instances. As in Consul, the list is nil without any instance or match of metadata, else it may be empty.
-pub(super) fn instances(at: &Tables, query: &ServiceQuery, connect: bool) -> List<CheckServiceNode> {
-    let read = if connect || query.connect { Tables::check_connect_service_nodes } else { Tables::check_service_nodes };
-    let mut found = list(read(at, Peer::named(&query.peer), &query.service, &mut WatchSet::off()).1)?;
+pub(super) fn instances(
+    at: &Tables,
+    forms: &FormCache<CheckServiceNode>,
+    query: &ServiceQuery,
+    connect: bool,
+) -> List<CheckServiceNode> {
+    let selector = if connect || query.connect { InstanceSelector::Connect } else { InstanceSelector::ALL };
+    let (_, found) = at.health_instances(Peer::named(&query.peer), &query.service, selector, &mut WatchSet::off());
+    let mut found = list(forms.list(at, &found))?;
     keep_healthy(&mut found, query);
     found = with_meta(found, &query.node_meta, |one| one.node.as_ref().map(|node| &node.meta))?;
     found = with_meta(found, &query.service_meta, |one| one.service.as_ref().map(|service| &service.meta))?;

@@ -79,7 +79,7 @@ impl StoredCheck {
     /// Builds the check as responses show it.
     pub fn check(&self) -> HealthCheck {
         let Profile { service_name, service_tags, long_output, template } = &*self.profile;
-        proconsul_budget::spend_on_bytes(service_tags.bytes() + template.bytes());
+        proconsul_budget::spend_on_bytes(self.texts.as_bytes().len() + service_tags.bytes() + template.bytes());
         let (mut check, mut texts) = (HealthCheck::clone(template), self.texts.read());
         for text in own_texts(&mut check) {
             *text = texts.text();
@@ -131,7 +131,7 @@ impl StoredCheck {
     }
 
     /// Name of its service as of the check's last change.
-    pub(in crate::tables) fn service_name(&self) -> &GoStr {
+    pub fn service_name(&self) -> &GoStr {
         &self.profile.service_name
     }
 
@@ -144,8 +144,13 @@ impl StoredCheck {
         &self.profile.template.definition.session_name
     }
 
+    /// The peered cluster that it was imported from, as it was registered.
+    pub fn peer_name(&self) -> &GoStr {
+        &self.profile.template.peer_name
+    }
+
     pub(in crate::tables) fn peer(&self) -> Peer<'_> {
-        Peer::named(&self.profile.template.peer_name)
+        Peer::named(self.peer_name())
     }
 
     pub(super) fn raft_index(&self) -> RaftIndex {

@@ -3,6 +3,7 @@
 use super::StoredInstance;
 use crate::peer::Peer;
 use crate::tables::Tables;
+use crate::tables::keys::of_peer;
 use crate::tables::nodes::{Found, ID_PREFIX_BYTES_MIN};
 use crate::watch::{Watch, WatchSet};
 use proconsul_msgpack::GoStr;
@@ -173,8 +174,8 @@ impl Tables {
 
     /// Every instance as it is stored, in order of folded nodes and ids. Watches nothing.
     #[doc(hidden)]
-    pub fn stored_instances(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredInstance>> {
-        self.services.of(peer)
+    pub fn stored_instances(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredInstance>> + use<'_> {
+        self.services.by_node.below(&of_peer(peer, []))
     }
 
     /// One instance as it is stored. Watches nothing.

@@ -117,7 +117,7 @@ impl StoredInstance {
     /// Builds the service as it was registered, with the fields that the state store filled in.
     pub fn service(&self) -> NodeService {
         let Profile { name, tags, meta, template } = &*self.profile;
-        proconsul_budget::spend_on_bytes(self.shared_bytes());
+        proconsul_budget::spend_on_bytes(self.texts.as_bytes().len() + self.shared_bytes());
         let (mut service, mut texts) = (NodeService::clone(template), self.texts.read());
         service.id = texts.text();
         let _node = texts.next();

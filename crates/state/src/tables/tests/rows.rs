@@ -87,3 +87,14 @@ fn the_tags_of_a_service_are_merged_again_only_after_its_own_change() {
         assert_eq!(first(&world), of_db);
     }
 }
+
+#[test]
+fn the_instances_of_a_list_share_the_checks_of_their_node() {
+    let mut world = World::default();
+    for name in ["db", "web"] {
+        world.done(&register(with_check(with_service(node("n"), service(name)), "disk", "", "passing")));
+    }
+    let (_, found) = world.tables.service_dump(Peer::LOCAL, &mut WatchSet::off());
+    let checks: Vec<_> = found.iter().flat_map(|one| one.checks.iter().flatten()).collect();
+    assert!(matches!(checks[..], [one, other] if std::sync::Arc::ptr_eq(&one.0, &other.0)));
+}
