@@ -27,7 +27,8 @@ use tokio::{
     task::{spawn_blocking, yield_now},
 };
 
-/// Longest time for which a job keeps the runtime's tasks waiting. It is a quarter of the shortest interval between Consul's heartbeats.
+/// Longest time for which one job keeps the runtime's tasks waiting. A task may wait for an append and an apply in a row, which is
+/// half of the shortest interval between Consul's heartbeats.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(25);
 
 /// Average duration above which jobs of one kind go to other threads.
@@ -41,8 +42,8 @@ thread_local! {
 /// A single-threaded tokio runtime for one server. Its tasks end when this is dropped.
 ///
 /// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log without a hand-over to another thread, and
-/// so applies the entries that its state machine calls [brief](crate::StateMachine::is_brief). A sync or an entry that takes long
-/// delays the runtime's tasks by 25 ms at most: a second thread then takes them over.
+/// so applies the entries that its state machine calls [brief](crate::StateMachine::is_brief). If a sync or a batch of entries takes
+/// 25 ms, a second thread takes the runtime's tasks over.
 pub struct RaftRuntime {
     handle: Handle,
     jobs: InlineJobs,

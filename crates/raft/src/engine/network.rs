@@ -8,7 +8,7 @@ use futures_util::{
 };
 use openraft::{
     EmptyNode,
-    alias::SnapshotOf,
+    alias::{EntryOf, SnapshotOf},
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
@@ -16,7 +16,7 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, log_id, position};
 use crate::{
@@ -28,6 +28,43 @@ use crate::{
 /// this time: sparse writes reach the followers' state machines at once.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
+/// Pause of a follower that the quorum does not need, during a flood of writes.
+///
+/// A request costs both servers about the same CPU whether it has one entry or ten. So a follower whose acknowledgement comes when its
+/// entries are committed already gets the next ones later, and more at once. The followers that made the commit never pause. If one
+/// of them slows down, the paused follower acknowledges first and takes its place.
+const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
+
+/// Longest average time between two entries of a flood.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Requests in a row at that rate that make a flood. A shorter burst reaches every follower without a pause.
+const FLOOD_REQUESTS_MIN: u32 = 8;
+
+/// Bytes of entries from which a request is large enough, so that a pause would only slow down a follower that is catching up.
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
+
+/// Detector of a flood of writes, from the requests to one follower.
+#[derive(Default)]
+struct Flood {
+    last_request: Option<Instant>,
+    /// Small requests in a row whose entries came at least every [`FLOOD_INTERVAL`].
+    requests: u32,
+}
+
+impl Flood {
+    fn record(&mut self, entries: &[EntryOf<Types>]) {
+        let (now, span) = (Instant::now(), FLOOD_INTERVAL * entries.len() as u32);
+        let is_dense = self.last_request.replace(now).is_some_and(|last| now <= last + span);
+        let is_small = entries.iter().map(|entry| entry.payload.0.size()).sum::<usize>() < LARGE_REQUEST_BYTES;
+        self.requests = if is_dense && is_small { self.requests.saturating_add(1) } else { 0 };
+    }
+
+    fn is_on(&self) -> bool {
+        self.requests >= FLOOD_REQUESTS_MIN
+    }
+}
+
 /// One of openraft's links to another server.
 pub(crate) struct Link {
     peer: Peer,
@@ -38,10 +75,13 @@ pub(crate) struct Link {
     acknowledged: Position,
     /// Last entry that the current stream of requests has delivered, and reported to openraft.
     delivered: Option<Position>,
-    /// Time at which the first request without entries came since the last entries.
+    /// Time at which the last request ended, if it had no entries.
     idle_since: Option<Instant>,
     /// The last entries came within [`COMMIT_DELAY`] of the commit before them.
     is_busy: bool,
+    flood: Flood,
+    /// The next request waits for [`SURPLUS_PAUSE`].
+    is_surplus: bool,
 }
 
 impl RaftNetworkFactory<Types> for Adapter {
@@ -57,6 +97,8 @@ impl RaftNetworkFactory<Types> for Adapter {
             delivered: None,
             idle_since: None,
             is_busy: false,
+            flood: Flood::default(),
+            is_surplus: false,
         }
     }
 }
@@ -67,6 +109,10 @@ impl Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     {
+        if std::mem::take(&mut self.is_surplus) {
+            sleep(SURPLUS_PAUSE).await;
+            self.is_busy = false;
+        }
         loop {
             let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await else {
                 match self.probe().await {
@@ -75,23 +121,25 @@ impl Link {
                 }
             };
             let mut request = request?;
-            if request.entries.is_empty() {
-                self.idle_since.get_or_insert_with(Instant::now);
-                if self.is_busy {
-                    request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
-                }
+            if request.entries.is_empty() && self.is_busy {
+                request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
             }
             let last = request.entries.last().map(|entry| position(entry.log_id));
             if last.is_some() {
-                self.is_busy = self.idle_since.take().is_none_or(|since| since.elapsed() <= COMMIT_DELAY);
+                self.is_busy = self.idle_since.is_none_or(|since| since.elapsed() <= COMMIT_DELAY);
+                self.flood.record(&request.entries);
             }
             let result = self.append(request).await;
+            // Taken after the round trip: entries that had to wait for it count as having come at once.
+            self.idle_since = last.is_none().then(Instant::now);
             match result {
                 // The request only carried the commit index, and openraft knows how far this follower's log matches.
                 Ok(Ok(Some(matched))) if self.delivered == Some(position(matched)) => continue,
                 Ok(Ok(Some(_))) => self.delivered = last,
                 _ => self.delivered = None,
             }
+            self.is_surplus = self.flood.is_on()
+                && self.delivered.is_some_and(|delivered| delivered <= self.peer.node.state().committed);
             return Some(result);
         }
     }

@@ -46,6 +46,9 @@ async fn followers_learn_the_commit_of_a_sparse_write_without_a_delay() {
 #[tokio::test(start_paused = true)]
 async fn the_commit_index_of_dense_writes_travels_with_the_next_entries() {
     let lab = Lab::leader().await;
+    // The round trip is longer than the time for which a commit index waits.
+    lab.peers.each(|peer| peer.latency = MS * 3);
+    sleep(TICK * 4).await;
     lab.write("first").await;
     lab.write("second").await;
     lab.write("third").await;
@@ -56,6 +59,30 @@ async fn the_commit_index_of_dense_writes_travels_with_the_next_entries() {
     let empty = lab.peers.get("a").appends().filter(|it| it.entries.is_empty() && !it.is_heartbeat()).count();
     assert_eq!(empty, 0);
     timeout(TICK * 3, lab.replicated_to("a")).await.expect("the last commit index travels alone");
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_flood_the_follower_that_the_quorum_does_not_need_gets_fewer_requests() {
+    let lab = Lab::leader().await;
+    lab.peers.get("b").latency = MS * 2;
+    let flood = async |rounds| {
+        lab.peers.each(|peer| peer.requests.clear());
+        for _ in 0..rounds {
+            soon(try_join_all((0..10).map(|_| lab.raft.propose("flood".into(), Bytes::new())))).await.unwrap();
+        }
+        ["a", "b"].map(|id| lab.peers.get(id).appends().filter(|request| !request.entries.is_empty()).count())
+    };
+    flood(30).await;
+    // Without a pause, b would get a request in every second round.
+    let [a, b] = flood(60).await;
+    assert!(a == 60 && (10..=20).contains(&b), "{a} and {b} requests");
+
+    // Once the quorum needs b, each round takes its latency and no more.
+    lab.peers.get("a").script = Script::Pause;
+    flood(2).await;
+    let began = Instant::now();
+    flood(20).await;
+    assert!(began.elapsed() <= MS * 60, "{:?}", began.elapsed());
 }
 
 /// Lets the leader `a` close its connection, and returns at that moment.

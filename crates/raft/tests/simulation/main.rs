@@ -86,14 +86,14 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::LyingDisk, "states differ", 874),
         (Mutant::ForgottenVote, "two votes", 87),
         (Mutant::IncompleteSnapshot, "states differ", 0),
-        (Mutant::UnconfirmedRead, "old consistent read", 0),
-        (Mutant::DoubtAsRefusal, "refused write shows", 26),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 4),
+        (Mutant::UnconfirmedRead, "old consistent read", 6),
+        (Mutant::DoubtAsRefusal, "refused write shows", 68),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 18),
         (Mutant::TrustedStranger, "another cluster", 0),
         (Mutant::OwnLimit, "states differ", 0),
         (Mutant::ChangedId, "no progress", 0),
-        (Mutant::NoRollback, "no progress", 0),
-        (Mutant::EqualMultipliers, "old default read", 97),
+        (Mutant::NoRollback, "no progress", 6),
+        (Mutant::EqualMultipliers, "old default read", 242),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)
