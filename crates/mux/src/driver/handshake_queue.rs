@@ -11,22 +11,31 @@ use tokio::{runtime::Handle, sync::Semaphore, task::yield_now, time::Instant};
 const HANDSHAKES_PER_ROUND: usize = 32;
 
 /// The queue of one port's handshakes.
-pub(super) struct HandshakeQueue(Semaphore);
+pub(super) struct HandshakeQueue {
+    places: Semaphore,
+    places_total: usize,
+}
 
 impl HandshakeQueue {
     /// Creates a queue for handshakes that run on `runtime`.
     pub(super) fn new(runtime: &Handle) -> Self {
-        Self(Semaphore::new(HANDSHAKES_PER_ROUND * runtime.metrics().num_workers()))
+        let places_total = HANDSHAKES_PER_ROUND * runtime.metrics().num_workers();
+        Self { places: Semaphore::new(places_total), places_total }
     }
 
     /// Waits for a place, and runs `work`. Returns its result and the length of the wait.
     pub(super) async fn run<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
         let arrived = Instant::now();
         // The semaphore is never closed.
-        let _place = self.0.acquire().await;
+        let _place = self.places.acquire().await;
         let waited = arrived.elapsed();
         let result = work();
-        yield_now().await;
+        // One yield lets the thread's own queue run. In a flood, ready tasks overflow into the runtime's shared queue, from which a busy
+        // thread takes only one task for every two of its own. The places share the yields that let those tasks through.
+        let overflow = Handle::current().metrics().global_queue_depth();
+        for _ in 0..=2 * overflow / self.places_total {
+            yield_now().await;
+        }
         (result, waited)
     }
 }
@@ -59,5 +68,20 @@ mod tests {
             handshakes.join_all().await;
         });
         assert_eq!(begun.load(Relaxed), FLOOD);
+    }
+
+    #[test]
+    fn a_call_in_the_shared_queue_of_the_runtime_is_not_overtaken_by_the_flood() {
+        const FLOOD: usize = 3000;
+        // The intervals are those of the binary. Tasks that are spawned from outside enter the shared queue.
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.event_interval(7).global_queue_interval(3).build().expect("a runtime");
+        let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));
+        for _ in 0..FLOOD {
+            let (queue, begun) = (Arc::clone(&queue), Arc::clone(&begun));
+            runtime.spawn(async move { queue.run(|| begun.fetch_add(1, Relaxed)).await });
+        }
+        let before_the_call = runtime.block_on(runtime.spawn(async move { begun.load(Relaxed) })).expect("a count");
+        assert!(before_the_call <= FLOOD / 10, "{before_the_call}");
     }
 }
