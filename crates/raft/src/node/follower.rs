@@ -1,5 +1,5 @@
 //! Requests of other servers.
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use openraft::raft::{self as engine, AppendEntriesResponse as Outcome};
 use tokio::time::{Instant, timeout};
@@ -220,18 +220,8 @@ impl Node {
     }
 
     fn on_pre_vote(&self, request: &VoteRequest, voter_id: &str) -> VoteResponse {
-        let mut state = self.state();
-        let granted = state.would_vote(request, voter_id);
-        if granted {
-            // Two elections at once would split the vote.
-            state.campaign_at = state.campaign_at.max(state.now + self.timing.step / 2);
-        } else if state.leader_exited && state.trusts(&request.header.id) && request.last() < state.tail.last() {
-            // This server will never vote for that candidate, so it need not wait for its own turn.
-            state.leader_exited = false;
-            state.campaign_in(Duration::ZERO, self.timing.step / 50);
-            self.timer.notify_one();
-        }
-        let term = if granted { request.term } else { state.vote.term };
+        let (granted, own_term) = self.update(|state| (state.answer_pre_vote(request, voter_id), state.vote.term));
+        let term = if granted { request.term } else { own_term };
         VoteResponse { header: self.header.clone(), term, granted }
     }
 

@@ -123,3 +123,16 @@ async fn a_follower_campaigns_before_its_turn_if_a_candidate_has_a_shorter_log()
     sleep(TICK).await;
     assert!(matches!(lab.peers.get("b").requests[..], [Request::PreVote(_)]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_successor_denies_the_pre_vote_of_the_second_for_a_while() {
+    let lab = Lab::follower(log(3), 3).await;
+    lab.peers.get("a").exit();
+    until(|| lab.raft.view().leader.is_none()).await;
+    let is_granted =
+        async |last| lab.dial().0.call::<VoteResponse>(Request::PreVote(candidacy("b", 3, last))).await.granted;
+    assert!(!is_granted(3).await, "both would start an election");
+    assert!(is_granted(4).await, "a longer log comes first");
+    sleep(TIMEOUT / 2).await;
+    assert!(is_granted(3).await, "the first successor has had its chance");
+}
