@@ -59,6 +59,8 @@ struct Generations<T> {
 struct Entry<T> {
     instance: Arc<StoredInstance>,
     checks: Box<[Arc<StoredCheck>]>,
+    /// A [version](Tables::checks_version) of the node's checks in which these are the instance's checks. It spares a search for them.
+    version: u64,
     bytes: usize,
     form: T,
 }
@@ -70,50 +72,42 @@ impl<T: Form> FormCache<T> {
 
     /// Returns the forms of instances of these tables, from the cache where possible.
     pub(crate) fn list(&self, at: &Tables, instances: &[&Arc<StoredInstance>]) -> Vec<T> {
-        let (mut forms, mut checks) = (Vec::with_capacity(instances.len()), Vec::new());
         let mut builder = HealthBuilder::new(at);
-        for instance in instances {
-            proconsul_budget::spend(1);
-            checks.clear();
-            if T::HAS_CHECKS {
-                checks.extend(at.checks_of(instance));
-            }
-            let cached = self.0.lock().find(instance, &checks);
-            forms.push(cached.unwrap_or_else(|| self.build(&mut builder, instance, &checks)));
-        }
-        forms
+        instances.iter().map(|instance| self.get(at, &mut builder, instance)).collect()
     }
 
-    fn build(
-        &self,
-        builder: &mut HealthBuilder<'_>,
-        instance: &Arc<StoredInstance>,
-        checks: &[&Arc<StoredCheck>],
-    ) -> T {
+    fn get(&self, at: &Tables, builder: &mut HealthBuilder<'_>, instance: &Arc<StoredInstance>) -> T {
+        proconsul_budget::spend(1);
+        let version = if T::HAS_CHECKS { at.checks_version(instance) } else { 0 };
+        if let Some(entry) = self.0.lock().find(instance).filter(|entry| entry.version == version) {
+            return entry.form.clone();
+        }
+        let checks: Box<[_]> = if T::HAS_CHECKS { at.checks_of(instance).cloned().collect() } else { Box::default() };
+        if let Some(entry) = self.0.lock().find(instance)
+            && entry.checks.iter().map(Arc::as_ptr).eq(checks.iter().map(Arc::as_ptr))
+        {
+            // Only checks of other instances on the node have changed.
+            entry.version = version;
+            return entry.form.clone();
+        }
         let form = T::build(builder, instance);
         let bytes = instance.built_bytes() + checks.iter().map(|check| check.built_bytes()).sum::<usize>();
         if bytes <= FORM_BYTES_MAX {
-            let checks = checks.iter().copied().cloned().collect();
-            self.0.lock().insert(Entry { instance: Arc::clone(instance), checks, bytes, form: form.clone() });
+            self.0.lock().insert(Entry { instance: Arc::clone(instance), checks, version, bytes, form: form.clone() });
         }
         form
     }
 }
 
-impl<T: Form> Generations<T> {
-    fn find(&mut self, instance: &Arc<StoredInstance>, checks: &[&Arc<StoredCheck>]) -> Option<T> {
-        let current = |entry: &Entry<T>| {
-            let is_current = entry.checks.iter().map(Arc::as_ptr).eq(checks.iter().copied().map(Arc::as_ptr));
-            is_current.then(|| entry.form.clone())
-        };
+impl<T> Generations<T> {
+    /// Returns the entry of an instance, and moves it to the young generation.
+    fn find(&mut self, instance: &Arc<StoredInstance>) -> Option<&mut Entry<T>> {
         let address = Arc::as_ptr(instance).addr();
-        if let Some(entry) = self.young.get(&address) {
-            return current(entry);
+        if !self.young.contains_key(&address) {
+            let entry = self.old.remove(&address)?;
+            self.insert(entry);
         }
-        let entry = self.old.remove(&address)?;
-        let form = current(&entry)?;
-        self.insert(entry);
-        Some(form)
+        self.young.get_mut(&address)
     }
 
     fn insert(&mut self, entry: Entry<T>) {
@@ -161,6 +155,14 @@ mod tests {
         assert!(is_reused(&first, &register(&mut tables, &cache, "n", "up")));
         let changed = register(&mut tables, &cache, "n", "down");
         assert_ne!(changed, first);
+        let service = NodeService { id: "db".into(), service: "db".into(), ..NodeService::default() };
+        let check =
+            HealthCheck { node: "n".into(), check_id: "d".into(), service_id: "db".into(), ..Default::default() };
+        let neighbour =
+            RegisterRequest { node: "n".into(), service: Some(service), check: Some(check), ..Default::default() };
+        tables.advance(100, &LogEntry::Register(Box::new(neighbour)));
+        assert_eq!(tables.node_checks(Peer::LOCAL, b"n", &mut WatchSet::off()).1.len(), 2);
+        assert!(is_reused(&changed, &register(&mut tables, &cache, "n", "down")));
         assert_eq!(tables.check_service_nodes(Peer::LOCAL, b"web", &mut WatchSet::off()).1, [changed]);
     }
 

@@ -37,6 +37,11 @@ impl<T, Memo> Groups<T, Memo> {
         self.0.contains(key)
     }
 
+    /// Returns the memo of a group.
+    pub(crate) fn memo(&self, key: &[u8]) -> Option<&Memo> {
+        self.0.get(key).map(|group| &group.memo)
+    }
+
     /// Returns the rows of a group.
     pub(crate) fn rows(&self, key: &[u8]) -> Rows<'_, T> {
         self.0.get(key).map(|group| group.rows.rows()).unwrap_or_default()

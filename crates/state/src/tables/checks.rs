@@ -19,6 +19,7 @@ use proconsul_structs::conditions::satisfies;
 pub use row::StoredCheck;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Number of nodes from which on a list of checks watches all nodes instead of single ones.
 const NODE_WATCHES_MAX: usize = 64;
@@ -43,12 +44,23 @@ fn is_passing(status: &[u8]) -> bool {
     compare_folded(status, PASSING.as_bytes()).is_eq()
 }
 
+/// Number of one version of a node's checks, unique in the process. It serves caches, and is no part of the replicated state.
+#[derive(Clone, Copy)]
+struct Version(u64);
+
+impl Default for Version {
+    fn default() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        Self(NEXT.fetch_add(1, Relaxed))
+    }
+}
+
 /// Checks by node and id; by node, service id and check id; by service name, node and id; and by state, node and id. The peer
 /// comes first in each.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CheckTable {
     pub(super) by_node: Groups<StoredCheck>,
-    by_instance: Groups<StoredCheck>,
+    by_instance: Groups<StoredCheck, Version>,
     by_service: Groups<StoredCheck>,
     by_state: Groups<StoredCheck>,
 }
@@ -225,6 +237,12 @@ impl Tables {
     #[doc(hidden)]
     pub fn stored_checks(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredCheck>> + use<'_> {
         self.checks.by_node.below(&of_peer(peer, []))
+    }
+
+    /// Returns a number for the checks on an instance's node. If it is equal in two states, so are the rows of these checks.
+    #[doc(hidden)]
+    pub fn checks_version(&self, instance: &StoredInstance) -> u64 {
+        self.checks.by_instance.memo(&of_peer(instance.peer(), [instance.node_name()])).map_or(0, |version| version.0)
     }
 
     /// One check as it is stored. Watches nothing.
