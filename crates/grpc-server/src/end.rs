@@ -1,12 +1,19 @@
 //! Reasons for the end of a connection.
 use std::{
+    convert::Infallible,
     error::Error,
-    fmt, io,
+    fmt,
+    future::ready,
+    io,
     pin::{Pin, pin},
     task::{Context, Poll, Waker},
+    time::{Duration, Instant},
 };
 
-use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper::{
+    rt::{Read, ReadBufCursor, Sleep, Timer, Write},
+    service::service_fn,
+};
 
 use crate::http2::{KeepaliveTimeout, Violation};
 
@@ -67,8 +74,8 @@ pub enum End {
     Stopped,
     /// The client sent too many pings.
     TooManyPings,
-    /// The client violated HTTP/2, or the network failed. The error's source is an [`io::Error`]: of the kind `InvalidData` for a
-    /// violation, and `TimedOut` for a keepalive ping without a response.
+    /// The client violated HTTP/2, or the network failed. The error's source is an [`io::Error`], of the kind `InvalidData` for a
+    /// violation. For a keepalive ping without a response it has no source, and [`is_timeout`](hyper::Error::is_timeout) is true.
     Http(hyper::Error),
 }
 
@@ -92,7 +99,7 @@ impl End {
         let cause = match error {
             ConnectionError::Stopped => return Self::Stopped,
             ConnectionError::TooManyPings => return Self::TooManyPings,
-            ConnectionError::KeepaliveTimeout => io::Error::new(io::ErrorKind::TimedOut, error),
+            ConnectionError::KeepaliveTimeout => return hyper_timeout().map_or(Self::Stopped, Self::Http),
             ConnectionError::Protocol(_) => io::Error::new(io::ErrorKind::InvalidData, error),
             ConnectionError::Io(cause) => cause,
         };
@@ -110,11 +117,44 @@ fn hyper_error(cause: io::Error) -> Option<hyper::Error> {
     result.err()
 }
 
+/// Like [`hyper_error`], for an error that is a timeout: the stream is silent, and the time for its request is over at once.
+fn hyper_timeout() -> Option<hyper::Error> {
+    let service = service_fn(|_| ready(Ok::<_, Infallible>(http::Response::new(String::new()))));
+    let connection =
+        hyper::server::conn::http1::Builder::new().timer(Elapsed).serve_connection(FailingStream(None), service);
+    let Poll::Ready(result) = pin!(connection).poll(&mut Context::from_waker(Waker::noop())) else { return None };
+    result.err()
+}
+
+/// A timer whose every wait is over, and such a wait.
+struct Elapsed;
+
+impl Timer for Elapsed {
+    fn sleep(&self, _: Duration) -> Pin<Box<dyn Sleep>> {
+        Box::pin(Self)
+    }
+
+    fn sleep_until(&self, _: Instant) -> Pin<Box<dyn Sleep>> {
+        Box::pin(Self)
+    }
+}
+
+impl Sleep for Elapsed {}
+
+impl Future for Elapsed {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+}
+
+/// A stream whose first read fails with this error, and which is silent otherwise.
 struct FailingStream(Option<io::Error>);
 
 impl Read for FailingStream {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, _: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.0.take().map_or(Ok(()), Err))
+        self.0.take().map_or(Poll::Pending, |cause| Poll::Ready(Err(cause)))
     }
 }
 
@@ -139,13 +179,18 @@ mod tests {
     #[test]
     fn the_released_error_has_the_cause_as_its_source() {
         for (error, kind) in [
-            (ConnectionError::KeepaliveTimeout, io::ErrorKind::TimedOut),
             (ConnectionError::Protocol("a reason"), io::ErrorKind::InvalidData),
             (ConnectionError::Io(io::ErrorKind::ConnectionReset.into()), io::ErrorKind::ConnectionReset),
             (ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()), io::ErrorKind::UnexpectedEof),
         ] {
             let End::Http(error) = End::new(error) else { panic!("{kind} is no error of HTTP") };
             assert_eq!(error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind), Some(kind));
+            assert!(!error.is_timeout());
         }
+    }
+
+    #[test]
+    fn a_missed_keepalive_is_a_timeout_in_the_released_error() {
+        assert!(matches!(End::new(ConnectionError::KeepaliveTimeout), End::Http(error) if error.is_timeout()));
     }
 }
