@@ -32,13 +32,6 @@ pub trait StateMachine: Send + Sync + 'static {
         job();
     }
 
-    /// Returns true if applying these entries is expected to take no more than a few milliseconds. A server on a `RaftRuntime` then
-    /// applies them itself, without [`schedule`](Self::schedule) and its hand-over to another thread.
-    fn is_brief(&self, entries: &[Entry]) -> bool {
-        let _any_may_take_long = entries;
-        false
-    }
-
     /// Returns the state after the last applied entry. The next entry waits for this call.
     fn image(&self) -> Arc<dyn Image>;
 

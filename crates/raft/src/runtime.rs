@@ -1,12 +1,14 @@
-//! A runtime for Raft that syncs the log and applies entries on its own thread, as long as that is quick.
+//! A runtime for Raft that syncs the log on its own thread, as long as that is quick.
 //!
 //! Handing a job to another thread and taking its result back wakes two threads, which costs more CPU than the sync of a small
 //! append. But a job that blocks the runtime also blocks heartbeats and votes, and no sync is known to be quick before it is done.
 //!
 //! So two threads share one single-threaded runtime. The *driver* runs its tasks. When they are all waiting and a job is queued, the
 //! driver leaves the runtime, runs the job, and returns. The other thread is the *standby*. If a job lasts [`TAKEOVER_DELAY`], the
-//! standby becomes the driver, and the stalled thread becomes the standby once its job has ended. Jobs of a kind that has been slow
-//! lately go to other threads from the start, so a slow disk or a busy state machine runs in parallel with replication.
+//! standby becomes the driver, and the stalled thread becomes the standby once its job has ended. If jobs have been slow lately,
+//! they go to other threads from the start, so a slow disk runs in parallel with replication.
+//!
+//! Entries are never applied here: a caller decides what an entry costs.
 use std::{
     cell::OnceCell,
     collections::VecDeque,
@@ -27,11 +29,11 @@ use tokio::{
     task::{spawn_blocking, yield_now},
 };
 
-/// Longest time for which one job keeps the runtime's tasks waiting. A task may wait for an append and an apply in a row, which is
-/// half of the shortest interval between Consul's heartbeats.
+/// Longest time for which one job keeps the runtime's tasks waiting. It is a quarter of the shortest interval between Consul's
+/// heartbeats.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(25);
 
-/// Average duration above which jobs of one kind go to other threads.
+/// Average duration above which jobs go to other threads.
 const BRIEF_MAX: Duration = Duration::from_millis(2);
 
 thread_local! {
@@ -41,9 +43,8 @@ thread_local! {
 
 /// A single-threaded tokio runtime for one server. Its tasks end when this is dropped.
 ///
-/// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log without a hand-over to another thread, and
-/// so applies the entries that its state machine calls [brief](crate::StateMachine::is_brief). If a sync or a batch of entries takes
-/// 25 ms, a second thread takes the runtime's tasks over.
+/// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log without a hand-over to another thread. If a
+/// sync takes 25 ms, a second thread takes the runtime's tasks over.
 pub struct RaftRuntime {
     handle: Handle,
     jobs: InlineJobs,
@@ -99,13 +100,6 @@ impl fmt::Debug for RaftRuntime {
     }
 }
 
-/// Kind of a job. Each kind has its own average duration.
-#[derive(Clone, Copy)]
-pub(crate) enum JobKind {
-    Append,
-    Apply,
-}
-
 /// A job for another thread, or the delivery of a job's result.
 type Action = Box<dyn FnOnce() + Send>;
 
@@ -123,11 +117,10 @@ impl InlineJobs {
     }
 }
 
-/// Runs a blocking job: on the driver of `inline` if jobs of its kind have been brief, and otherwise wherever `elsewhere` puts it. The
+/// Runs a blocking job: on the driver of `inline` if jobs have been brief, and otherwise wherever `elsewhere` puts it. The
 /// receiver fails if the job panics or is dropped.
 pub(crate) fn dispatch<T: Send + 'static>(
     inline: Option<&InlineJobs>,
-    kind: JobKind,
     job: impl FnOnce() -> T + Send + 'static,
     elsewhere: impl FnOnce(Action),
 ) -> oneshot::Receiver<T> {
@@ -139,10 +132,10 @@ pub(crate) fn dispatch<T: Send + 'static>(
     let timing = Arc::clone(shared);
     let timed: Job = Box::new(move || {
         let (began, output) = (Instant::now(), job());
-        timing.averages[kind as usize].record(began.elapsed());
+        timing.average.record(began.elapsed());
         Box::new(move || drop(done.send(output)))
     });
-    if shared.averages[kind as usize].is_brief() {
+    if shared.average.is_brief() {
         shared.enqueue(timed);
     } else {
         elsewhere(Box::new(move || timed()()));
@@ -173,13 +166,12 @@ struct Shared {
     queued: Notify,
     /// Wakes a standby that waits without a deadline.
     standby: Condvar,
-    /// By [`JobKind`].
-    averages: [AverageDuration; 2],
+    average: AverageDuration,
 }
 
 #[derive(Default)]
 struct Turns {
-    /// Bounded by the senders: a server has one job of each kind at a time.
+    /// Bounded by the senders: a server has one job at a time.
     queue: VecDeque<Job>,
     /// Time at which the driver last began a job.
     began: Option<Instant>,
@@ -299,12 +291,8 @@ mod tests {
         ended.recv_timeout(Duration::from_secs(60)).unwrap();
     }
 
-    fn run<T: Send + 'static>(
-        jobs: &InlineJobs,
-        kind: JobKind,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> oneshot::Receiver<T> {
-        dispatch(Some(jobs), kind, job, |job| drop(thread::Builder::new().name("other".into()).spawn(job).unwrap()))
+    fn run<T: Send + 'static>(jobs: &InlineJobs, job: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+        dispatch(Some(jobs), job, |job| drop(thread::Builder::new().name("other".into()).spawn(job).unwrap()))
     }
 
     fn thread_name() -> String {
@@ -315,7 +303,7 @@ mod tests {
     fn a_job_runs_on_the_thread_of_the_task_that_queued_it() {
         on_runtime(|jobs| async move {
             let own = thread::current().id();
-            assert_eq!(run(&jobs, JobKind::Append, || thread::current().id()).await, Ok(own));
+            assert_eq!(run(&jobs, || thread::current().id()).await, Ok(own));
         });
     }
 
@@ -325,8 +313,8 @@ mod tests {
             // Each thread stalls once, so the first must have become the standby.
             for _ in 0..2 {
                 let (release, released) = sync_channel(1);
-                let stalled = run(&jobs, JobKind::Append, move || released.recv().map(|()| thread_name()));
-                assert_eq!(run(&jobs, JobKind::Apply, thread_name).await.unwrap(), "lane-disk");
+                let stalled = run(&jobs, move || released.recv().map(|()| thread_name()));
+                assert_eq!(run(&jobs, thread_name).await.unwrap(), "lane-disk");
                 release.send(()).unwrap();
                 assert_eq!(stalled.await.unwrap().unwrap(), "lane");
             }
@@ -336,18 +324,17 @@ mod tests {
     #[test]
     fn slow_jobs_go_to_other_threads_until_they_are_brief_again() {
         on_runtime(|jobs| async move {
-            (0..3).for_each(|_| jobs.0.averages[JobKind::Append as usize].record(TAKEOVER_DELAY));
-            assert_eq!(run(&jobs, JobKind::Append, thread_name).await.unwrap(), "other");
-            assert_eq!(run(&jobs, JobKind::Apply, thread_name).await.unwrap(), "lane");
-            while run(&jobs, JobKind::Append, thread_name).await.unwrap() != "lane" {}
+            (0..3).for_each(|_| jobs.0.average.record(TAKEOVER_DELAY));
+            assert_eq!(run(&jobs, thread_name).await.unwrap(), "other");
+            while run(&jobs, thread_name).await.unwrap() != "lane" {}
         });
     }
 
     #[test]
     fn a_job_that_panics_fails_alone() {
         on_runtime(|jobs| async move {
-            assert!(run::<()>(&jobs, JobKind::Apply, || panic!("a bug in the state machine")).await.is_err());
-            assert_eq!(run(&jobs, JobKind::Apply, || 7).await, Ok(7));
+            assert!(run::<()>(&jobs, || panic!("a bug in a job")).await.is_err());
+            assert_eq!(run(&jobs, || 7).await, Ok(7));
         });
     }
 

@@ -4,22 +4,17 @@
 //! snapshot is held back until the leader has shown that it is committed, and readers see the earlier state meanwhile.
 use std::{io, sync::Arc};
 
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{Node, elapsed_ms};
-use crate::{
-    Entry, Error, Image, Output, Position,
-    runtime::{JobKind, dispatch},
-    state::State,
-    storage::SnapshotMeta,
-};
+use crate::{Entry, Error, Image, Output, Position, state::State, storage::SnapshotMeta};
 
 /// Content of the snapshot that is held back, if there is one.
 pub(super) type HeldBack = Option<Arc<dyn Image>>;
 
 impl Node {
-    /// Applies committed entries, on this thread if they are brief and otherwise where the state machine schedules it, and calls
-    /// `respond` there with their outputs. An entry that cannot be applied stops the server.
+    /// Applies committed entries where the state machine schedules it, and calls `respond` there with their outputs. An entry that
+    /// cannot be applied stops the server.
     pub(crate) async fn apply(
         self: &Arc<Self>,
         entries: Vec<Entry>,
@@ -30,14 +25,13 @@ impl Node {
             return Ok(());
         }
         let (mut held, node) = (Arc::clone(&self.applying).lock_owned().await, Arc::clone(self));
-        let inline = self.inline_jobs.as_ref().filter(|_| self.machine.is_brief(&entries));
-        let job = move || {
+        let (done, result) = oneshot::channel();
+        self.machine.schedule(Box::new(move || {
             let _runtime = node.runtime.enter();
             let outputs = node.apply_now(&mut held, &entries, &awaited);
             drop(held);
-            outputs.map(respond)
-        };
-        let result = dispatch(inline, JobKind::Apply, job, |job| self.machine.schedule(job));
+            drop(done.send(outputs.map(respond)));
+        }));
         let lost = "the state machine did not finish applying entries; start the server again";
         result.await.unwrap_or_else(|_| Err(self.fail(io::Error::other(lost))))
     }

@@ -10,7 +10,7 @@ use tokio::{
 use super::{Node, UNFINISHED, offload};
 use crate::{
     Entry, Error, Position,
-    runtime::{JobKind, dispatch},
+    runtime::dispatch,
     storage::{Log, LogReader, Vote},
 };
 
@@ -104,7 +104,7 @@ impl Node {
             };
             let inline = self.inline_jobs.as_ref().filter(|_| operation.is_small_append());
             let job = move || (operation.run(&mut log), operation, log);
-            let written = dispatch(inline, JobKind::Append, job, |job| self.disk.offload(job)).await;
+            let written = dispatch(inline, job, |job| self.disk.offload(job)).await;
             let (result, operation, returned) = written.map_err(|_| io::Error::other(UNFINISHED))?;
             log = returned;
             match result {

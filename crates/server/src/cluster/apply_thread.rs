@@ -1,5 +1,4 @@
-//! A thread of its own for the state machine, so that a costly entry delays no heartbeat, vote or commit. Raft applies
-//! the frequent, cheap entries itself.
+//! A thread of its own for the state machine, so that a costly entry delays no heartbeat, vote or commit.
 use std::{
     io,
     sync::{
@@ -10,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
 use proconsul_raft::{Entry, Image, Output, StateMachine};
 use proconsul_structs::raft::MessageType;
 use proconsul_types::metric;
@@ -22,50 +20,37 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Jobs that wait for the thread. Raft schedules one at a time; further committed entries wait in its log.
 const JOBS_MAX: usize = 1;
 
-/// Bytes of the largest batch of entries that Raft applies itself.
-const BRIEF_BYTES_MAX: usize = 128 << 10;
-
-/// Types of the entries that Raft applies itself. A transaction or a config entry of a few bytes can read the whole state store.
-const BRIEF_TYPES: [MessageType; 6] = [
-    MessageType::Register,
-    MessageType::Deregister,
-    MessageType::Kvs,
-    MessageType::Session,
-    MessageType::CoordinateBatchUpdate,
-    MessageType::ConnectCaLeaf,
-];
-
-/// A state machine whose costly entries are applied on the thread `apply`, which ends when this is dropped.
+/// A state machine whose entries are applied on the thread `apply`, which ends when this is dropped.
 pub(super) struct OnApplyThread<M> {
     machine: Arc<M>,
     jobs: SyncSender<Job>,
-    /// Time spent applying entries, on any thread, since the saturation was last recorded.
-    busy: Arc<Mutex<Duration>>,
 }
 
 impl<M> OnApplyThread<M> {
     pub(super) fn start(machine: Arc<M>) -> io::Result<Self> {
         let (jobs, queue) = sync_channel::<Job>(JOBS_MAX);
-        let busy = Arc::<Mutex<Duration>>::default();
-        let reported = Arc::clone(&busy);
-        thread::Builder::new().name("apply".into()).spawn(move || run(&queue, &reported))?;
-        Ok(Self { machine, jobs, busy })
+        thread::Builder::new().name("apply".into()).spawn(move || run(&queue))?;
+        Ok(Self { machine, jobs })
     }
 }
 
-/// Runs jobs until their sender is gone, and records the state machine's saturation.
-fn run(queue: &Receiver<Job>, busy: &Mutex<Duration>) {
-    let mut period_began = Instant::now();
+/// Runs jobs until their sender is gone, and records the thread's saturation.
+fn run(queue: &Receiver<Job>) {
+    let (mut period_began, mut busy) = (Instant::now(), Duration::ZERO);
     loop {
         match queue.recv_timeout(SATURATION_PERIOD) {
-            Ok(job) => job(),
+            Ok(job) => {
+                let began = Instant::now();
+                job();
+                busy += began.elapsed();
+            }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
         let elapsed = period_began.elapsed();
         if elapsed >= SATURATION_PERIOD {
-            record_saturation(&metric::RAFT_THREAD_FSM_SATURATION, std::mem::take(&mut busy.lock()), elapsed);
-            period_began += elapsed;
+            record_saturation(&metric::RAFT_THREAD_FSM_SATURATION, busy, elapsed);
+            (period_began, busy) = (period_began + elapsed, Duration::ZERO);
         }
     }
 }
@@ -80,19 +65,11 @@ impl<M: StateMachine> StateMachine for OnApplyThread<M> {
         let may_be_transaction =
             |entry: &Entry| entry.data.first() == Some(&MessageType::Txn.into()) || !entry.extensions.is_empty();
         let (mut outputs, mut awaited) = (Vec::with_capacity(entries.len()), awaited.iter());
-        let began = Instant::now();
         for run in entries.split_inclusive(may_be_transaction) {
             let applied = self.machine.apply(run)?.into_iter().zip(&mut awaited);
             outputs.extend(applied.map(|(output, is_awaited)| if *is_awaited { output } else { Box::new(()) }));
         }
-        *self.busy.lock() += began.elapsed();
         Ok(outputs)
-    }
-
-    fn is_brief(&self, entries: &[Entry]) -> bool {
-        let has_brief_type = |entry: &Entry| BRIEF_TYPES.iter().any(|kind| entry.data.first() == Some(&(*kind).into()));
-        entries.iter().all(|entry| entry.kind != Entry::COMMAND || entry.extensions.is_empty() && has_brief_type(entry))
-            && entries.iter().map(Entry::size).sum::<usize>() <= BRIEF_BYTES_MAX
     }
 
     fn schedule(&self, job: Job) {
@@ -130,17 +107,6 @@ mod tests {
         let (done, name) = sync_channel(1);
         machine().schedule(Box::new(move || done.send(thread::current().name().map(str::to_owned)).unwrap()));
         assert_eq!(name.recv().unwrap().as_deref(), Some("apply"));
-    }
-
-    #[test]
-    fn transactions_chunks_and_large_batches_are_not_brief() {
-        let entry = |kind: MessageType, bytes| Entry { data: vec![u8::from(kind); bytes].into(), ..Entry::default() };
-        let (key, machine) = (entry(MessageType::Kvs, 100), machine());
-        assert!(machine.is_brief(&[key.clone(), entry(MessageType::Register, 1000)]));
-        let chunk = Entry { extensions: "1 of 2".into(), ..key.clone() };
-        for costly in [entry(MessageType::Txn, 10), chunk, entry(MessageType::Kvs, BRIEF_BYTES_MAX)] {
-            assert!(!machine.is_brief(&[key.clone(), costly]));
-        }
     }
 
     #[test]
