@@ -115,6 +115,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.is_some() {
         return Ok(());
     }
+    heading("the datacenter benchmark's own tests");
+    go.test(&workspace_root().join("tests/interop/go"), "./cmd/datacenter")?;
     with_tokens(&peers.client, &binary)?;
     tls::checks(&peers, &binary, None)?;
     for how in [Stop::Graceful, Stop::Killed] {

@@ -75,6 +75,14 @@ impl Go {
         Ok(program)
     }
 
+    /// Runs the tests of one package of the module.
+    pub(crate) fn test(&self, module: &Path, package: &str) -> Result<()> {
+        let status =
+            Command::new("go").args(["test", package]).current_dir(module).status().context("running `go test`")?;
+        ensure!(status.success(), "the Go tests of {package} fail");
+        Ok(())
+    }
+
     /// Vets a module, and builds programs of it into `bin`.
     pub(crate) fn build_packages(&self, module: &Path, packages: &[&str], bin: &Path) -> Result<()> {
         std::fs::create_dir_all(bin).with_context(|| format!("making {}", bin.display()))?;
