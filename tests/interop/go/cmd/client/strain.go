@@ -81,6 +81,10 @@ func parkedVanish(t target) error {
 		return err
 	}
 	defer writer.Close()
+	// Only a response shows that the server has accepted the writer's connection, whose descriptor must be counted.
+	if err := put(writer, "interop/strain/any", peer.Fresh()); err != nil {
+		return err
+	}
 	idle := peer.Descriptors(t.pid)
 	var first int64
 	for round := range rounds {
