@@ -50,7 +50,7 @@ fn processor() -> String {
     model.map_or_else(|| std::env::consts::ARCH.to_owned(), |(_, name)| name.trim().to_owned())
 }
 
-/// Table of the loads' figures: ours, the floor's and their ratio, and with `against` those of the third server.
+/// Table of the loads' figures: ours, the floor's and their ratio, and with `against` the third server's figures.
 pub(crate) fn figures(samples: &Samples, title: impl Fn(&Load) -> String, against: bool) -> String {
     let mut rows = Rows::new(&["load", "figure", "ours", "Go floor", "ratio"]);
     if against {

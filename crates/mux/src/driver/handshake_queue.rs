@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn a_call_in_the_shared_queue_of_the_runtime_is_not_overtaken_by_the_flood() {
         const FLOOD: usize = 3000;
-        // The intervals are those of the binary. Tasks that are spawned from outside enter the shared queue.
+        // The binary uses the same intervals. Tasks that are spawned from outside enter the shared queue.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.event_interval(7).global_queue_interval(3).build().expect("a runtime");
         let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));

@@ -167,7 +167,7 @@ fn answer_or_park(
         return Ok(Answer::Later(Box::new(parking)));
     }
     let (moment, mut watches) = (parked_queries.shared().now(&context.store), WatchSet::new());
-    let need = Need { is_news: &|version| version.index > past, always_replies: false, news_since: None };
+    let need = Need { ends_wait: &|version| version.index > past, always_replies: false, oldest_index: None };
     let Evaluated { version: Version { content, also, .. }, cost, reply } = evaluate(&moment, need, &mut watches)?;
     if let Some(reply) = reply {
         return Ok(Answer::Now(reply));

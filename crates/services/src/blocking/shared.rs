@@ -56,19 +56,19 @@ pub(super) struct Moment {
 #[derive(Clone, Copy)]
 pub(super) struct Need<'a> {
     /// True for a version of the answer that ends the wait.
-    pub(super) is_news: &'a dyn Fn(Version) -> bool,
-    /// The reply is needed even if it has no news.
+    pub(super) ends_wait: &'a dyn Fn(Version) -> bool,
+    /// The reply is needed even if it does not end the wait.
     pub(super) always_replies: bool,
-    /// Index of the oldest snapshot whose news may end the wait. `None`: only the given snapshot counts.
+    /// Index of the oldest snapshot whose changes may end the wait. `None`: only the given snapshot counts.
     ///
     /// A parked query was woken by a change, and any snapshot that shows that change can answer it. Without this, a steady stream of
     /// writes would give each of the woken queries a snapshot of its own, and nothing would be shared when it matters most.
-    pub(super) news_since: Option<u64>,
+    pub(super) oldest_index: Option<u64>,
 }
 
 impl Need<'_> {
     pub(super) fn replies(&self, version: Version) -> bool {
-        self.always_replies || (self.is_news)(version)
+        self.always_replies || (self.ends_wait)(version)
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// `None` for a request in an unusual encoding, whose evaluations are not shared. `options` are those of `body`.
+    /// `None` for a request in an unusual encoding, whose evaluations are not shared. `options` are the query options in `body`.
     pub(super) fn new(method: u16, body: &[u8], options: &QueryOptions) -> Option<Self> {
         let request = without_defaults_and(&[b"Token", b"MinQueryIndex", b"MaxQueryTime"], body)?;
         let unmodified_at = if options.allow_not_modified_response { options.min_query_index } else { 0 };
@@ -107,8 +107,9 @@ struct Evaluation {
 
 impl Evaluation {
     fn meets(&self, need: Need<'_>, at: u64) -> bool {
-        let is_recent_news = need.news_since.is_some_and(|since| self.at >= since) && (need.is_news)(self.version);
-        (self.at == at || is_recent_news) && (self.reply.is_some() || !need.replies(self.version))
+        let is_recent_change =
+            need.oldest_index.is_some_and(|since| self.at >= since) && (need.ends_wait)(self.version);
+        (self.at == at || is_recent_change) && (self.reply.is_some() || !need.replies(self.version))
     }
 }
 
@@ -147,7 +148,7 @@ impl SharedEvaluations {
             let reply = found.reply.clone().filter(|_| need.replies(found.version)).map(Reply::Encoded);
             return Ok(Evaluated { version: found.version, cost: found.cost, reply });
         }
-        // The caller's watches have those of its token, which must not be shared.
+        // The caller's watches include its token's ACL records, which must not be shared.
         let (first_unit, mut own_watches) = (spent(), WatchSet::new());
         let (evaluated, transcript) = Transcript::record(rights, |rights| evaluate(rights, &mut own_watches));
         own_watches.watches().iter().for_each(|watch| watches.add(|| watch.clone()));
@@ -182,7 +183,7 @@ impl State {
     fn candidates(&self, key: &Key, moment: &Moment, need: Need<'_>) -> Vec<Arc<Evaluation>> {
         let Some(variants) = self.by_request.get(key).filter(|_| moment.epoch == self.epoch) else { return Vec::new() };
         // The caller's permissions are the newest, and must not be applied to data from before they were granted.
-        let need = Need { news_since: need.news_since.map(|since| since.max(acl_index(&moment.snapshot))), ..need };
+        let need = Need { oldest_index: need.oldest_index.map(|since| since.max(acl_index(&moment.snapshot))), ..need };
         let now = Instant::now();
         variants.iter().filter(|one| now < one.ends && one.meets(need, moment.snapshot.index)).cloned().collect()
     }

@@ -42,8 +42,8 @@ struct Job {
     is_over: bool,
     /// Waiters whose own wait is over.
     expired: Vec<Ticket>,
-    /// Index of the oldest snapshot whose news can answer the waiters. `None`: only the newest snapshot can.
-    news_since: Option<u64>,
+    /// Index of the oldest snapshot whose changes can answer the waiters. `None`: only the newest snapshot can.
+    oldest_index: Option<u64>,
 }
 
 /// State of an answer that the waiters know. The fields are an entry's.
@@ -64,7 +64,7 @@ enum Outcome {
 
 impl Job {
     fn begin(state: &mut State, cost: Cost) -> Option<Self> {
-        let (key, news_since) = state.begin_evaluation(cost)?;
+        let (key, oldest_index) = state.begin_evaluation(cost)?;
         let entry = &state.entries[key as usize];
         Some(Self {
             key,
@@ -74,7 +74,7 @@ impl Job {
             seen: Seen { past: entry.past, content: entry.content, also: entry.also },
             is_over: entry.flags.has(Flag::WaitEnded),
             expired: state.expired.remove(&key).unwrap_or_default(),
-            news_since: news_since.filter(|_| !entry.flags.has(Flag::WaitEnded)),
+            oldest_index: oldest_index.filter(|_| !entry.flags.has(Flag::WaitEnded)),
         })
     }
 }
@@ -138,8 +138,9 @@ impl ParkedQueries {
     fn outcome_of(&self, job: &Job) -> (Cost, Outcome) {
         let (moment, mut watches) = (self.shared.now(&self.store), WatchSet::new());
         let unchanged = |version| job.seen.if_unchanged(version).filter(|_| !job.is_over);
-        let is_news = |version| unchanged(version).is_none();
-        let need = Need { is_news: &is_news, always_replies: !job.expired.is_empty(), news_since: job.news_since };
+        let ends_wait = |version| unchanged(version).is_none();
+        let need =
+            Need { ends_wait: &ends_wait, always_replies: !job.expired.is_empty(), oldest_index: job.oldest_index };
         let evaluated = job.query.evaluate(&job.body, &moment, need, &mut watches);
         self.evaluations.fetch_add(1, Relaxed);
         let Evaluated { version, cost, reply } = match evaluated {
@@ -177,7 +178,7 @@ impl ParkedQueries {
     ) -> Option<Result<Bytes, Fault>> {
         let answer = || {
             self.evaluations.fetch_add(1, Relaxed);
-            let need = Need { is_news: &|_| true, always_replies: true, news_since: None };
+            let need = Need { ends_wait: &|_| true, always_replies: true, oldest_index: None };
             let evaluated = query.evaluate(body, &self.shared.now(&self.store), need, &mut WatchSet::off());
             evaluated.map(|evaluated| evaluated.reply).transpose().map(|reply| self.encode(reply?))
         };
