@@ -1,4 +1,9 @@
 //! `cargo xtask released`: compares each library's public API with that of a released version.
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
 use anyhow::{Result, bail, ensure};
 
 use crate::{
@@ -12,7 +17,7 @@ const USAGE: &str = "\
 cargo xtask released [--baseline COMMIT] [CRATE]...
 
 Runs `cargo semver-checks` for every library of the workspace that the released version has, or for those named. It needs
-cargo-semver-checks (`cargo install cargo-semver-checks --locked`) and about 20 s a small crate.
+cargo-semver-checks (`cargo install cargo-semver-checks --locked`).
 
   --baseline COMMIT   the released version to compare with (default: the newest, 8473260)";
 
@@ -55,20 +60,53 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     );
     let installed = command("cargo", &["semver-checks", "--version"]).output()?.status.success();
     ensure!(installed, "cargo-semver-checks is missing: `cargo install cargo-semver-checks --locked` installs it");
-    let mut failed = Vec::new();
-    for package in libraries.iter().filter(|package| named.is_empty() || named.contains(&package.name)) {
-        println!("\n==== {}", package.name);
-        if !is_in(&baseline, package)? {
-            println!("new since {baseline}");
-            continue;
+    libraries.retain(|package| named.is_empty() || named.contains(&package.name));
+    let mut compared = Vec::new();
+    for package in libraries {
+        if is_in(&baseline, &package)? {
+            compared.push(package);
+        } else {
+            println!("{} is new since {baseline}", package.name);
         }
-        let check = ["semver-checks", "--baseline-rev", &baseline, "--package", &package.name];
-        if succeed(&mut command("cargo", &check)).is_err() {
+    }
+    // Left to itself, the tool builds the dependencies of each crate anew, twice.
+    let work = metadata::target_directory()?.join("released");
+    let old = describe(&unpack(&baseline, &work)?, &compared, &work.join(format!("{baseline}-target")))?;
+    let new = describe(&workspace_root(), &compared, &work.join("target"))?;
+    let mut failed = Vec::new();
+    for package in &compared {
+        println!("\n==== {}", package.name);
+        let file = format!("{}.json", package.name.replace('-', "_"));
+        let mut check = command("cargo", &["semver-checks", "--release-type", "minor"]);
+        check.arg("--baseline-rustdoc").arg(old.join(&file)).arg("--current-rustdoc").arg(new.join(&file));
+        if succeed(&mut check).is_err() {
             failed.push(package.name.clone());
         }
     }
     ensure!(failed.is_empty(), "changed for programs that use {baseline}: {}", failed.join(", "));
     Ok(())
+}
+
+/// Unpacks a commit into a folder of `work`, and returns that folder.
+fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {
+    let (folder, archive) = (work.join(commit), work.join("source.tar"));
+    fs::create_dir_all(&folder)?;
+    succeed(command("git", &["archive", commit, "--output"]).arg(&archive))?;
+    succeed(command("tar", &["-xf"]).arg(&archive).arg("-C").arg(&folder))?;
+    Ok(folder)
+}
+
+/// Writes rustdoc's JSON for the packages of the workspace at `root`, and returns the folder of the files.
+fn describe(root: &Path, packages: &[Package], target: &Path) -> Result<PathBuf> {
+    let mut doc = command("cargo", &["doc", "--quiet", "--lib", "--no-deps", "--all-features"]);
+    doc.args(packages.iter().flat_map(|package| ["--package", &package.name]));
+    // JSON is an unstable output of rustdoc. The tool turns it on in the same way.
+    let flags =
+        "-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow";
+    succeed(
+        doc.current_dir(root).env("CARGO_TARGET_DIR", target).env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags),
+    )?;
+    Ok(target.join("doc"))
 }
 
 /// True if the released version has the package's folder.
