@@ -46,15 +46,10 @@ const STEPS: &[Step] = &[
         what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
+    // This also builds the documentation.
     ours("package", "cargo xtask package", || package::run(&[])),
     run("tests", "cargo test --workspace --locked"),
     ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
-    // With the examples, the features of dependencies are those that clippy's step has compiled.
-    Step {
-        name: "docs",
-        what: "cargo doc --workspace --no-deps --lib --bins --examples --locked",
-        how: How::Command(&[("RUSTDOCFLAGS", "-D warnings")]),
-    },
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
     ours("fuzz", "cargo xtask fuzz --runs 20000 --seconds 30 --seed 1 --without-agent", || {

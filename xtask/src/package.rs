@@ -1,5 +1,5 @@
-//! `cargo xtask package`: packages every crate, and checks that the archives are all that a program needs.
-use std::{fs, path::Path};
+//! `cargo xtask package`: packages every crate, and checks that the archives are all that a program and the documentation need.
+use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, bail};
 
@@ -14,7 +14,7 @@ const USAGE: &str = "\
 cargo xtask package
 
 Runs `cargo package` for every crate and unpacks the archives in a temporary folder outside the workspace. There it runs
-`cargo check` for the binary and for the example own_rpc_system. Nothing is uploaded.";
+`cargo check` for the binary and for the example own_rpc_system, and `cargo doc` with warnings as errors. Nothing is uploaded.";
 
 /// Targets that are checked. Between them they use every library.
 const TARGETS: [&str; 4] = ["--bin", "proconsul", "--example", "own_rpc_system"];
@@ -22,7 +22,7 @@ const TARGETS: [&str; 4] = ["--bin", "proconsul", "--example", "own_rpc_system"]
 /// Runs the command with the arguments that follow `cargo xtask package`.
 ///
 /// # Errors
-/// A crate that cannot be packaged, or an archive that lacks a file or a dependency.
+/// A crate that cannot be packaged, an archive that lacks a file or a dependency, or a warning of rustdoc.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     match args.first().map(String::as_str) {
         None => {}
@@ -45,9 +45,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     fs::copy(workspace_root().join("Cargo.lock"), outside.path().join("Cargo.lock")).context("copying Cargo.lock")?;
 
     // With the same members, versions, profiles and target folder, the dependencies that clippy has checked are not checked again.
-    let mut check = command("cargo", &["check", "--workspace"]);
-    succeed(check.args(TARGETS).arg("--target-dir").arg(&target).current_dir(outside.path()))
-        .context("the archives do not compile outside the workspace")
+    let run_outside = |cargo: &mut Command| succeed(cargo.arg("--target-dir").arg(&target).current_dir(outside.path()));
+    run_outside(command("cargo", &["check", "--workspace"]).args(TARGETS))
+        .context("the archives do not compile outside the workspace")?;
+    // Rustdoc needs every library checked. Here that has just been done; in the workspace it would be done once more.
+    run_outside(command("cargo", &["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
+        .context("the documentation has warnings; `cargo doc --workspace --no-deps` shows them in the workspace")
 }
 
 /// Name of a package's archive, and of the folder in it.
