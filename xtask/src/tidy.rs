@@ -2,6 +2,7 @@
 //! remedy.
 mod code_map; // the code map in ARCHITECTURE.md, compared with the crates
 mod cores; // protocol crates without a runtime
+mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
 mod layers; // dependencies between crates, by layer
 mod paths; // absolute paths of one machine
@@ -16,9 +17,9 @@ use crate::metadata::{self, Package};
 const USAGE: &str = "\
 cargo xtask tidy
 
-Checks the layers of the crates and their rows in ARCHITECTURE.md, that cores need no tokio, the lengths of source files, that
-no test is ignored or left out of the build, that a crate has one binary of integration tests, and that no file has a path
-of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
+Checks the layers of the crates and their rows in ARCHITECTURE.md, that cores need no tokio, that tests turn on no further
+features of dependencies, the lengths of source files, that no test is ignored or left out of the build, that a crate has one
+binary of integration tests, and that no file has a path of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
 /// Violations of a rule, one line each.
 type Complaints = Vec<String>;
@@ -33,6 +34,7 @@ const RULES: &[Rule] = &[
     Rule { name: "layers", check: layers::check },
     Rule { name: "code map", check: code_map::check },
     Rule { name: "cores without tokio", check: cores::check },
+    Rule { name: "features", check: features::check },
     Rule { name: "source files", check: source::check },
     Rule { name: "test targets", check: test_targets::check },
     Rule { name: "paths", check: paths::check },

@@ -5,8 +5,12 @@
 use std::{error::Error, net::Ipv4Addr};
 
 use tokio::net::TcpListener;
-use tonic::transport::{Server, server::TcpIncoming};
+use tonic::{
+    body::Body,
+    transport::{Server, server::TcpIncoming},
+};
 use tonic_reflection::server::Builder;
+use tower::{ServiceExt, service_fn};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -18,6 +22,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .fold(Builder::configure(), Builder::register_encoded_file_descriptor_set)
         .build_v1()?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    Server::builder().add_service(health).add_service(reflection).serve_with_incoming(incoming).await?;
+    // tonic's own router would add axum to every build of the tests.
+    let services = service_fn(move |request: http::Request<Body>| {
+        let (health, reflection) = (health.clone(), reflection.clone());
+        async move {
+            if request.uri().path().starts_with("/grpc.health.") {
+                health.oneshot(request).await
+            } else {
+                reflection.oneshot(request).await
+            }
+        }
+    });
+    Server::builder().serve_with_incoming(services, incoming).await?;
     Ok(())
 }

@@ -28,7 +28,7 @@ impl Command {
 
 pub(super) fn commands(script: &str) -> Vec<Command> {
     let script =
-        ["cargo run -p proconsul -- ", "cargo run -q -p proconsul -- ", "cargo run --release -p proconsul -- "]
+        ["cargo run --bin proconsul -- ", "cargo run -q -p proconsul -- ", "cargo run --release -p proconsul -- "]
             .iter()
             .fold(script.replace("\\\n", ""), |script, cargo| script.replace(cargo, "proconsul "));
     let mut input = script.chars().peekable();
