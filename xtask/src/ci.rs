@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    dist, faults, fuzz, interop, licences, package,
+    dist, faults, interop, licences, package,
     run::{command, succeed},
     tidy, ui,
 };
@@ -52,13 +52,12 @@ const STEPS: &[Step] = &[
     ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
-    ours("fuzz", "cargo xtask fuzz --runs 20000 --seconds 30 --seed 1 --without-agent", || {
-        if let Some(missing) = fuzz::missing_tool() {
-            println!("{missing}: no target is fuzzed; the step `tests` replays the corpora");
-            return Ok(());
-        }
-        fuzz::run(&["--runs", "20000", "--seconds", "30", "--seed", "1", "--without-agent"].map(str::to_owned))
-    }),
+    // The targets run in the binary that the step `tests` has built, as an instrumented build for libFuzzer takes many minutes.
+    Step {
+        name: "fuzz",
+        what: "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations",
+        how: How::Command(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")]),
+    },
 ];
 
 const fn run(name: &'static str, what: &'static str) -> Step {

@@ -1,4 +1,6 @@
-//! `cargo xtask fuzz`: runs every fuzz target for a limited time, on its corpus.
+//! `cargo xtask fuzz`: runs every fuzz target for a limited time, on its corpus, under libFuzzer.
+//!
+//! CI does not run this command. It runs the same targets without coverage guidance, in `crates/testkit/tests/it/mutations.rs`.
 mod seeds; // the seed corpora, from the recordings
 
 use std::{fs, process::Command};
@@ -56,7 +58,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if let Some(missing) = missing_tool() {
         ensure!(options.if_available, "{missing}\n\n{USAGE}");
         println!("{missing}: no target is fuzzed, the corpora are replayed instead");
-        return succeed(&mut command("cargo", &["test", "-p", "proconsul-testkit", "--test", "it", "corpus::"]));
+        return succeed(&mut command("cargo", &["test", "--workspace", "--test", "it", "every_target_holds"]));
     }
     succeed(&mut cargo_fuzz(&[&["build"], build].concat())).context("building the fuzz targets")?;
     for target in targets {
@@ -146,7 +148,7 @@ fn cargo_fuzz(args: &[&str]) -> Command {
 }
 
 /// Returns what this machine lacks for fuzzing, if anything.
-pub(crate) fn missing_tool() -> Option<&'static str> {
+fn missing_tool() -> Option<&'static str> {
     let works = |args: &[&str]| Command::new("cargo").args(args).output().is_ok_and(|out| out.status.success());
     if !works(&["+nightly", "--version"]) {
         Some("there is no nightly toolchain")

@@ -1,7 +1,7 @@
 //! Bodies of the fuzz targets. Each takes any bytes and panics if an invariant does not hold.
 //!
-//! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/it/corpus.rs` runs them on every toolchain, with the corpora in `fuzz/corpus`
-//! and with truncated and changed copies of these inputs.
+//! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/it` runs them on every toolchain, with the corpora in `fuzz/corpus`
+//! and with truncated, changed and randomly mutated copies of these inputs.
 mod acl_rules; // ACL rules
 #[cfg(feature = "agent")]
 mod agent; // requests of the HTTP API, and files of the agent
@@ -52,40 +52,47 @@ pub use yamux::yamux;
 /// Fuzz target: its name, which is also its folder in `fuzz/corpus`, and its body.
 pub type Target = (&'static str, fn(&[u8]));
 
+/// Names a target after its body, which the libFuzzer binary calls by that name.
+macro_rules! target {
+    ($body:ident) => {
+        (stringify!($body), $body)
+    };
+}
+
 /// Every fuzz target.
 pub const TARGETS: &[Target] = &[
-    ("detection", detection),
-    ("yamux", yamux),
-    ("http2", http2),
-    ("msgpack_value", msgpack_value),
-    ("msgpack_request", msgpack_request),
-    ("netrpc_header", netrpc_header),
-    ("bearer_tokens", bearer_tokens),
-    ("interpolation", interpolation),
-    ("bexpr", bexpr),
-    ("structures", structures),
-    ("config_entry", config_entry),
-    ("messages", messages),
-    ("certificate", certificate),
-    ("mesh_certificate", mesh_certificate),
-    ("recording", recording),
-    ("conversation", conversation),
-    ("snapshot_state", snapshot_state),
-    ("snapshot_archive", snapshot_archive),
-    ("dns_query", dns_query),
-    ("hcl", hcl),
-    ("acl_rules", acl_rules),
-    ("gossip_packets", gossip_packets),
-    ("gossip_stream", gossip_stream),
-    ("gossip_snapshot", gossip_snapshot),
-    ("gossip_tags", gossip_tags),
-    ("peering", peering),
-    ("raft_wire", raft_wire),
-    ("raft_log", raft_log),
+    target!(detection),
+    target!(yamux),
+    target!(http2),
+    target!(msgpack_value),
+    target!(msgpack_request),
+    target!(netrpc_header),
+    target!(bearer_tokens),
+    target!(interpolation),
+    target!(bexpr),
+    target!(structures),
+    target!(config_entry),
+    target!(messages),
+    target!(certificate),
+    target!(mesh_certificate),
+    target!(recording),
+    target!(conversation),
+    target!(snapshot_state),
+    target!(snapshot_archive),
+    target!(dns_query),
+    target!(hcl),
+    target!(acl_rules),
+    target!(gossip_packets),
+    target!(gossip_stream),
+    target!(gossip_snapshot),
+    target!(gossip_tags),
+    target!(peering),
+    target!(raft_wire),
+    target!(raft_log),
     #[cfg(feature = "agent")]
-    ("http_head", http_head),
+    target!(http_head),
     #[cfg(feature = "agent")]
-    ("http_body", http_body),
+    target!(http_body),
     #[cfg(feature = "agent")]
-    ("saved_registration", saved_registration),
+    target!(saved_registration),
 ];

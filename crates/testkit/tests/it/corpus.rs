@@ -16,7 +16,7 @@ fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus")
 }
 
-fn inputs(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
+pub(crate) fn inputs(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let dir = corpus().join(target);
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let mut inputs: Vec<_> = entries

@@ -7,16 +7,23 @@ use proconsul_testkit::fuzzing::structure;
 /// Approximate number of truncated copies of a recording, and of changed copies for each replacement byte.
 const STEPS: usize = 5;
 
+/// Returns the recorded encodings in MessagePack, each with the name of its type.
+pub(crate) fn recorded() -> Vec<(String, Vec<u8>)> {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/wire/encodings.jsonl");
+    let encoding = |line: &str| {
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        let hex = line["msgpack_hex"].as_str()?;
+        let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
+        Some((line["type"].as_str().unwrap().to_owned(), bytes))
+    };
+    fs::read_to_string(file).unwrap().lines().filter_map(encoding).collect()
+}
+
 #[test]
 fn recorded_structures_hold_when_cut_and_bent() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/wire/encodings.jsonl");
     let mut count = 0;
-    for line in fs::read_to_string(file).unwrap().lines() {
-        let line: serde_json::Value = serde_json::from_str(line).unwrap();
-        let Some(hex) = line["msgpack_hex"].as_str() else { continue };
-        let bytes: Vec<u8> =
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-        let row = registry::find(line["type"].as_str().unwrap()).unwrap();
+    for (name, bytes) in recorded() {
+        let row = registry::find(&name).unwrap();
         for input in variants(&bytes) {
             if let Err(cause) = panic::catch_unwind(|| structure(row, &input)) {
                 eprintln!("{} bent to {}", row.name, input.escape_ascii());
