@@ -4,6 +4,7 @@
 
 mod api; // the test suite of Consul's Go client
 pub(crate) mod go;
+mod lanes; // checks that run at the same time
 pub(crate) mod raft; // clusters of Go and Rust servers
 mod rolling; // three servers restarted in turn
 pub(crate) mod servers;
@@ -17,7 +18,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use go::Go;
+use go::{Go, Peers};
+use lanes::{logged, say};
 use servers::{Ports, Profile, Server, Stop, workspace_root};
 
 /// Help text of `cargo xtask interop`.
@@ -44,6 +46,8 @@ const CONNECTIONS_PER_CLIENT: u32 = 100;
 const STREAMS_PER_SESSION: u32 = 16_384;
 /// Checks that the Go floor server cannot pass: it has few methods, and never frees the queries of a vanished client.
 const NOT_IN_FLOOR: &str = "^(catalog|claims|connect|coordinate|discovery|grpc|health|snapshot|txn|views)/|leader-is-an-address|list-keys|parked-clients-vanish";
+/// Checks that measure the server's memory, descriptors and response times.
+const MEASURING: &str = "^(pressure|strain)/";
 /// Value of `--only` that selects the structures.
 const STRUCTS: &str = "structs";
 /// Value of `--only` that selects the calls with tokens.
@@ -68,7 +72,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         return Ok(());
     };
     if let Some(selection) = options.only.as_deref().and_then(raft::selection) {
-        return raft::mixed(&go, options.profile, &selection);
+        return raft::Mixed::build(&go, options.profile)?.check(&selection);
     }
     let binary = || options.server.clone().map_or_else(|| servers::build_proconsul(options.profile), Ok);
     if let Some(mut parts) = options.only.as_deref().map(|only| only.splitn(2, '/'))
@@ -87,49 +91,52 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         let all = [&["-skip", NOT_IN_FLOOR][..], &options.only_args()].concat();
         return suite(&peers.client, floor.addr(), Some(floor.pid()), &all);
     }
-    if options.only.as_deref().is_none_or(|only| only == STRUCTS) {
-        heading("our structures, decoded by HashiCorp's codec and client");
-        structs::decoded_by_go(&peers.structs)?;
+    match options.only.as_deref() {
+        None => everything(&go, &peers, &binary()?, options.profile),
+        Some(STRUCTS) => structs::decoded_by_go(&peers.structs),
+        Some(rolling::NAME) => rolling::check(&peers.rolling, &binary()?),
+        Some(ACL) => with_tokens(&peers.client, &binary()?),
+        Some(only) if only.starts_with(tls::CHECKS) => tls::checks(&peers, &binary()?, Some(only)),
+        Some(only) => {
+            let server = Server::start_proconsul(&binary()?, Ports::default())?;
+            in_plaintext(&peers.client, &server, ["-only", only])
+        }
     }
-    if options.only.as_deref() == Some(STRUCTS) {
-        return Ok(());
-    }
-    let binary = binary()?;
-    if options.only.as_deref() == Some(rolling::NAME) {
-        return rolling::check(&peers.rolling, &binary);
-    }
-    if options.only.as_deref() == Some(ACL) {
-        return with_tokens(&peers.client, &binary);
-    }
-    if let Some(only) = options.only.as_deref().filter(|only| only.starts_with(tls::CHECKS)) {
-        return tls::checks(&peers, &binary, Some(only));
-    }
-    {
-        heading("HashiCorp's client against our server");
-        let server = Server::start_proconsul(&binary, Ports::default())?;
-        let limits =
-            ["-conn-limit", &CONNECTIONS_PER_CLIENT.to_string(), "-stream-limit", &STREAMS_PER_SESSION.to_string()];
-        let all = [&limits[..], &["-grpc-addr", server.grpc_addr()], &options.only_args()].concat();
-        suite(&peers.client, server.addr(), Some(server.pid()), &all)?;
-    }
-    if options.only.is_some() {
-        return Ok(());
-    }
-    heading("the datacenter benchmark's own tests");
-    go.test(&workspace_root().join("tests/interop/go"), "./cmd/datacenter")?;
-    with_tokens(&peers.client, &binary)?;
-    tls::checks(&peers, &binary, None)?;
-    for how in [Stop::Graceful, Stop::Killed] {
-        heading(&format!("our server restarted under load: {how}"));
-        restart(&peers.client, &binary, how)?;
-    }
-    heading("our Raft servers in clusters with hashicorp/raft");
-    raft::mixed(&go, options.profile, &[])?;
-    rolling::check(&peers.rolling, &binary)?;
+}
+
+/// Runs all checks.
+///
+/// Both runs of the client suite wait 40 seconds for the server's keepalive, and the other lanes take about as long. Checks that
+/// a busy machine would disturb run alone afterwards.
+fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result<()> {
+    let client = &peers.client;
+    let mixed = raft::Mixed::build(go, profile)?;
+    let server = Server::start_proconsul(binary, Ports::default())?;
+    println!("four lanes of checks run at the same time; each prints its output when it is finished");
+    lanes::concurrently(&[
+        &|| in_plaintext(client, &server, ["-skip", MEASURING]),
+        &|| tls::other_checks_through_tls(client, binary),
+        // These share a lane, so that none of their servers takes the ports of a server that is being restarted.
+        &|| {
+            with_tokens(client, binary)?;
+            tls::checks(peers, binary, None)?;
+            restart(client, binary, Stop::Graceful)?;
+            restart(client, binary, Stop::Killed)?;
+            rolling::check(&peers.rolling, binary)?;
+            our_side(peers)
+        },
+        &|| {
+            mixed.check(&[])?;
+            structs::decoded_by_go(&peers.structs)?;
+            heading("the datacenter benchmark's own tests");
+            go.test(&workspace_root().join("tests/interop/go"), "./cmd/datacenter")
+        },
+    ])?;
+    in_plaintext(client, &server, ["-only", MEASURING])?;
+    drop(server);
+    // This suite allows each of its servers only two seconds to start.
     heading("the test suite of Consul's Go client against our HTTP API");
-    api::check(&binary, None)?;
-    heading("our client and gossip members with peers of HashiCorp's modules");
-    our_side(&peers)
+    api::check(binary, None)
 }
 
 struct Options {
@@ -182,7 +189,7 @@ impl Options {
 }
 
 fn heading(text: &str) {
-    println!("\n== {text}");
+    say(&format!("\n== {text}"));
 }
 
 /// Runs the client suite, with its output as ours.
@@ -192,9 +199,18 @@ fn suite(client: &Path, addr: &str, pid: Option<u32>, more: &[&str]) -> Result<(
     if let Some(pid) = pid {
         command.args(["-server-pid", &pid.to_string()]);
     }
-    let status = command.status().context("running the client suite")?;
+    let status = logged(&mut command).status().context("running the client suite")?;
     ensure!(status.success(), "the client suite failed");
     Ok(())
+}
+
+/// Runs the checks of the client suite that `selection` chooses, against a server with the default limits.
+fn in_plaintext(client: &Path, server: &Server, selection: [&str; 2]) -> Result<()> {
+    heading(&format!("HashiCorp's client against our server: {}", selection.join(" ")));
+    let (connections, streams) = (CONNECTIONS_PER_CLIENT.to_string(), STREAMS_PER_SESSION.to_string());
+    let args =
+        [["-conn-limit", &connections], ["-stream-limit", &streams], ["-grpc-addr", server.grpc_addr()], selection];
+    suite(client, server.addr(), Some(server.pid()), args.as_flattened())
 }
 
 fn with_tokens(client: &Path, binary: &Path) -> Result<()> {
@@ -205,6 +221,7 @@ fn with_tokens(client: &Path, binary: &Path) -> Result<()> {
 
 /// Restarts the server on the same ports while the Go client has load on it, and reports the client's verdict.
 fn restart(client: &Path, binary: &Path, how: Stop) -> Result<()> {
+    heading(&format!("our server restarted under load: {how}"));
     let server = Server::start_proconsul(binary, Ports::default())?;
     let mut load = Load::start(client, &server, how)?;
     load.wait_until_loaded()?;
@@ -234,7 +251,8 @@ impl Load {
     }
 
     fn of(command: &mut Command) -> Result<Self> {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("starting the client")?;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(lanes::output());
+        let mut child = command.spawn().context("starting the client")?;
         let stdout = child.stdout.take().expect("it was asked for above");
         Ok(Self { child, lines: BufReader::new(stdout) })
     }
@@ -245,7 +263,7 @@ impl Load {
             if line.trim() == "loaded" {
                 return Ok(());
             }
-            print!("{line}");
+            say(line.trim_end());
             line.clear();
         }
         bail!("the client ended before its load was on");
@@ -259,7 +277,7 @@ impl Load {
     fn judge(&mut self) -> Result<()> {
         let mut line = String::new();
         while self.lines.read_line(&mut line)? > 0 {
-            print!("{line}");
+            say(line.trim_end());
             line.clear();
         }
         ensure!(self.child.wait()?.success(), "the restart checks failed");
@@ -276,9 +294,10 @@ impl Drop for Load {
 }
 
 /// Runs the Rust tests that need Go programs, with the paths of these in the environment.
-fn our_side(peers: &go::Peers) -> Result<()> {
+fn our_side(peers: &Peers) -> Result<()> {
+    heading("our client and gossip members with peers of HashiCorp's modules");
     let started = Instant::now();
-    let status = servers::cargo()
+    let status = logged(&mut servers::cargo())
         // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
         .args(["test", "--quiet", "--workspace", "--test", "interop", "--", "--nocapture"])
         .env(servers::GO_SERVER_VAR, &peers.server)
@@ -287,6 +306,6 @@ fn our_side(peers: &go::Peers) -> Result<()> {
         .status()
         .context("running cargo")?;
     ensure!(status.success(), "our client and members with Go peers failed");
-    println!("these tests took {:.1} s", started.elapsed().as_secs_f64());
+    say(&format!("these tests took {:.1} s", started.elapsed().as_secs_f64()));
     Ok(())
 }

@@ -3,7 +3,7 @@ use std::{env, fs, iter, os::unix::fs::symlink, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 
-use super::servers::workspace_root;
+use super::{go::WITHOUT_DWARF, servers::workspace_root};
 use crate::run::succeed;
 
 /// Value of `--only` that selects the suite.
@@ -37,7 +37,11 @@ pub(super) fn check(binary: &Path, pattern: Option<&str>) -> Result<()> {
         let tests = bin.join("tests");
         let module = workspace_root().join("tests/interop/go/api");
         succeed(
-            Command::new("go").args(["test", "-c", "-vet=off", "-o"]).arg(&tests).arg(package).current_dir(module),
+            Command::new("go")
+                .args(["test", "-c", "-vet=off", WITHOUT_DWARF, "-o"])
+                .arg(&tests)
+                .arg(package)
+                .current_dir(module),
         )?;
         let mut command = Command::new(&tests);
         // Tests of the client's defaults would read these.

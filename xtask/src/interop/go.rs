@@ -6,6 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use super::lanes::logged;
+
+/// Links without debug information, which is faster. Stack traces and profiles do not need it.
+pub(super) const WITHOUT_DWARF: &str = "-ldflags=-w";
+
 /// An installed Go toolchain.
 pub(crate) struct Go;
 
@@ -75,10 +80,11 @@ impl Go {
         Ok(program)
     }
 
-    /// Runs the tests of one package of the module.
+    /// Runs the tests of one package of a module that [`Go::build`] has vetted. `go test` would analyse all dependencies again.
     pub(crate) fn test(&self, module: &Path, package: &str) -> Result<()> {
-        let status =
-            Command::new("go").args(["test", package]).current_dir(module).status().context("running `go test`")?;
+        let mut test = Command::new("go");
+        test.args(["test", "-vet=off", package]).current_dir(module);
+        let status = logged(&mut test).status().context("running `go test`")?;
         ensure!(status.success(), "the Go tests of {package} fail");
         Ok(())
     }
@@ -89,7 +95,7 @@ impl Go {
         let vet = Command::new("go").args(["vet", "./..."]).current_dir(module).status().context("running `go vet`")?;
         ensure!(vet.success(), "`go vet` finds faults in {}", module.display());
         let status = Command::new("go")
-            .args(["build", "-o"])
+            .args(["build", WITHOUT_DWARF, "-o"])
             .arg(bin)
             .args(packages)
             .current_dir(module)

@@ -1,12 +1,13 @@
 //! Clusters of servers on hashicorp/raft and on `proconsul-raft`, run by the driver of `tests/interop/go/raft`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use super::go::Go;
 use super::servers::{self, Profile, workspace_root};
+use super::{heading, lanes::logged};
 use crate::run::succeed;
 
 /// Value of `--only` that selects Raft.
@@ -22,11 +23,26 @@ pub(crate) fn selection(only: &str) -> Option<Vec<&str>> {
     }
 }
 
-/// Checks clusters of both kinds of servers under faults.
-pub(super) fn mixed(go: &Go, profile: Profile, selection: &[&str]) -> Result<()> {
-    // Without `-p`, the features are those of `cargo test --workspace`, which has built the example.
-    let ours = servers::build(&["--example", EXAMPLE], EXAMPLE, profile)?;
-    succeed(driver(go, "mixed", &ours)?.args(selection)).context("clusters of Go and Rust servers")
+/// Built programs for clusters of both kinds of servers.
+pub(super) struct Mixed {
+    /// Folder of the Go programs.
+    bin: PathBuf,
+    ours: PathBuf,
+}
+
+impl Mixed {
+    pub(super) fn build(go: &Go, profile: Profile) -> Result<Self> {
+        // Without `-p`, the features are those of `cargo test --workspace`, which has built the example.
+        let ours = servers::build(&["--example", EXAMPLE], EXAMPLE, profile)?;
+        Ok(Self { bin: build_go(go)?, ours })
+    }
+
+    /// Checks the clusters under faults.
+    pub(super) fn check(&self, selection: &[&str]) -> Result<()> {
+        heading("our Raft servers in clusters with hashicorp/raft");
+        let mut driver = driver(&self.bin, "mixed", &self.ours);
+        succeed(logged(driver.args(selection))).context("clusters of Go and Rust servers")
+    }
 }
 
 /// Measures a cluster of each kind, and prints the table. `ours` is the example, if it is built already.
@@ -35,16 +51,21 @@ pub(crate) fn bench(go: &Go, ours: Option<&Path>, selection: &[&str], rounds: us
     // The temporary folder may be in memory, where fsync costs nothing.
     let data = workspace_root().join("target/tmp");
     std::fs::create_dir_all(&data).with_context(|| format!("making {}", data.display()))?;
-    let mut driver = driver(go, "bench", &ours)?;
+    let mut driver = driver(&build_go(go)?, "bench", &ours);
     driver.arg("-dir").arg(data).args(["-rounds", &rounds.to_string()]).args(quick.then_some("-quick"));
     succeed(driver.args(selection))
 }
 
-fn driver(go: &Go, command: &str, ours: &Path) -> Result<Command> {
+/// Builds the driver and the Go server, and returns their folder.
+fn build_go(go: &Go) -> Result<PathBuf> {
     let peers = workspace_root().join("tests/interop/go");
     let bin = peers.join("bin");
     go.build_packages(&peers.join("raft"), &["./..."], &bin)?;
+    Ok(bin)
+}
+
+fn driver(bin: &Path, command: &str, ours: &Path) -> Command {
     let mut driver = Command::new(bin.join("raftdriver"));
     driver.args([command, "-go"]).arg(bin.join("raftserver")).arg("-rust").arg(ours);
-    Ok(driver)
+    driver
 }

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
+use super::lanes;
+
 /// Environment variable with the path of the built Go server, for the Rust tests.
 pub(crate) const GO_SERVER_VAR: &str = "PROCONSUL_GO_SERVER";
 
@@ -228,6 +230,7 @@ impl Server {
             .current_dir(golden_folder())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
+            .stderr(lanes::output())
             .spawn()
             .with_context(|| format!("starting {what}"))?;
         let mut stdout = BufReader::new(child.stdout.take().expect("it was asked for above"));

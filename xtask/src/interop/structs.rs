@@ -10,9 +10,11 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use super::servers::{cargo, golden_folder, workspace_root};
+use super::{heading, lanes};
 
 /// Pipes the Rust examples' encodings of the golden values, and their table of bad input, into the Go program.
 pub(super) fn decoded_by_go(decoder: &Path) -> Result<()> {
+    heading("our structures, decoded by HashiCorp's codec and client");
     let golden = golden_folder().join("wire");
     let path = golden.join("encodings.jsonl");
     let lines = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
@@ -32,10 +34,11 @@ fn piped(example: &str, input: Stdio, to: &mut Command) -> Result<()> {
         .current_dir(workspace_root())
         .stdin(input)
         .stdout(Stdio::piped())
+        .stderr(lanes::output())
         .spawn()
         .context("running cargo")?;
     let printed = ours.stdout.take().expect("it was asked for above");
-    let status = to.stdin(printed).status();
+    let status = lanes::logged(to).stdin(printed).status();
     let ended = ours.wait().with_context(|| format!("waiting for the example {example}"))?;
     ensure!(ended.success(), "the example {example} failed");
     ensure!(status.context("running the Go decoder")?.success(), "Go sees it differently");
