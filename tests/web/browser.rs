@@ -1,12 +1,19 @@
 //! Headless browser, driven by the DevTools protocol over a pipe. Messages are JSON, each ended by a zero byte. A pipe needs neither
 //! a port nor a WebSocket, and the browser exits when it closes.
+//!
+//! Starting a browser costs more than most tests do. Tests that run at the same time therefore share one process, and each has a
+//! browser context of its own in it, with separate storage, cookies and cache.
 use std::{
-    collections::VecDeque,
+    collections::{HashMap, VecDeque},
     env,
-    io::{BufRead, BufReader, Read, Write},
+    io::{self, BufRead, BufReader, Read, Write},
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, Stdio},
-    sync::mpsc::{self, Receiver},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+        mpsc::{self, Receiver, Sender},
+    },
     thread,
     time::Instant,
 };
@@ -14,7 +21,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{PROMPTLY, page::Page};
+use crate::{PROMPTLY, page::Page, server::lines};
 
 /// Names of the browser's binary.
 const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
@@ -23,36 +30,48 @@ const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "goog
 const PIPE_REDIRECT: &str = "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null";
 
 /// Flags for a browser without window, background network traffic and stored data. The sandbox is off, as it fails for root and in
-/// most containers; the browser shows only the project's own page.
-const FLAGS: [&str; 12] = [
+/// most containers; the browser shows only the project's own page. The pages of all tests run as if they were in the foreground.
+const FLAGS: [&str; 17] = [
     "--headless=new",
     "--no-sandbox",
     "--disable-gpu",
     "--disable-dev-shm-usage",
     "--disable-extensions",
     "--disable-background-networking",
+    "--disable-background-timer-throttling",
+    "--disable-backgrounding-occluded-windows",
+    "--disable-renderer-backgrounding",
     "--disable-component-update",
     "--disable-sync",
+    // Each window would start processes for its address bar and toolbar, and a spare one.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,WebUIReloadButton,\
+     PreloadTopChromeWebUI,SpareRendererForSitePerProcess",
     "--no-first-run",
+    "--no-startup-window",
     "--no-default-browser-check",
     "--password-store=basic",
     "--remote-debugging-pipe",
 ];
 
-/// Running browser; killed when dropped.
+/// The process that the running tests use. The last of them stops it.
+static SHARED: Mutex<Weak<Process>> = Mutex::new(Weak::new());
+
+/// Id of the next call.
+static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+/// One test's context in the browser; disposed of when dropped.
 pub(crate) struct Browser {
-    child: Child,
-    to: Option<ChildStdin>,
+    process: Arc<Process>,
+    context: Value,
+    /// Both ends of the channel for this test's responses and events.
+    inbox: Sender<Value>,
     from: Receiver<Value>,
-    /// Events that arrived while an answer was awaited.
+    /// Events that arrived while a response was awaited.
     events: VecDeque<Value>,
-    last_id: u64,
-    stderr: Receiver<String>,
-    _profile: TempDir,
 }
 
 impl Browser {
-    /// Starts a browser. If none is installed, prints a note and returns `None`.
+    /// Creates a context, and starts a browser if none runs. If none is installed, prints a note and returns `None`.
     pub(crate) fn start() -> Option<Self> {
         let Some(program) = installed() else {
             let required = env::var_os("PROCONSUL_REQUIRE_BROWSER").is_some_and(|value| value != "0");
@@ -60,49 +79,34 @@ impl Browser {
             eprintln!("skipped: no browser is installed (Debian's package chromium, or name one in PROCONSUL_BROWSER)");
             return None;
         };
-        let profile = tempfile::tempdir().expect("a folder for its profile");
-        let mut child = Command::new("sh")
-            .args(["-c", PIPE_REDIRECT])
-            .arg(program)
-            .args(FLAGS)
-            .arg(format!("--user-data-dir={}", profile.path().display()))
-            .arg("about:blank")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("a shell starts it");
-        let (to, from) = (child.stdin.take(), messages(child.stdout.take().expect("it is piped")));
-        let stderr = lines(child.stderr.take().expect("it is piped"));
-        Some(Self { child, to, from, events: VecDeque::new(), last_id: 0, stderr, _profile: profile })
+        let (inbox, from) = mpsc::channel();
+        let process = Process::shared(&program);
+        let mut browser = Self { process, context: Value::Null, inbox, from, events: VecDeque::new() };
+        browser.context = browser.call(None, "Target.createBrowserContext", json!({}))["browserContextId"].take();
+        Some(browser)
     }
 
     /// Opens an empty page.
     pub(crate) fn page(&mut self) -> Page<'_> {
-        let target = self.call(None, "Target.createTarget", json!({"url": "about:blank"}))["targetId"].clone();
+        let empty = json!({"url": "about:blank", "browserContextId": self.context});
+        let target = self.call(None, "Target.createTarget", empty)["targetId"].take();
         let attached = self.call(None, "Target.attachToTarget", json!({"targetId": target, "flatten": true}));
         let session = attached["sessionId"].as_str().expect("a session").to_owned();
+        self.process.inboxes.lock().unwrap().sessions.insert(session.clone(), self.inbox.clone());
         Page::new(self, session)
     }
 
     /// Calls a DevTools method of the browser, or of the page with this `session`. Events that arrive meanwhile are kept.
     pub(crate) fn call(&mut self, session: Option<&str>, method: &str, params: Value) -> Value {
-        self.last_id += 1;
-        let mut message = json!({"id": self.last_id, "method": method, "params": params});
-        if let Some(session) = session {
-            message["sessionId"] = session.into();
-        }
-        let mut bytes = message.to_string().into_bytes();
-        bytes.push(0);
-        let sent = self.to.as_mut().expect("it runs until it is dropped").write_all(&bytes);
-        sent.unwrap_or_else(|error| panic!("{method}: the browser is gone: {error}\n{}", self.stderr_text()));
+        let sent = self.send(session, method, params);
+        let id = sent.unwrap_or_else(|error| panic!("{method}: the browser is gone: {error}\n{}", self.stderr_text()));
         let deadline = Instant::now() + PROMPTLY;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(message) = self.from.recv_timeout(left) else {
                 panic!("{method}: the browser does not answer\n{}", self.stderr_text());
             };
-            if message["id"] != self.last_id {
+            if message["id"] != id {
                 self.events.push_back(message);
                 continue;
             }
@@ -119,18 +123,82 @@ impl Browser {
         picked.into()
     }
 
+    /// Sends a call, and returns the id that its response will have.
+    fn send(&self, session: Option<&str>, method: &str, params: Value) -> io::Result<u64> {
+        let id = NEXT_ID.fetch_add(1, Relaxed);
+        let mut message = json!({"id": id, "method": method, "params": params});
+        if let Some(session) = session {
+            message["sessionId"] = session.into();
+        }
+        self.process.inboxes.lock().unwrap().calls.insert(id, self.inbox.clone());
+        let mut to = self.process.to.lock().unwrap();
+        to.as_mut().expect("it runs until it is dropped").write_all(format!("{message}\0").as_bytes())?;
+        Ok(id)
+    }
+
     /// Output of the browser on its standard error.
     fn stderr_text(&self) -> String {
-        self.stderr.try_iter().collect::<Vec<_>>().join("\n")
+        self.process.stderr.lock().unwrap().try_iter().collect::<Vec<_>>().join("\n")
     }
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        drop(self.to.take()); // the end of the pipe is its end
-        let deadline = Instant::now() + PROMPTLY;
-        // It says nothing more when it has ended.
-        while let Ok(_last) = self.from.recv_timeout(deadline.saturating_duration_since(Instant::now())) {}
+        // An error means that the browser is gone, and the context with it.
+        let _sent = self.send(None, "Target.disposeBrowserContext", json!({"browserContextId": self.context}));
+    }
+}
+
+/// Running browser; stopped when dropped.
+struct Process {
+    child: Child,
+    to: Mutex<Option<ChildStdin>>,
+    inboxes: Arc<Mutex<Inboxes>>,
+    /// Disconnected when the browser has closed its end of the pipe.
+    closed: Mutex<Receiver<()>>,
+    stderr: Mutex<Receiver<String>>,
+    _profile: TempDir,
+}
+
+/// The tests that messages belong to: a response by the id of its call, an event by the session of its page.
+#[derive(Default)]
+struct Inboxes {
+    calls: HashMap<u64, Sender<Value>>,
+    sessions: HashMap<String, Sender<Value>>,
+}
+
+impl Process {
+    fn shared(program: &Path) -> Arc<Self> {
+        let mut shared = SHARED.lock().unwrap();
+        let process = shared.upgrade().unwrap_or_else(|| Arc::new(Self::start(program)));
+        *shared = Arc::downgrade(&process);
+        process
+    }
+
+    fn start(program: &Path) -> Self {
+        let profile = tempfile::tempdir().expect("a folder for its profile");
+        let mut child = Command::new("sh")
+            .args(["-c", PIPE_REDIRECT])
+            .arg(program)
+            .args(FLAGS)
+            .arg(format!("--user-data-dir={}", profile.path().display()))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("a shell starts it");
+        let inboxes = Arc::default();
+        let closed = Mutex::new(deliver(child.stdout.take().expect("it is piped"), Arc::clone(&inboxes)));
+        let stderr = Mutex::new(lines(child.stderr.take().expect("it is piped")));
+        let to = Mutex::new(child.stdin.take());
+        Self { child, to, inboxes, closed, stderr, _profile: profile }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        drop(self.to.lock().unwrap().take()); // the browser exits when the pipe closes
+        let _closed = self.closed.lock().unwrap().recv_timeout(PROMPTLY);
         let _ended = self.child.kill();
         let _status = self.child.wait();
     }
@@ -150,22 +218,22 @@ fn is_program(file: &Path) -> bool {
     file.is_file()
 }
 
-/// The messages that a browser writes, until it ends.
-fn messages(output: impl Read + Send + 'static) -> Receiver<Value> {
-    let (heard, messages) = mpsc::channel();
+/// Delivers the messages that a browser writes to their tests. The returned channel is disconnected after the last message.
+fn deliver(output: impl Read + Send + 'static, inboxes: Arc<Mutex<Inboxes>>) -> Receiver<()> {
+    let (open, closed) = mpsc::channel();
     thread::spawn(move || {
         let pieces = BufReader::new(output).split(0).map_while(Result::ok);
-        for message in pieces.filter_map(|piece| serde_json::from_slice(&piece).ok()) {
-            if heard.send(message).is_err() {
-                return;
+        for message in pieces.filter_map(|piece| serde_json::from_slice::<Value>(&piece).ok()) {
+            let mut inboxes = inboxes.lock().unwrap();
+            let inbox = match message["id"].as_u64() {
+                Some(id) => inboxes.calls.remove(&id),
+                None => message["sessionId"].as_str().and_then(|session| inboxes.sessions.get(session).cloned()),
+            };
+            if let Some(inbox) = inbox {
+                let _sent = inbox.send(message); // its test may have finished
             }
         }
+        drop(open);
     });
-    messages
-}
-
-fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
-    let (heard, lines) = mpsc::channel();
-    thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| heard.send(line)));
-    lines
+    closed
 }

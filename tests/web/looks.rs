@@ -1,4 +1,6 @@
 //! Layout and accessibility of the page: width, contrast, and names of elements.
+use std::io::Write as _;
+
 use serde_json::json;
 
 use crate::{browser::Browser, server::Server};
@@ -60,7 +62,9 @@ fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
 fn everything_that_can_be_used_has_a_name() {
     let Some(mut browser) = Browser::start() else { return };
     let server = Server::start();
-    let _peer = std::net::TcpStream::connect(&server.rpc).expect("it listens");
+    let mut peer = std::net::TcpStream::connect(&server.rpc).expect("it listens");
+    // Without a first byte, the server would close the connection before a busy browser has shown it.
+    peer.write_all(&[0]).expect("it takes the first byte");
     let mut page = browser.page();
     page.open(&server.page);
     page.until("document.querySelector('#conns button')");

@@ -12,9 +12,11 @@ pub(crate) struct Page<'a> {
 impl<'a> Page<'a> {
     pub(crate) fn new(browser: &'a mut Browser, session: String) -> Self {
         let mut page = Self { browser, session };
-        for domain in ["Page", "Runtime", "Log", "Network", "Accessibility"] {
+        for domain in ["Page", "Runtime", "Log", "Network"] {
             page.call(&format!("{domain}.enable"), json!({}));
         }
+        // Only one window of the shared browser has the focus.
+        page.call("Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
         page
     }
 
@@ -61,7 +63,8 @@ impl<'a> Page<'a> {
                 const look = () => {{
                     let found = null;
                     try {{ found = ({expression}); }} catch (error) {{ /* not yet */ }}
-                    if (found || Date.now() - start > 20000) done(found || null); else setTimeout(look, 20);
+                    const waited = Date.now() - start;
+                    if (found || waited > 20000) done(found || null); else setTimeout(look, 20 + waited / 50);
                 }};
                 look();
             }})"
