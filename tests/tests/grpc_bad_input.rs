@@ -24,11 +24,14 @@ use support::{
     reasons::ended,
     resident_bytes, start, tls, until, write_until_closed,
 };
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{io::AsyncWriteExt, net::TcpStream, sync::RwLock};
 
 const FEATURES: &str = "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures";
 const WATCH: &str = "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers";
 const LOGOUT: &str = "/hashicorp.consul.acl.ACLService/Logout";
+
+/// Lock that every test shares, except the test that measures the memory of the whole process.
+static PROCESS: RwLock<()> = RwLock::const_new(());
 
 /// Starts a server with a gRPC port.
 async fn server() -> Server {
@@ -69,6 +72,7 @@ async fn assert_serves(server: &Server) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_that_make_no_call_are_refused_alone() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut tcp = open_http2(&server).await;
@@ -95,6 +99,7 @@ async fn headers_that_make_no_call_are_refused_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_over_the_cap_and_broken_ones_cost_their_call_alone() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let outcome = call(&server, LOGOUT, &[], vec![0x0a, 0xff, 0xff]).await;
@@ -115,6 +120,7 @@ async fn messages_over_the_cap_and_broken_ones_cost_their_call_alone() {
 /// Makes 200 calls that declare 49 MiB each and send 200 bytes. Bytes that are declared but not sent take no memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_declared_length_allocates_nothing() {
+    let _alone = PROCESS.write().await;
     let server = server().await;
     assert_serves(&server).await;
     let before = resident_bytes();
@@ -141,6 +147,7 @@ fn conns(server: &Server) -> Vec<std::sync::Arc<proconsul_grpc::Connection>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_metadata_is_refused_within_a_bound() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut tcp = open_http2(&server).await;
@@ -166,6 +173,7 @@ async fn a_flood_of_metadata_is_refused_within_a_bound() {
 /// Opens and resets more streams than a connection may have, one after another.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_thousand_streams_opened_and_reset_hold_nothing() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut sent = 0;
@@ -187,6 +195,7 @@ async fn a_hundred_thousand_streams_opened_and_reset_hold_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_protocols_on_a_grpc_port_are_closed() {
+    let _shared = PROCESS.read().await;
     let server = server_in_tls(&Pki::new()).await;
     let (plain, in_tls) = (server.grpc_address().expect("a port"), server.grpc_tls_address().expect("a port"));
     // HTTP/1 on the plain port, TLS on the plain port, plain HTTP/2 on the port with TLS.
@@ -206,6 +215,7 @@ async fn other_protocols_on_a_grpc_port_are_closed() {
 
 #[tokio::test]
 async fn one_address_holds_a_limited_number_of_silent_connections_for_a_limited_time() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let address = server.grpc_address().expect("a port");
     let mut speaks = open_http2(&server).await;
@@ -230,6 +240,7 @@ async fn one_address_holds_a_limited_number_of_silent_connections_for_a_limited_
 /// Sends no preface or only its first bytes. Such a client does not delay a stop.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_without_a_preface_does_not_hold_a_stop() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let address = server.grpc_address().expect("a port");
     let _silent = dial(PEER_IP, address, &[]).await;
@@ -256,6 +267,7 @@ async fn a_connection_without_a_preface_does_not_hold_a_stop() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadline_that_has_passed_ends_a_call_and_one_that_passes_ends_a_stream() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let late = json!({"code": "DeadlineExceeded", "message": "context deadline exceeded"});
     assert_eq!(call(&server, FEATURES, &[("grpc-timeout", "0n")], Vec::new()).await, late);
@@ -270,6 +282,7 @@ async fn a_deadline_that_has_passed_ends_a_call_and_one_that_passes_ends_a_strea
 /// Sets the window to zero. Such a client receives no data, and its calls are freed when it disconnects.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_never_reads_holds_its_own_streams_alone() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut tcp = dial(PEER_IP, server.grpc_address().expect("a port"), &[]).await;
@@ -289,6 +302,7 @@ async fn a_client_that_never_reads_holds_its_own_streams_alone() {
 /// Sends half a request, and frames for streams that do not exist.
 #[tokio::test(flavor = "multi_thread")]
 async fn half_open_requests_and_strange_frames_harm_nobody() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut half = open_http2(&server).await;
@@ -310,6 +324,7 @@ async fn half_open_requests_and_strange_frames_harm_nobody() {
 async fn messages_that_are_never_finished_are_refused_the_stillest_first() {
     const BEGUN: usize = 40 * 1024 * 1024;
     const REFUSAL_MAX: Duration = Duration::from_secs(60);
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let io = TokioIo::new(dial(PEER_IP, server.grpc_address().expect("a port"), &[]).await);
@@ -347,6 +362,7 @@ async fn messages_that_are_never_finished_are_refused_the_stillest_first() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_pings_too_often_is_told_so_and_let_go() {
     const ENHANCE_YOUR_CALM: u32 = 11;
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
     let mut tcp = open_http2(&server).await;
@@ -371,6 +387,7 @@ async fn a_client_that_pings_too_often_is_told_so_and_let_go() {
 /// Sends a ping after each answer, as Go's clients do to measure a connection. Each answer resets the count of pings.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_may_ping_as_often_as_it_is_answered() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let mut tcp = open_http2(&server).await;
     let mut received = Received::default();
@@ -388,6 +405,7 @@ async fn a_client_may_ping_as_often_as_it_is_answered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_path_without_its_leading_slash_reaches_no_method() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let mut tcp = open_http2(&server).await;
     write_until_closed(&mut tcp, &[begin(1, &FEATURES[1..], &[]), message(1, &[])].concat()).await;
@@ -400,6 +418,7 @@ async fn a_path_without_its_leading_slash_reaches_no_method() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peering_server_name_reaches_streams_of_peers_only() {
     const EXCHANGE: &str = "/hashicorp.consul.internal.peerstream.PeerStreamService/ExchangeSecret";
+    let _shared = PROCESS.read().await;
     let server = server_in_tls(&Pki::new()).await;
     let address = server.grpc_tls_address().expect("a port");
     for (name, features) in [
@@ -427,6 +446,7 @@ async fn a_peering_server_name_reaches_streams_of_peers_only() {
 /// Sends the valid request of HashiCorp's consul-server-connection-manager, which dials `consul://`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_with_an_empty_authority_is_answered() {
+    let _shared = PROCESS.read().await;
     let server = server().await;
     let mut tcp = open_http2(&server).await;
     let path = support::http2::header(":path", FEATURES);
