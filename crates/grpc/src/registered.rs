@@ -100,7 +100,7 @@ impl Surfaces {
     /// Surfaces with all their services.
     ///
     /// # Errors
-    /// The committed descriptors are invalid.
+    /// None at present: reflection reads its descriptors at its first call.
     pub fn new(deps: &Deps) -> Result<Self, Error> {
         Self::with_other_datacenters(deps, None)
     }
@@ -187,9 +187,9 @@ impl Surfaces {
         let raft_forwarding =
             new(RaftForwarding).with(FieldLimit(ForwardingServiceServer::new(Forwarding::new(&deps.context))));
         Ok(Self {
-            internal: Arc::new(reflection::with(internal)?),
+            internal: Arc::new(reflection::with(internal)),
             // Reflection does not list xDS, because it does not have Envoy's descriptors.
-            external: Arc::new(reflection::with(external)?.with(xds.clone())),
+            external: Arc::new(reflection::with(external).with(xds.clone())),
             raft_forwarding: Arc::new(raft_forwarding),
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),
