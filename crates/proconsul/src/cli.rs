@@ -3,7 +3,7 @@ mod configuration; // files and flags of `server` and `agent`
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::{Args, CommandFactory, Parser, Subcommand, error::ErrorKind};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 pub(crate) use configuration::Configuration;
 
@@ -22,6 +22,15 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
+    /// Parses a command line whose flags may have one dash. It builds the tree of commands only once, because that is most of the
+    /// work of a short command.
+    pub(crate) fn from_words(words: Vec<OsString>) -> Result<Self, clap::Error> {
+        let root = Self::command();
+        let words = with_two_dashes(&root, words);
+        let mut matches = root.try_get_matches_from(words)?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut Self::command()))
+    }
+
     /// The chosen command; `--version` is one, too.
     pub(crate) fn into_command(self) -> Command {
         match self.command {
@@ -152,12 +161,17 @@ pub(crate) struct ServerArguments {
     pub(crate) configuration: Configuration,
 }
 
+/// Returns the words that the parser gets for a command line.
+#[cfg(test)]
+pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    with_two_dashes(&Cli::command(), given)
+}
+
 /// Rewrites flags with one dash, as Consul's users write them, to flags with two.
 ///
 /// Only names of the command's own long flags are changed, so `-d '{}'` stays as it is.
-pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let root = Cli::command();
-    let mut command = &root;
+fn with_two_dashes(root: &clap::Command, given: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut command = root;
     let mut words = given.into_iter();
     let mut changed: Vec<OsString> = words.next().into_iter().collect();
     let mut is_daily = false;
@@ -181,11 +195,11 @@ pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsStri
             let named =
                 |flag: &clap::Arg| flag.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name));
             let known = |command: &clap::Command| command.get_arguments().any(named);
-            name == "help" || known(command) || known(&root)
+            name == "help" || known(command) || known(root)
         };
         match name {
             None => {
-                is_daily |= std::ptr::eq(command, &root) && crate::daily::Command::has_subcommand(text);
+                is_daily |= std::ptr::eq(command, root) && crate::daily::Command::has_subcommand(text);
                 is_daily |= command.get_name() == "connect" && text == "envoy";
                 command = command.find_subcommand(text).unwrap_or(command);
                 changed.push(word);

@@ -38,19 +38,17 @@ mod validate; // proconsul validate
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use proconsul_config as config;
 use proconsul_telemetry as telemetry;
 
 fn main() -> ExitCode {
     let is_consul = as_consul::is_named_consul();
     let words = std::env::args_os().collect();
-    let cli =
-        match cli::Cli::try_parse_from(cli::arguments(if is_consul { as_consul::arguments(words) } else { words })) {
-            Ok(cli) => cli,
-            Err(error) if is_consul || daily::is_chosen() => return as_consul::usage(&error),
-            Err(error) => error.exit(),
-        };
+    let cli = match cli::Cli::from_words(if is_consul { as_consul::arguments(words) } else { words }) {
+        Ok(cli) => cli,
+        Err(error) if is_consul || daily::is_chosen() => return as_consul::usage(&error),
+        Err(error) => error.exit(),
+    };
     let json = cli.json;
     let mut success = ExitCode::SUCCESS;
     let command = cli.into_command();
