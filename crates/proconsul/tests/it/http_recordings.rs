@@ -5,9 +5,9 @@ mod run; // runs a scenario
 mod scenario; // the files' format
 
 use std::{
+    cmp::Reverse,
     env, fs,
     path::{Path, PathBuf},
-    thread,
 };
 
 use proconsul_http::{Permission, Route};
@@ -16,10 +16,13 @@ use self::{
     agent::Role,
     scenario::{Scenario, Step},
 };
-use crate::support::BINARY;
+use crate::support::{BINARY, in_parallel};
 
-/// Servers that run at one time. They mostly wait.
+/// Scenarios that run at one time.
 const PARALLEL: usize = 4;
+
+/// Scenarios that run at one time through a client agent. Each spends most of its time waiting for the agent's full sync.
+const PARALLEL_CLIENTS: usize = 10;
 
 fn files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/http");
@@ -44,13 +47,10 @@ fn replay_all(mut files: Vec<PathBuf>, binary: &Path, role: Role, records: bool)
         files.retain(|file| names.split(',').any(|name| file.file_stem().unwrap() == name));
     }
     assert!(!files.is_empty(), "no scenario is selected");
-    let failures: Vec<String> = thread::scope(|scope| {
-        let share =
-            |first| files.iter().skip(first).step_by(PARALLEL).flat_map(|file| run::run(binary, file, role, records));
-        let threads: Vec<_> =
-            (0..PARALLEL).map(|first| scope.spawn(move || share(first).collect::<Vec<_>>())).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
+    // The longest scenarios start first, so that the threads finish together.
+    files.sort_by_cached_key(|file| Reverse(fs::metadata(file).unwrap().len()));
+    let threads = if role == Role::Client { PARALLEL_CLIENTS } else { PARALLEL };
+    let failures = in_parallel(&files, threads, |file| run::run(binary, file, role, records)).concat();
     assert!(failures.is_empty(), "{} responses differ:\n{}", failures.len(), failures.join("\n"));
 }
 

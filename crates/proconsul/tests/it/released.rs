@@ -1,6 +1,11 @@
 //! Commands, flags, configuration keys and data of released versions, which later ones must accept (`docs/compatibility.md`).
 //! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
-use std::{collections::HashMap, fs, path::PathBuf, process::Command};
+use std::{
+    collections::{HashMap, HashSet},
+    fs,
+    path::PathBuf,
+    process::Command,
+};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -34,9 +39,9 @@ fn lines(release: &str, file: &str) -> Vec<String> {
 /// Each line is a command with one of its flags. With `--help` behind it, the command line is read and nothing runs.
 #[test]
 fn every_released_command_and_flag_is_taken() {
-    let mut helps = HashMap::new();
+    let (mut helps, mut seen) = (HashMap::new(), HashSet::new());
     for release in RELEASES {
-        for line in lines(release, "commands.txt") {
+        for line in lines(release, "commands.txt").into_iter().filter(|line| seen.insert(line.clone())) {
             // The parser writes the help, so a flag that it lists is taken. Only hidden aliases need a process each.
             let (command, flag) = line.rsplit_once(' ').unwrap_or(("", &line));
             let ask: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();

@@ -12,7 +12,7 @@ use proconsul_structs::METHODS;
 use proconsul_types::{Listener, MethodRow, Operation};
 use serde_json::{Value, json};
 
-use crate::support::{PROMPTLY, Running, code, err, out, proconsul, run};
+use crate::support::{PROMPTLY, Running, code, err, in_parallel, out, proconsul, run};
 
 fn parsed(output: &Output) -> Value {
     assert_eq!(code(output), Some(0), "{}", err(output));
@@ -37,13 +37,7 @@ fn rows(does: fn(&MethodRow) -> bool) -> Vec<&'static MethodRow> {
 
 /// Runs `what` for every row, a few at a time, as each starts processes.
 fn each(rows: Vec<&'static MethodRow>, what: impl Fn(&'static MethodRow) + Sync) {
-    let next = std::sync::Mutex::new(rows.into_iter());
-    let work = || {
-        while let Some(row) = { next.lock().expect("nobody panics while it is held").next() } {
-            what(row);
-        }
-    };
-    thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(work))));
+    in_parallel(&rows, 4, |row| what(row));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::calls::block_on;
-use crate::support::{Running, code, err, out, proconsul};
+use crate::support::{Running, back_off, code, err, out, proconsul};
 
 /// Time limit for a change of a cluster, on a busy machine.
 const SETTLED: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ pub(crate) fn eventually<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> R
             Ok(value) => return value,
             Err(error) => assert!(start.elapsed() < SETTLED, "never: {what}; at last: {error:?}"),
         }
-        thread::sleep(Duration::from_millis(50));
+        back_off(start);
     }
 }
 

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use super::{markdown, shell};
-use crate::support::{code, err, out, run};
+use crate::support::{code, err, in_parallel, out, run};
 
 /// Returns the parser's complaint about these arguments. A sentence may name a flag without its value; a code block may not.
 fn complaint(arguments: &[String], is_in_sentence: bool) -> Option<String> {
@@ -55,10 +55,11 @@ fn every_command_of_the_manual_passes_the_argument_parser() {
         }
     }
     assert!(commands.len() > 100, "the manual was not read: {commands:?}");
-    let complaints = commands.iter().filter_map(|((words, is_in_sentence), page)| {
+    let commands: Vec<_> = commands.into_iter().collect();
+    let complaints = in_parallel(&commands, 4, |((words, is_in_sentence), page)| {
         complaint(&words[1..], *is_in_sentence).map(|error| format!("{}: {}: {error}", page.display(), words.join(" ")))
     });
-    let complaints: Vec<_> = complaints.collect();
+    let complaints: Vec<_> = complaints.into_iter().flatten().collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
 }
 

@@ -10,14 +10,14 @@ use std::{
     process::{self, Child, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
 use super::shell::{Command, is_placeholder};
-use crate::support::{BINARY, PROMPTLY, Running, proconsul};
+use crate::support::{BINARY, PROMPTLY, Running, back_off, proconsul};
 
 /// The only programs on the terminal's `PATH`.
 const TOOLS: &[&str] = &["awk", "cat", "grep", "mkdir", "sed", "sh"];
@@ -142,7 +142,7 @@ impl Terminal {
             || proconsul().args(["doctor", "cluster", "--server", &address]).output().unwrap().status.success();
         while !server.announced["cluster"].is_null() && !is_healthy() {
             assert!(started.elapsed() < PROMPTLY, "the cluster does not become healthy: {:?}", server.log_lines());
-            thread::sleep(Duration::from_millis(20));
+            back_off(started);
         }
         server
     }

@@ -5,7 +5,10 @@ use std::{
     net::SocketAddr,
     path::Path,
     process::{Child, Command, ExitStatus, Output, Stdio},
-    sync::mpsc::{Receiver, RecvTimeoutError, channel},
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{Receiver, RecvTimeoutError, channel},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -62,6 +65,23 @@ pub(crate) fn proconsul() -> Command {
 /// Runs to the end.
 pub(crate) fn run(arguments: &[&str]) -> Output {
     proconsul().args(arguments).output().expect("the binary runs")
+}
+
+/// Calls `work` for every item, on `threads` threads. Items start in their order, and the results come in any order.
+pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let take = || items.get(next.fetch_add(1, Ordering::Relaxed));
+    let worker = || std::iter::from_fn(take).map(&work).collect::<Vec<_>>();
+    thread::scope(|scope| {
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().expect("no item panics")).collect()
+    })
+}
+
+/// Sleeps between two attempts of a wait that began at `start`. An attempt often starts a process, so the pause grows with the wait
+/// and leaves the cores to the servers.
+pub(crate) fn back_off(start: Instant) {
+    thread::sleep((start.elapsed() / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
 }
 
 /// A port of the test's own that refuses connections while it is kept: bound, but not listening.

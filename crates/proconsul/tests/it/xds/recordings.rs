@@ -4,8 +4,6 @@ use std::{
     env, fs,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    thread,
 };
 
 use proconsul_xds::ResourceType;
@@ -17,9 +15,10 @@ use super::{
     proxy::Proxy,
     server::Server,
 };
+use crate::support::in_parallel;
 
-/// Scenarios that run at one time. They mostly wait.
-const PARALLEL: usize = 4;
+/// Scenarios that run at one time. This is one of the last tests to start, so it has to keep the cores busy by itself.
+const PARALLEL: usize = 6;
 
 #[test]
 fn replay() {
@@ -33,19 +32,14 @@ fn replay() {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
     }
     assert!(!scenarios.is_empty(), "no scenario is selected");
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let failure = |scenario: &Value| {
-            let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
-            let faults = played.unwrap_or_else(|_| Err(vec!["it panicked".into()])).err()?;
-            Some(format!("{}\n    {}", scenario["name"], faults[..faults.len().min(8)].join("\n    ")))
-        };
-        std::iter::from_fn(|| scenarios.get(next.fetch_add(1, Relaxed))).filter_map(failure).collect::<Vec<_>>()
+    // Scenarios with a second cluster wait for it to join or to peer. They start first, so that other scenarios fill their waits.
+    scenarios.sort_by_key(|scenario| items(&scenario["others"]).next().is_none());
+    let failure = |scenario: &Value| {
+        let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
+        let faults = played.unwrap_or_else(|_| Err(vec!["it panicked".into()])).err()?;
+        Some(format!("{}\n    {}", scenario["name"], faults[..faults.len().min(8)].join("\n    ")))
     };
-    let failures: Vec<String> = thread::scope(|scope| {
-        let threads: Vec<_> = (0..PARALLEL).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
+    let failures: Vec<String> = in_parallel(&scenarios, PARALLEL, failure).into_iter().flatten().collect();
     assert!(
         failures.is_empty(),
         "{} of {} scenarios differ:\n{}",
