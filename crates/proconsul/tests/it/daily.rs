@@ -17,7 +17,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{BINARY, Running, code, err, out, proconsul};
+use crate::support::{BINARY, ReservedPort, Running, code, err, out, proconsul};
 
 /// Defines `eventually SCRIPT`, which repeats a script until it succeeds.
 const PRELUDE: &str =
@@ -35,8 +35,8 @@ impl Shell {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         // Peering and the WAN pool need a real number for their ports.
-        let [grpc_tls, serf_wan] =
-            [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|free| free.local_addr().unwrap().port());
+        let reserved = [(); 2].map(|()| ReservedPort::new());
+        let [grpc_tls, serf_wan] = reserved.each_ref().map(|port| port.address.port());
         let common = json!({
             "node_name": "one",
             "node_id": "11111111-2222-3333-4444-555555555555",

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use crate::{
     certs::{CLIENT, Ca, Pair, SERVER},
     peer::{Clients, NAMES, SETTINGS, close, close_tls, config, hold, listen, shake},
-    support::{PROMPTLY, code, err, proconsul},
+    support::{PROMPTLY, Refusing, code, err, proconsul},
 };
 
 /// The proxy as a user runs it, killed when the test ends.
@@ -257,7 +257,7 @@ fn tls_is_spoken_by_byte_and_by_name() {
 
 #[test]
 fn servers_are_tried_in_order_and_the_one_that_answered_is_kept() {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("it is bound").to_string();
+    let nobody = Refusing::new();
     let refuses = listen(close).to_string();
     let tried = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&tried);
@@ -267,10 +267,10 @@ fn servers_are_tried_in_order_and_the_one_that_answered_is_kept() {
     })
     .to_string();
     let answers = plain("third ").to_string();
-    let proxy = Proxy::start(&[&free, &first_asked, &answers, &refuses]);
+    let proxy = Proxy::start(&[&nobody.address, &first_asked, &answers, &refuses]);
     assert_eq!(proxy.says("a"), "third a end");
     let told = proxy.logged("skipped a server");
-    assert!(told.contains(&free) && told.contains("connecting"), "{told}");
+    assert!(told.contains(&nobody.address) && told.contains("connecting"), "{told}");
     let told = proxy.logged("skipped a server");
     assert!(told.contains(&first_asked) && told.contains("refused the route (byte 8, in clear)"), "{told}");
     for _ in 0..3 {
@@ -300,7 +300,7 @@ fn a_server_that_goes_is_replaced_by_the_next() {
 #[test]
 fn what_failed_is_said_with_the_hop() {
     let world = World::new();
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("it is bound").to_string();
+    let nobody = Refusing::new();
     let refuses = listen(|mut tcp| {
         let mut byte = [0];
         let _byte = tcp.read(&mut byte);
@@ -312,7 +312,7 @@ fn what_failed_is_said_with_the_hop() {
     let open = secure(&config(&world.server, &Clients::Any, &[]), true).to_string();
     let ca = ["--tls", "--ca-file", world.ca.file.as_str()];
     for (arguments, words) in [
-        (vec![free.as_str()], "connecting to"),
+        (vec![nobody.address.as_str()], "connecting to"),
         (vec!["no..name"], "resolving the address of no..name:8300"),
         (vec![refuses.as_str()], "refused the route (byte 8, in clear); it may demand TLS"),
         (

@@ -12,7 +12,7 @@ use proconsul_structs::METHODS;
 use proconsul_types::{Listener, MethodRow, Operation};
 use serde_json::{Value, json};
 
-use crate::support::{PROMPTLY, Running, code, err, in_parallel, out, proconsul, run};
+use crate::support::{PROMPTLY, Refusing, Running, code, err, in_parallel, out, proconsul, run};
 
 fn parsed(output: &Output) -> Value {
     assert_eq!(code(output), Some(0), "{}", err(output));
@@ -115,11 +115,11 @@ fn kinds_of_config_entries_are_described_and_exemplified_one_at_a_time() {
         told["request"]["is"]["fields"].as_array().and_then(|all| all.iter().find(|field| field["name"] == "Entry"));
     let kinds = entry.expect("it is there")["one_of"].as_array().expect("kinds").clone();
     assert_eq!(kinds.len(), 18);
-    let nobody = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a port").to_string();
+    let nobody = Refusing::new();
     for kind in kinds.iter().map(|kind| kind["name"].as_str().expect("a word")) {
         let example = run(&["rpc", "describe", "ConfigEntry.Apply", "--example", "--kind", kind]);
         assert_eq!(parsed(&example)["Entry"]["Kind"], kind);
-        let call = ["rpc", "call", "ConfigEntry.Apply", "-d", "-", "--server", &nobody];
+        let call = ["rpc", "call", "ConfigEntry.Apply", "-d", "-", "--server", &nobody.address];
         let output = run_with(proconsul().args(call), &out(&example));
         assert_eq!(code(&output), Some(4), "{kind}: {}", err(&output));
     }
@@ -158,11 +158,11 @@ fn the_example_of_every_read_is_answered_or_properly_refused() {
 
 #[test]
 fn the_example_of_every_method_can_be_sent() {
-    let nobody = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a port").to_string();
+    let nobody = Refusing::new();
     each(rows(|row| row.operation == Operation::Write), |row| {
         for form in [&[][..], &["--wire-json"]] {
             let example = out(&run(&[&["rpc", "describe", row.name, "--example"], form].concat()));
-            let call = &["rpc", "call", row.name, "-d", "-", "--server", &nobody];
+            let call = &["rpc", "call", row.name, "-d", "-", "--server", &nobody.address];
             let output = run_with(proconsul().args(call).args(form), &example);
             assert_eq!(
                 code(&output),
@@ -327,7 +327,7 @@ fn a_watch_whose_first_question_fails_ends_with_its_error() {
     let server = Running::dev();
     let refused = server.calling("Intention.Get", "{}").arg("--watch").output().expect("the binary runs");
     assert_eq!(code(&refused), Some(3), "{}", err(&refused));
-    let nobody = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a port").to_string();
-    let unreachable = run(&["rpc", "call", "KVS.Get", "--watch", "--server", &nobody]);
+    let nobody = Refusing::new();
+    let unreachable = run(&["rpc", "call", "KVS.Get", "--watch", "--server", &nobody.address]);
     assert_eq!(code(&unreachable), Some(4), "{}", err(&unreachable));
 }

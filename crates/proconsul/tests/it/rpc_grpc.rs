@@ -1,14 +1,13 @@
 //! `proconsul rpc` and the methods of gRPC.
 use std::{
     io::{BufRead, BufReader, Write},
-    net::TcpListener,
     process::{Command, Output, Stdio},
 };
 
 use proconsul_methods::AnyMethod;
 use serde_json::{Value, json};
 
-use crate::support::{self, Running, code, err, out, proconsul, run};
+use crate::support::{self, Refusing, Running, code, err, out, proconsul, run};
 
 const FEATURES: &str = "hashicorp.consul.dataplane.DataplaneService.GetSupportedDataplaneFeatures";
 const WATCH: &str = "hashicorp.consul.serverdiscovery.ServerDiscoveryService.WatchServers";
@@ -136,11 +135,11 @@ fn what_goes_wrong_has_a_name_and_an_exit_code() {
     assert!(err(&elsewhere).contains("Unimplemented: unknown service"), "{}", err(&elsewhere));
     let late = call(WATCH, &["--grpc", &grpc, "--timeout", "300ms"]);
     assert!(matches!(code(&late), Some(3 | 4)) && err(&late).contains("DeadlineExceeded"), "{}", err(&late));
-    let nobody = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a port").to_string();
+    let nobody = Refusing::new();
     for port in ["--grpc", "--server"] {
-        let unreachable = call(FEATURES, &[port, &nobody]);
+        let unreachable = call(FEATURES, &[port, &nobody.address]);
         assert_eq!(code(&unreachable), Some(4), "{}", err(&unreachable));
-        assert!(err(&unreachable).contains(&nobody), "{}", err(&unreachable));
+        assert!(err(&unreachable).contains(&nobody.address), "{}", err(&unreachable));
     }
     for (method, flags, told) in [
         (WATCH, &["-d", r#"{"wam": true}"#][..], "wam"),

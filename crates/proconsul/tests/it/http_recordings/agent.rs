@@ -2,7 +2,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::Path,
     process::{Child, Command, Stdio},
     thread::sleep,
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::scenario::Scenario;
-use crate::support::http;
+use crate::support::{ReservedPort, http};
 
 pub(crate) const NODE_ID: &str = "11111111-1111-4111-8111-111111111111";
 const PORTS: [&str; 6] = ["http", "server", "serf_lan", "serf_wan", "grpc", "grpc_tls"];
@@ -47,6 +47,7 @@ pub(crate) struct Agent {
     /// Its ports and its directory, by their names in scenarios.
     pub(crate) variables: BTreeMap<String, String>,
     directory: TempDir,
+    _ports: Vec<ReservedPort>,
 }
 
 /// Replaces each `{{name}}`.
@@ -81,10 +82,9 @@ impl Agent {
 
     fn spawn(binary: &Path, scenario: &Scenario, role: Role) -> Self {
         let directory = TempDir::new().unwrap();
-        let held = PORTS.map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let of_server = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [server_gossip, server_grpc] = of_server.map(|listener| listener.local_addr().unwrap());
-        let ports = held.map(|(name, listener)| (name, listener.local_addr().unwrap()));
+        let (own, of_server) = (PORTS.map(|name| (name, ReservedPort::new())), [(); 2].map(|()| ReservedPort::new()));
+        let [server_gossip, server_grpc] = of_server.each_ref().map(|port| port.address);
+        let ports = own.each_ref().map(|(name, port)| (*name, port.address));
         let mut variables: BTreeMap<_, _> =
             ports.iter().map(|(name, at)| (format!("{name}_port"), at.port().to_string())).collect();
         variables.insert("dir".into(), directory.path().display().to_string());
@@ -132,7 +132,8 @@ impl Agent {
             );
         }
         children.push(start("", &configs));
-        Self { children, http: ports[0].1, variables, directory }
+        let reserved = own.into_iter().map(|(_, port)| port).chain(of_server).collect();
+        Self { children, http: ports[0].1, variables, directory, _ports: reserved }
     }
 
     /// Returns the first path whose response shows that the server is not ready. A scenario may block a path, or turn its feature off.

@@ -99,6 +99,24 @@ impl Refusing {
     }
 }
 
+/// A port for a server that cannot pick the port itself. While this is kept, Linux gives the port to no other test, but lets a server
+/// that names the port listen on it: both sockets have `SO_REUSEADDR`, and this socket does not listen.
+pub(crate) struct ReservedPort {
+    _socket: Option<TcpSocket>,
+    pub(crate) address: SocketAddr,
+}
+
+impl ReservedPort {
+    pub(crate) fn new() -> Self {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.set_reuseaddr(true).expect("a socket option");
+        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
+        let address = socket.local_addr().expect("it is bound");
+        // Other systems would refuse the server's bind, so the port is released there.
+        Self { _socket: cfg!(target_os = "linux").then_some(socket), address }
+    }
+}
+
 /// The exit code.
 pub(crate) fn code(output: &Output) -> Option<i32> {
     output.status.code()
