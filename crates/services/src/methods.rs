@@ -12,6 +12,7 @@ pub(crate) mod federation; // FederationState: mesh gateways of each datacenter
 pub(crate) mod filter; // fields that filter expressions can select
 pub(crate) mod forms; // cache of instances in the forms that responses show
 pub(crate) mod fragments; // cache of encoded list elements
+mod generations; // cache that drops the entries which were not used recently
 pub(crate) mod go_list; // lists in Go's form
 pub mod gossip; // trait for the gossip of a server
 pub(crate) mod health; // Health: checks, and services with them

@@ -3,12 +3,14 @@
 //! The state store holds compact rows, and building a form from them takes about as long as encoding it. Queries by service name
 //! repeat, so they take their forms from this cache. A form also keeps its addresses while it is cached, by which
 //! [`Fragments`](super::fragments::Fragments) finds its encoding. Reads of a node or of the whole catalog build forms and drop them.
-use std::{collections::HashMap, mem, sync::Arc};
+use std::{hash::BuildHasher, sync::Arc};
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use proconsul_state::{HealthBuilder, StoredCheck, StoredInstance, Tables};
 use proconsul_structs::{Shared, health::CheckServiceNode, service::ServiceNode};
+
+use super::generations::{Cached, Generations};
 
 /// Estimated size in bytes of the forms in one cache, at most.
 const FORMS_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -41,22 +43,15 @@ impl Form for Shared<ServiceNode> {
 }
 
 /// Cached forms of one kind.
-pub(crate) struct FormCache<T>(Mutex<Generations<T>>);
-
-/// Entries by the address of their instance.
-type Entries<T> = HashMap<usize, Entry<T>, RandomState>;
-
-struct Generations<T> {
-    /// Entries used since the last change of generations.
-    young: Entries<T>,
-    /// Entries of the generation before. They are dropped when the young ones reach half of [`FORMS_BYTES_MAX`].
-    old: Entries<T>,
-    /// Size of the young entries.
-    bytes: usize,
+pub(crate) struct FormCache<T> {
+    hasher: RandomState,
+    /// Entries by the address of their instance.
+    entries: Mutex<Generations<Entry<T>>>,
 }
 
 /// A form with the rows that it was built from. Rows are immutable, and no other row can get their addresses while they are held here.
 struct Entry<T> {
+    hash: u64,
     instance: Arc<StoredInstance>,
     checks: Box<[Arc<StoredCheck>]>,
     /// A [version](Tables::checks_version) of the node's checks in which these are the instance's checks. It spares a search for them.
@@ -65,9 +60,19 @@ struct Entry<T> {
     form: T,
 }
 
+impl<T> Cached for Entry<T> {
+    fn key_hash(&self) -> u64 {
+        self.hash
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 impl<T: Form> FormCache<T> {
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(Generations { young: Entries::default(), old: Entries::default(), bytes: 0 }))
+        Self { hasher: RandomState::default(), entries: Mutex::new(Generations::new(FORMS_BYTES_MAX)) }
     }
 
     /// Returns the forms of instances of these tables, from the cache where possible.
@@ -79,44 +84,30 @@ impl<T: Form> FormCache<T> {
     fn get(&self, at: &Tables, builder: &mut HealthBuilder<'_>, instance: &Arc<StoredInstance>) -> T {
         proconsul_budget::spend(1);
         let version = if T::HAS_CHECKS { at.checks_version(instance) } else { 0 };
-        if let Some(entry) = self.0.lock().find(instance).filter(|entry| entry.version == version) {
-            return entry.form.clone();
+        let hash = self.hasher.hash_one(Arc::as_ptr(instance).addr());
+        let has_key = |entry: &Entry<T>| Arc::ptr_eq(&entry.instance, instance);
+        let if_current = |entry: &mut Entry<T>| (entry.version == version).then(|| entry.form.clone());
+        if let Some(form) = self.entries.lock().with_entry(hash, has_key, if_current).flatten() {
+            return form;
         }
         let checks: Box<[_]> = if T::HAS_CHECKS { at.checks_of(instance).cloned().collect() } else { Box::default() };
-        if let Some(entry) = self.0.lock().find(instance)
-            && entry.checks.iter().map(Arc::as_ptr).eq(checks.iter().map(Arc::as_ptr))
-        {
-            // Only checks of other instances on the node have changed.
-            entry.version = version;
-            return entry.form.clone();
+        // The version also changes with the checks of other instances on the node.
+        let if_same_checks = |entry: &mut Entry<T>| {
+            entry.checks.iter().map(Arc::as_ptr).eq(checks.iter().map(Arc::as_ptr)).then(|| {
+                entry.version = version;
+                entry.form.clone()
+            })
+        };
+        if let Some(form) = self.entries.lock().with_entry(hash, has_key, if_same_checks).flatten() {
+            return form;
         }
         let form = T::build(builder, instance);
         let bytes = instance.built_bytes() + checks.iter().map(|check| check.built_bytes()).sum::<usize>();
         if bytes <= FORM_BYTES_MAX {
-            self.0.lock().insert(Entry { instance: Arc::clone(instance), checks, version, bytes, form: form.clone() });
+            let entry = Entry { hash, instance: Arc::clone(instance), checks, version, bytes, form: form.clone() };
+            self.entries.lock().insert(entry, has_key);
         }
         form
-    }
-}
-
-impl<T> Generations<T> {
-    /// Returns the entry of an instance, and moves it to the young generation.
-    fn find(&mut self, instance: &Arc<StoredInstance>) -> Option<&mut Entry<T>> {
-        let address = Arc::as_ptr(instance).addr();
-        if !self.young.contains_key(&address) {
-            let entry = self.old.remove(&address)?;
-            self.insert(entry);
-        }
-        self.young.get_mut(&address)
-    }
-
-    fn insert(&mut self, entry: Entry<T>) {
-        if self.bytes + entry.bytes > FORMS_BYTES_MAX / 2 {
-            (self.old, self.bytes) = (mem::take(&mut self.young), 0);
-        }
-        self.bytes += entry.bytes;
-        let replaced = self.young.insert(Arc::as_ptr(&entry.instance).addr(), entry);
-        self.bytes -= replaced.map_or(0, |entry| entry.bytes);
     }
 }
 
@@ -174,7 +165,7 @@ mod tests {
             register(&mut tables, &cache, &node.to_string(), &long);
             assert!(is_reused(&often, &register(&mut tables, &cache, "often", "")));
         }
-        let cached = cache.0.lock();
-        assert!(cached.young.values().chain(cached.old.values()).map(|it| it.bytes).sum::<usize>() <= FORMS_BYTES_MAX);
+        let cached = cache.entries.lock();
+        assert!(cached.entries().map(|it| it.bytes).sum::<usize>() <= FORMS_BYTES_MAX);
     }
 }

@@ -12,7 +12,6 @@ use std::{
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
 use parking_lot::{Mutex, MutexGuard};
 use proconsul_msgpack::{EncodeError, Verbatim, encode_into};
 use proconsul_netrpc::Encode;
@@ -24,6 +23,8 @@ use proconsul_structs::{
     service::{NodeService, ServiceNode},
 };
 use serde::Serialize;
+
+use super::generations::{Cached, Generations};
 
 /// Total size in bytes of the encodings in one cache and of their records, at most.
 pub const FRAGMENTS_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -95,16 +96,10 @@ fn same<T>(one: Option<&Shared<T>>, other: Option<&Shared<T>>) -> bool {
 }
 
 /// Cached encodings of one kind of element.
-pub(crate) struct Fragments<T>(Mutex<Generations<T>>);
-
-struct Generations<T> {
+pub(crate) struct Fragments<T> {
     hasher: RandomState,
-    /// Entries used since the last change of generations.
-    young: HashTable<Entry<T>>,
-    /// Entries of the generation before. They are dropped when the young ones reach half of [`FRAGMENTS_BYTES_MAX`].
-    old: HashTable<Entry<T>>,
-    /// Size of the young entries.
-    bytes: usize,
+    /// Entries by the addresses of their records.
+    entries: Mutex<Generations<Entry<T>>>,
 }
 
 struct Entry<T> {
@@ -114,8 +109,11 @@ struct Entry<T> {
     encoded: Bytes,
 }
 
-impl<T: Fragment> Entry<T> {
-    /// Size in memory.
+impl<T: Fragment> Cached for Entry<T> {
+    fn key_hash(&self) -> u64 {
+        self.hash
+    }
+
     fn bytes(&self) -> usize {
         self.encoded.len() + self.element.records_bytes() + size_of::<Self>()
     }
@@ -123,12 +121,7 @@ impl<T: Fragment> Entry<T> {
 
 impl<T: Fragment> Fragments<T> {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Generations {
-            hasher: RandomState::default(),
-            young: HashTable::new(),
-            old: HashTable::new(),
-            bytes: 0,
-        })))
+        Arc::new(Self { hasher: RandomState::default(), entries: Mutex::new(Generations::new(FRAGMENTS_BYTES_MAX)) })
     }
 
     /// Encodes the elements, from the cache where possible.
@@ -136,30 +129,22 @@ impl<T: Fragment> Fragments<T> {
         let Some(elements) = elements else { return Ok(None) };
         let mut list = Vec::with_capacity(elements.len());
         for chunk in elements.chunks(ELEMENTS_PER_LOCK) {
-            let mut kept = self.0.lock();
+            let mut cached = self.entries.lock();
             for element in chunk {
                 proconsul_budget::spend(1);
-                list.push(Verbatim::from_encoding(kept.encoded(element)?));
+                list.push(Verbatim::from_encoding(self.encoded(&mut cached, element)?));
             }
-            MutexGuard::unlock_fair(kept);
+            MutexGuard::unlock_fair(cached);
         }
         Ok(Some(list))
     }
-}
 
-impl<T: Fragment> Generations<T> {
-    fn encoded(&mut self, element: &T) -> Result<Bytes, EncodeError> {
+    fn encoded(&self, cached: &mut Generations<Entry<T>>, element: &T) -> Result<Bytes, EncodeError> {
         let mut hasher = self.hasher.build_hasher();
         element.hash_records(&mut hasher);
         let hash = hasher.finish();
-        let is_it = |entry: &Entry<T>| entry.element.has_records_of(element);
-        if let Some(entry) = self.young.find(hash, is_it) {
-            return Ok(entry.encoded.clone());
-        }
-        if let Ok(found) = self.old.find_entry(hash, is_it) {
-            let (entry, _) = found.remove();
-            let encoded = entry.encoded.clone();
-            self.keep(entry);
+        let has_key = |entry: &Entry<T>| entry.element.has_records_of(element);
+        if let Some(encoded) = cached.with_entry(hash, has_key, |entry| entry.encoded.clone()) {
             return Ok(encoded);
         }
         let mut encoded = Vec::with_capacity(USUAL_FRAGMENT_BYTES);
@@ -167,17 +152,9 @@ impl<T: Fragment> Generations<T> {
         // The copy has no spare capacity.
         let encoded = Bytes::copy_from_slice(&encoded);
         if encoded.len() <= FRAGMENT_BYTES_MAX {
-            self.keep(Entry { hash, element: element.clone(), encoded: encoded.clone() });
+            cached.insert(Entry { hash, element: element.clone(), encoded: encoded.clone() }, has_key);
         }
         Ok(encoded)
-    }
-
-    fn keep(&mut self, entry: Entry<T>) {
-        if self.bytes + entry.bytes() > FRAGMENTS_BYTES_MAX / 2 {
-            (self.old, self.bytes) = (std::mem::take(&mut self.young), 0);
-        }
-        self.bytes += entry.bytes();
-        self.young.insert_unique(entry.hash, entry, |entry| entry.hash);
     }
 }
 
@@ -284,8 +261,8 @@ mod tests {
             once.node = Some(Node { node: long.as_str().into(), ..Node::default() }.into());
             assembled(&fragments, answer(Some(vec![once, often.clone()])));
         }
-        let kept = fragments.0.lock();
-        let all = || kept.young.iter().chain(&kept.old);
+        let kept = fragments.entries.lock();
+        let all = || kept.entries();
         let bytes: usize = all().map(Entry::bytes).sum();
         assert!(bytes <= FRAGMENTS_BYTES_MAX, "{bytes}");
         assert_eq!(all().filter(|entry| entry.element.has_records_of(&often)).count(), 1);
