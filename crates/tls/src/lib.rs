@@ -33,10 +33,10 @@ mod verify; // certificate verifiers for rustls
 #[cfg(feature = "tokio")]
 pub mod watch; // reloads when files change
 
-#[doc(hidden)]
-pub use pool::has_name;
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use resumed::still_good;
+#[doc(hidden)]
+pub use verify::ServerVerifier;
 pub use {
     automatic::Automatic,
     error::{DialError, Fault, LoadError, NotAServer, Place},

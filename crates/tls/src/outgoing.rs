@@ -16,7 +16,7 @@ use crate::{
     names,
     pool::Pool,
     provider,
-    verify::Servers,
+    verify::ServerVerifier,
 };
 
 /// Target of a dial.
@@ -58,7 +58,7 @@ impl Dial {
         let config = ClientConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(provider::versions(min))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Servers { pool: None, named: false }))
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier::AcceptAny))
             .with_no_client_auth();
         Ok(Self { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
     }
@@ -137,11 +137,13 @@ fn named(config: &Arc<ClientConfig>, route: &str) -> Arc<ClientConfig> {
 /// Builds a dial's configuration. Sessions are not resumed, so that a server's certificate is checked on every dial, as in
 /// Consul. Connections are pooled, so dials are few.
 fn config(parts: &Parts<'_>, pool: &Pool, by_name: bool) -> Result<ClientConfig, Fault> {
+    let verifier =
+        if by_name { ServerVerifier::ChainAndName(pool.clone()) } else { ServerVerifier::Chain(pool.clone()) };
     let builder = ClientConfig::builder_with_provider(parts.provider.clone())
         .with_protocol_versions(provider::versions(parts.min))
         .map_err(|error| Fault::Provider(in_words(&error)))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Servers { pool: Some(pool.clone()), named: by_name }));
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match parts.certificate {
         Some(certificate) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone()))),
         None => builder.with_no_client_auth(),

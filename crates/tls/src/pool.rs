@@ -224,7 +224,7 @@ fn rustls_error(error: webpki::Error) -> Error {
 ///
 /// # Errors
 /// [`CertificateError::NotValidForNameContext`], with the names of the certificate.
-pub fn has_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+pub(crate) fn has_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     verify_server_name(&ParsedCertificate::try_from(&Leaf::new(leaf).der)?, name).map_err(|error| match error {
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. }) => {
             // webpki's texts contain names of its Rust types.

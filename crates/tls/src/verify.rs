@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{verify_tls12_signature, verify_tls13_signature},
     server::danger::{ClientCertVerified, ClientCertVerifier},
@@ -20,13 +20,17 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Clients(pub(crate) Pool);
 
-/// Requires a server certificate signed by a CA of the pool.
+/// Verifies a server's certificate. In every case the server must prove that it has the certificate's key.
 #[derive(Debug)]
-pub(crate) struct Servers {
-    /// `None`: every certificate is accepted; see [`Dial::unverified`](crate::Dial::unverified).
-    pub(crate) pool: Option<Pool>,
-    /// True if the certificate must have the dialled name. Without `verify_server_hostname`, Consul checks the chain only.
-    pub(crate) named: bool,
+pub enum ServerVerifier {
+    /// Accepts every certificate.
+    AcceptAny,
+    /// Rejects every certificate, because no CA is known.
+    NoRoots,
+    /// Requires a certificate signed by a CA of the pool. Without `verify_server_hostname`, Consul checks no more.
+    Chain(Pool),
+    /// Requires a certificate that is signed by a CA of the pool, and has the dialled name.
+    ChainAndName(Pool),
 }
 
 impl Clients {
@@ -73,7 +77,7 @@ impl ClientCertVerifier for Clients {
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -82,11 +86,14 @@ impl ServerCertVerifier for Servers {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(pool) = &self.pool {
-            pool.verify(leaf, intermediates, Usage::Server, now)?;
-        }
-        if self.named {
-            has_name(leaf, name)?;
+        match self {
+            Self::AcceptAny => {}
+            Self::NoRoots => return Err(CertificateError::UnknownIssuer.into()),
+            Self::Chain(pool) => pool.verify(leaf, intermediates, Usage::Server, now)?,
+            Self::ChainAndName(pool) => {
+                pool.verify(leaf, intermediates, Usage::Server, now)?;
+                has_name(leaf, name)?;
+            }
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -117,8 +124,7 @@ impl ServerCertVerifier for Servers {
 /// Checks that a signature of a TLS 1.2 handshake proves possession of `leaf`'s key.
 ///
 /// # Errors
-/// [`CertificateError::BadSignature`](rustls::CertificateError::BadSignature) if it does not; others if the signature cannot be
-/// checked here.
+/// [`CertificateError::BadSignature`] if it does not; others if the signature cannot be checked here.
 pub fn proves_tls12(
     message: &[u8],
     leaf: &CertificateDer<'_>,

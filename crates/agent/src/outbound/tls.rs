@@ -4,15 +4,8 @@
 use std::{io, sync::Arc};
 
 use parking_lot::Mutex;
-use proconsul_tls::{Pool, Usage, io_in_words, proves_tls12, proves_tls13, provider, tls_error};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-    client::{
-        Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    pki_types::{CertificateDer, ServerName, UnixTime},
-};
+use proconsul_tls::{Pool, ServerVerifier, io_in_words, provider, tls_error};
+use rustls::{CertificateError, ClientConfig, Error, client::Resumption, pki_types::ServerName};
 use tokio::{net::TcpStream, sync::OnceCell};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -87,10 +80,11 @@ impl TlsClient {
         if let Some((_, config)) = cache.configs.iter().find(|(key, _)| *key == (skip_verify, alpn)) {
             return Ok(config.clone());
         }
+        let trusting = |roots: Option<Pool>| roots.map_or(ServerVerifier::NoRoots, ServerVerifier::ChainAndName);
         let verifier = match (skip_verify, cache.source.ca_pems.as_slice()) {
-            (true, _) => Verifier::AcceptAny,
-            (false, []) => Verifier::Roots(system_roots),
-            (false, pems) => Verifier::Roots(Pool::from_pem(pems.join("\n").as_bytes()).ok()),
+            (true, _) => ServerVerifier::AcceptAny,
+            (false, []) => trusting(system_roots),
+            (false, pems) => trusting(Pool::from_pem(pems.join("\n").as_bytes()).ok()),
         };
         let config = Arc::new(build_config(&cache.source, verifier, alpn).map_err(|error| format!("tls: {error}"))?);
         cache.configs.push(((skip_verify, alpn), config.clone()));
@@ -103,7 +97,7 @@ async fn read_system_roots() -> Option<Pool> {
     read.await.ok().flatten()
 }
 
-fn build_config(source: &AgentTls, verifier: Verifier, alpn: Alpn) -> Result<ClientConfig, Error> {
+fn build_config(source: &AgentTls, verifier: ServerVerifier, alpn: Alpn) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions()?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match &source.certificate {
@@ -128,51 +122,5 @@ fn handshake_error_text(error: &io::Error) -> String {
         Some(_) => format!("tls: {}", io_in_words(error)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => "EOF".into(),
         None => go_error_text(error),
-    }
-}
-
-#[derive(Debug)]
-enum Verifier {
-    AcceptAny,
-    /// Without roots, no certificate is accepted.
-    Roots(Option<Pool>),
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if let Self::Roots(roots) = self {
-            roots.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify(leaf, intermediates, Usage::Server, now)?;
-            proconsul_tls::has_name(leaf, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        proves_tls12(message, leaf, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        proves_tls13(message, leaf, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -6,15 +6,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use proconsul_tls::{Pool, Usage, proves_tls12, proves_tls13, provider, read_certificates, read_pair};
+use proconsul_tls::{Pool, ServerVerifier, provider, read_certificates, read_pair};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
-    pki_types::{CertificateDer, ServerName, UnixTime},
-    server::ParsedCertificate,
+    ClientConfig,
+    pki_types::{CertificateDer, ServerName},
     sign::SingleCertAndKey,
 };
 use tokio_rustls::TlsConnector;
@@ -37,11 +32,12 @@ impl TlsSettings {
     pub(super) fn connector(&self, host: &str) -> Result<(TlsConnector, ServerName<'static>)> {
         let name = self.server_name.as_deref().map_or(host, |name| without_port(name).0);
         let name = ServerName::try_from(name.to_owned()).with_context(|| format!("{name:?} is not a valid name"))?;
-        let pool = if self.skip_verify { None } else { Some(self.pool()?) };
+        let verifier =
+            if self.skip_verify { ServerVerifier::AcceptAny } else { ServerVerifier::ChainAndName(self.pool()?) };
         let builder = ClientConfig::builder_with_provider(provider().clone())
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AgentVerifier(pool)));
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match (&self.cert_file, &self.key_file) {
             (None, None) => builder.with_no_client_auth(),
             (Some(cert), Some(key)) => {
@@ -75,51 +71,4 @@ fn in_folder(folder: &Path) -> Result<Vec<CertificateDer<'static>>> {
         }
     }
     Ok(certificates)
-}
-
-/// Verifies the chain by Go's rules, and the name. Without a pool (`CONSUL_HTTP_SSL_VERIFY=false`) it accepts every certificate.
-#[derive(Debug)]
-struct AgentVerifier(Option<Pool>);
-
-impl ServerCertVerifier for AgentVerifier {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if let Some(pool) = &self.0 {
-            pool.verify(leaf, intermediates, Usage::Server, now)?;
-            verify_server_name(&ParsedCertificate::try_from(leaf)?, name).map_err(|_| {
-                let presented = proconsul_tls::PeerCertificate::parse(leaf).map(|facts| facts.names);
-                let (expected, presented) = (name.to_owned(), presented.unwrap_or_default());
-                CertificateError::NotValidForNameContext { expected, presented }
-            })?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        proves_tls12(message, leaf, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        proves_tls13(message, leaf, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
 }
