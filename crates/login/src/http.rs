@@ -14,7 +14,7 @@ use tokio::{sync::Semaphore, time::timeout};
 pub(crate) use trust::Trust;
 use url::Url;
 
-use self::proxy::Proxies;
+pub use self::proxy::Proxies;
 
 /// Longest time for one call, from the wait for its turn to the end of the answer.
 pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ impl Http {
         let tls = trust.into_config().map_err(|error| error.to_string())?;
         let proxies = Proxies::read(|name| std::env::var(name).ok());
         let builder = Client::builder().use_preconfigured_tls(tls).redirect(redirects()).user_agent("proconsul");
-        let client = builder.no_proxy().proxy(Proxy::custom(move |url| proxies.for_url(url))).build();
+        let client = builder.no_proxy().proxy(Proxy::custom(move |url| proxies.for_url(url).cloned())).build();
         Ok(Self { client: client.map_err(|error| error.to_string())?, calls: Semaphore::new(CALLS_MAX) })
     }
 

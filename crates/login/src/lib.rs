@@ -14,6 +14,8 @@ mod kubernetes; // the method `kubernetes`
 mod tests;
 mod validator; // an auth method of any type
 
+#[doc(hidden)]
+pub use http::Proxies;
 pub use http::{ANSWER_BYTES_MAX, CALL_TIME_MAX, CALLS_MAX};
 pub use identity::Identity;
 pub use proconsul_hil as interpolation;

@@ -1,72 +1,20 @@
-//! `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, with the rules of Go's HTTP client.
-use std::{net::IpAddr, sync::LazyLock};
+//! Connections through the proxy that `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` choose.
+use std::sync::LazyLock;
 
 use http::HeaderValue;
+use proconsul_login::Proxies;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 use url::Url;
 
-use super::{client::endpoint_of, dial::Endpoint, go_error_text};
+use super::{client::endpoint_of, go_error_text};
 
 /// Size of a proxy's response to `CONNECT`.
 const CONNECT_RESPONSE_BYTES_MAX: usize = 16 << 10;
 
 pub(super) static ENVIRONMENT: LazyLock<Proxies> = LazyLock::new(|| Proxies::read(|name| std::env::var(name).ok()));
-
-pub(super) struct Proxies {
-    http: Option<Url>,
-    https: Option<Url>,
-    /// Entries of `NO_PROXY`, in lower case.
-    exceptions: Vec<String>,
-}
-
-impl Proxies {
-    fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let value =
-            |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|set| !set.is_empty());
-        let url = |text: String| Url::parse(&if text.contains("://") { text } else { format!("http://{text}") }).ok();
-        let exceptions = value("NO_PROXY").unwrap_or_default().to_lowercase();
-        let exceptions = exceptions.split(',').map(|entry| entry.trim().to_owned()).filter(|entry| !entry.is_empty());
-        Self {
-            http: value("HTTP_PROXY").and_then(url),
-            https: value("HTTPS_PROXY").and_then(url),
-            exceptions: exceptions.collect(),
-        }
-    }
-
-    /// Returns the proxy for a URL. This machine is always reached directly.
-    pub(super) fn for_url(&self, url: &Url) -> Option<&Url> {
-        let proxy = if url.scheme() == "https" { self.https.as_ref() } else { self.http.as_ref() }?;
-        let target = endpoint_of(url);
-        let is_local = target.host == "localhost" || target.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        (!is_local && !self.exceptions.iter().any(|entry| covers(entry, target))).then_some(proxy)
-    }
-}
-
-/// An entry is `*`, a network, an address, a domain with its subdomains, or `.domain` for the subdomains only. It may have a port.
-fn covers(entry: &str, target: Endpoint<'_>) -> bool {
-    if let Some((network, prefix)) = entry.split_once('/') {
-        return match (network.parse(), target.host.parse(), prefix.parse::<u32>()) {
-            (Ok(IpAddr::V4(network)), Ok(IpAddr::V4(ip)), Ok(bits)) => {
-                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits
-            }
-            (Ok(IpAddr::V6(network)), Ok(IpAddr::V6(ip)), Ok(bits)) => {
-                (network.to_bits() ^ ip.to_bits()).leading_zeros() >= bits
-            }
-            _ => false,
-        };
-    }
-    let host = match Endpoint::parse("tcp", entry) {
-        Ok(entry) if entry.port != target.port => return false,
-        Ok(entry) => entry.host,
-        Err(_) => entry,
-    };
-    let suffix = host.strip_prefix('*').unwrap_or(host);
-    let is_below = |rest: &str| rest.is_empty() || rest.ends_with('.') || suffix.starts_with('.');
-    entry == "*" || target.host.strip_suffix(suffix).is_some_and(is_below)
-}
 
 /// Connects to a proxy. Only proxies that speak plain HTTP are supported.
 pub(super) async fn connect(proxy: &Url) -> Result<TcpStream, String> {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use url::{Host, Url};
 
 /// Proxy settings of the environment.
-pub(super) struct Proxies {
+pub struct Proxies {
     http: Option<Url>,
     https: Option<Url>,
     /// Entries of `NO_PROXY`, in lower case.
@@ -13,7 +13,7 @@ pub(super) struct Proxies {
 
 impl Proxies {
     /// Reads the settings. The name of a variable in upper case wins over that in lower case.
-    pub(super) fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
         let value =
             |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|it| !it.is_empty());
         let proxy = |name| {
@@ -26,7 +26,7 @@ impl Proxies {
     }
 
     /// Returns the proxy for a URL; `None`: it is called directly, as the own machine always is.
-    pub(super) fn for_url(&self, url: &Url) -> Option<Url> {
+    pub fn for_url(&self, url: &Url) -> Option<&Url> {
         let proxy = if url.scheme() == "https" { &self.https } else { &self.http };
         let (name, ip) = match url.host()? {
             Host::Domain(name) => (name, None),
@@ -35,7 +35,7 @@ impl Proxies {
         };
         let port = url.port_or_known_default()?.to_string();
         let is_own = name == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
-        proxy.clone().filter(|_| !is_own && !self.exceptions.iter().any(|entry| covers(entry, name, ip, &port)))
+        proxy.as_ref().filter(|_| !is_own && !self.exceptions.iter().any(|entry| covers(entry, name, ip, &port)))
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
 
     fn proxy(variables: &[(&str, &str)], url: &str) -> Option<String> {
         let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        Proxies::read(variable).for_url(&url.parse().unwrap()).map(String::from)
+        Proxies::read(variable).for_url(&url.parse().unwrap()).map(Url::to_string)
     }
 
     #[test]
