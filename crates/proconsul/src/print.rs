@@ -71,21 +71,26 @@ pub(crate) fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String
 
 /// Aligns rows in columns with two spaces between them.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
-    spaced_columns(rows, 2, 0)
+    spaced_columns(rows, 2, 0, u16::MAX)
 }
 
 /// Aligns rows in columns that are `gap` spaces apart, and at least `width_min` wide including the gap.
-pub(crate) fn spaced_columns(rows: &[Vec<String>], gap: usize, width_min: usize) -> String {
+///
+/// A cell of more than `padded_max` characters does not widen its column. It moves the rest of its row to the right.
+pub(crate) fn spaced_columns(rows: &[Vec<String>], gap: usize, width_min: usize, padded_max: u16) -> String {
     let mut widths = Vec::new();
     for row in rows {
-        widths.resize(widths.len().max(row.len()), width_min);
+        widths.resize(widths.len().max(row.len()), width_min.saturating_sub(gap));
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (cell.chars().count() + gap).max(*width);
+            let chars = cell.chars().count();
+            if chars <= usize::from(padded_max) {
+                *width = chars.max(*width);
+            }
         }
     }
     let line = |row: &Vec<String>| {
-        let text: String = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        text.trim_end().to_owned()
+        let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        cells.join(&" ".repeat(gap)).trim_end().to_owned()
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }

@@ -224,7 +224,7 @@ const BETWEEN: usize = 6;
 const COLUMN_MIN: usize = 8;
 
 fn columns(rows: &[Vec<String>]) -> String {
-    print::spaced_columns(rows, BETWEEN, COLUMN_MIN)
+    print::spaced_columns(rows, BETWEEN, COLUMN_MIN, u16::MAX)
 }
 
 /// Formats a number of bytes as Consul's command does.

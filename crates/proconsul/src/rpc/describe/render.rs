@@ -1,11 +1,12 @@
 //! Text form of the tree.
 use super::node::Node;
+use crate::print;
 
 /// Columns are not padded beyond this many characters.
-const PADDED_CHARS_MAX: usize = 44;
+const PADDED_CHARS_MAX: u16 = 44;
 
-/// Space between two columns.
-const GAP: &str = "  ";
+/// Spaces between two columns.
+const GAP: usize = 2;
 
 /// Lists the parts of a value, one per line, nested ones indented. `defaults` adds a column with their default values.
 pub(super) fn tree(root: &Node, defaults: bool) -> String {
@@ -53,15 +54,5 @@ fn row(mut cells: Vec<String>, default: Option<String>, doc: String) -> Vec<Stri
 /// Formats rows with aligned columns.
 pub(super) fn aligned(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let rows: Vec<Vec<String>> = rows.into_iter().collect();
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        let widths = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
-        widths.filter(|width| *width <= PADDED_CHARS_MAX).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    print::spaced_columns(&rows, GAP, 0, PADDED_CHARS_MAX)
 }
