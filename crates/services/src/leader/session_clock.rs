@@ -18,7 +18,7 @@ use proconsul_structs::{
     GoDuration,
     session::{Session, SessionOp, SessionRequest},
 };
-use proconsul_types::metric;
+use proconsul_types::{backoff::pause_after, metric};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
@@ -266,8 +266,8 @@ impl State {
     /// Schedules a retry to end a session, and returns the delay until then.
     fn schedule_retry(&mut self, id: GoStr, now: Instant) -> Duration {
         let failures = self.failures.entry(id.clone()).or_default();
-        let retry = RETRY_FIRST.saturating_mul(1_u32.checked_shl(*failures).unwrap_or(u32::MAX)).min(RETRY_MAX);
         *failures = failures.saturating_add(1);
+        let retry = pause_after(*failures, RETRY_FIRST, RETRY_MAX);
         // The session may have been renewed in the meantime.
         if self.leads && self.ends.get(&id).is_none() {
             self.ends.set(id, now + retry);
