@@ -197,7 +197,21 @@ pub(crate) fn config_entry_owner<'a>(kind: &ConfigEntryKind, name: &'a GoStr) ->
         }
         Kind::ServiceIntentions => Access::IntentionWrite(name),
         Kind::Unknown(kind) if *kind == RATE_LIMIT => Access::OperatorWrite,
-        _ => Access::MeshWrite,
+        // No wildcard: a new kind must not get a permission that nobody chose for it.
+        Kind::ApiGateway
+        | Kind::BoundApiGateway
+        | Kind::ExportedServices
+        | Kind::FileSystemCertificate
+        | Kind::HttpRoute
+        | Kind::IngressGateway
+        | Kind::InlineCertificate
+        | Kind::JwtProvider
+        | Kind::Mesh
+        | Kind::ProxyDefaults
+        | Kind::SamenessGroup
+        | Kind::TcpRoute
+        | Kind::TerminatingGateway
+        | Kind::Unknown(_) => Access::MeshWrite,
     }
 }
 
