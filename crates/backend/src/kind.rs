@@ -3,8 +3,8 @@ use proconsul_types::WireText;
 
 /// What an error means to its caller.
 ///
-/// Any call may be forwarded, and net/rpc carries an error as text alone. This table is the one place where such a text is read, so that
-/// HTTP, DNS and the agent decide by type.
+/// Any call may be forwarded, and net/rpc carries an error as text alone. This table reads such a text, so that HTTP, DNS and the agent
+/// decide by type. A caller compares a text itself only where it must match more strictly, or in another order, as Consul does.
 ///
 /// ```
 /// use proconsul_backend::ErrorKind;

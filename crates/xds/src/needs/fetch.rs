@@ -49,7 +49,11 @@ pub(super) enum ErrorKind {
 impl FetchError {
     /// Classifies the text of an error, which may come from another process and have its prefixes.
     pub(super) fn from_text(text: String) -> Self {
-        let kind = match CallErrorKind::of(text.as_bytes()) {
+        Self::new(CallErrorKind::of(text.as_bytes()), text)
+    }
+
+    fn new(kind: CallErrorKind, text: String) -> Self {
+        let kind = match kind {
             CallErrorKind::PermissionDenied => ErrorKind::Denied,
             CallErrorKind::UnknownToken => ErrorKind::UnknownToken,
             CallErrorKind::UnknownDatacenter => ErrorKind::UnknownDatacenter,
@@ -65,7 +69,7 @@ impl FetchError {
 
 impl From<CallError> for FetchError {
     fn from(error: CallError) -> Self {
-        Self::from_text(error.to_string())
+        Self::new(error.kind(), error.to_string())
     }
 }
 
