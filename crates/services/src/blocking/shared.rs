@@ -4,6 +4,9 @@
 //! their replies are nearly always equal. The first evaluation is therefore kept for a moment, with the [`Transcript`] of its questions
 //! to the caller's permissions. Each further query only repeats these questions with its own permissions, and gets the same bytes if all
 //! answers agree.
+//!
+//! The [answer cache](super::cache) solves another problem: it serves repetitions of one request, with the same token, until a change
+//! evicts the answer. No change evicts an evaluation. It belongs to one snapshot, and expires.
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
