@@ -14,7 +14,7 @@ use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_netrpc::{Answer, Call, Dispatch, Registry, Reply};
 use proconsul_services::{
     Appended, Context, Features, Leadership, LeadershipFacts, Log, Services,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Outcome, Store};
 use proconsul_structs::{
@@ -171,7 +171,7 @@ impl Memory {
 
     fn methods(self) -> Dispatch {
         let (store, server) = (Arc::clone(&self.0), Arc::new(self));
-        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let context = Context::new("dc1".into(), store, parked_queries, Arc::clone(&server) as _, server);
         let [mut rpc, mut insecure] = [Listener::Rpc, Listener::Insecure].map(|on| Registry::new(&METHODS, on));
         Services::new(context, Features::default()).register(&mut rpc, &mut insecure);

@@ -318,6 +318,6 @@ impl ParkedQueries {
 
 impl std::fmt::Debug for ParkedQueries {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Lot").field("counts", &self.counts()).finish_non_exhaustive()
+        f.debug_struct("ParkedQueries").field("counts", &self.counts()).finish_non_exhaustive()
     }
 }

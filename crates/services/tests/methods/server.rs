@@ -13,7 +13,7 @@ use proconsul_netrpc::{Answer, Call, Dispatch, Fault, Parked, Registry, Reply, R
 use proconsul_services::{
     AllowAll, Appended, Authorizers, Consensus, Context, Entrance, Features, Leadership, LeadershipFacts, Log,
     SESSION_TTL_MIN, Services, SessionClock, SoleServer,
-    blocking::{Counts, Lot, QueryTimes},
+    blocking::{Counts, ParkedQueries, QueryTimes},
     gossip::Gossip,
 };
 use proconsul_state::{Entry, Outcome, Store};
@@ -170,7 +170,7 @@ impl Server {
         authorizers: Arc<dyn Authorizers>,
     ) -> Self {
         let store = Arc::new(Store::new());
-        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let session_clock = SessionClock::new(Arc::clone(&store), SESSION_TTL_MIN);
         store.follow(&session_clock);
         store.follow(&parked_queries);

@@ -22,7 +22,7 @@ use proconsul_netrpc::{
 };
 use proconsul_services::{
     Appended, Context, Leadership, LeadershipFacts, Log, SESSION_TTL_MIN, SessionClock,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Store};
 use proconsul_structs::{METHODS, methods};
@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
 
 struct ImmediateLog {
     store: Arc<Store>,
-    parked_queries: Arc<Lot>,
+    parked_queries: Arc<ParkedQueries>,
     session_clock: Arc<SessionClock>,
     index: AtomicU64,
 }
@@ -83,7 +83,7 @@ impl SendAnswer for OneAnswer {
 impl Cluster {
     pub(crate) fn new() -> Arc<Self> {
         let store = Arc::new(Store::new());
-        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let session_clock = SessionClock::new(Arc::clone(&store), SESSION_TTL_MIN);
         let log: Arc<dyn Log> = Arc::new(ImmediateLog {
             store: Arc::clone(&store),

@@ -10,7 +10,7 @@ use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_netrpc::{Answer, Call, Dispatch, HandlerFuture, Registry, Reply};
 use proconsul_services::{
     Appended, Context, Features, Leadership, LeadershipFacts, Log, Rights, Services,
-    blocking::{Lot, QueryTimes},
+    blocking::{ParkedQueries, QueryTimes},
 };
 use proconsul_state::{Entry, Outcome, Snapshot, Store};
 use proconsul_structs::{METHODS, Token, methods};
@@ -97,7 +97,7 @@ pub(super) fn may_write(resource: &str, name: &str) -> String {
 impl Harness {
     pub(super) fn new() -> Self {
         let (store, log) = (Arc::new(Store::new()), Arc::new(HeldLog::default()));
-        let parked_queries = Lot::new(Arc::clone(&store), QueryTimes::default());
+        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
         let mut features = Features::default();
         (features.acl.enabled, features.acl.default_allow) = (true, false);
         let context = Context::new("dc1".into(), store, parked_queries, Arc::clone(&log) as _, Arc::clone(&log) as _);
