@@ -17,6 +17,3 @@ mod opaque; // free-form settings
 pub use error::{ConvertError, Reason};
 pub use mirror::Mirror;
 pub use newer::{add_ports, read_ports};
-
-#[cfg(test)]
-mod tests;

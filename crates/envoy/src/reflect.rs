@@ -12,7 +12,8 @@ use prost_types::Any;
 use crate::{MessageError, any::type_name};
 
 /// The deepest nesting of messages that is encoded. It is also prost's limit for decoding.
-const DEPTH_MAX: usize = 100;
+#[doc(hidden)]
+pub const DEPTH_MAX: usize = 100;
 
 /// The descriptors, unpacked at first use. A mesh without escape hatches and property overrides never needs them.
 #[expect(clippy::expect_used, reason = "the descriptors are generated, and a test reads them")]
@@ -48,7 +49,8 @@ pub fn encode(message: &DynamicMessage) -> Result<Vec<u8>, MessageError> {
 }
 
 /// Rewrites an encoded message with its fields in the order of their numbers, and its map entries in the order of their bytes.
-fn sorted(message: &MessageDescriptor, mut bytes: &[u8], depth: usize) -> Result<Vec<u8>, MessageError> {
+#[doc(hidden)]
+pub fn sorted(message: &MessageDescriptor, mut bytes: &[u8], depth: usize) -> Result<Vec<u8>, MessageError> {
     let depth = depth.checked_sub(1).ok_or(MessageError::Malformed)?;
     if message.full_name() == "google.protobuf.Any" {
         let mut any = Any::decode(bytes)?;
@@ -92,22 +94,4 @@ fn take_payload<'a>(bytes: &mut &'a [u8], wire_type: WireType) -> Result<&'a [u8
     let (payload, rest) = bytes.split_at_checked(length).ok_or(MessageError::Malformed)?;
     *bytes = rest;
     Ok(payload)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::{collection::vec, prelude::*};
-
-    use super::*;
-    use crate::{TopLevel, listener::Listener};
-
-    proptest! {
-        #[test]
-        fn sorting_any_bytes_does_not_panic_and_is_idempotent(bytes in vec(0u8..40, 0..24)) {
-            let listener = descriptor(Listener::TYPE_URL).unwrap();
-            if let Ok(once) = sorted(&listener, &bytes, DEPTH_MAX) {
-                prop_assert_eq!(sorted(&listener, &once, DEPTH_MAX).unwrap(), once);
-            }
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! Prints the table of bad and odd input, a line of JSON each, for a peer in another language to say what it makes of it: type, bytes, and
 //! what Go's verdict is said to be (`taken`, which is what was read; `refused`, its words; `refused_alone`; `dies`).
 
-#[path = "../src/tests/bad_input/cases.rs"]
+#[path = "../tests/it/recorded/bad_input/cases.rs"]
 mod cases;
 
 use cases::Verdict;

@@ -51,6 +51,3 @@ pub use tcp_route::*;
 pub use terminating::*;
 pub use tls::*;
 pub use upstream::*;
-
-#[cfg(test)]
-mod tests;

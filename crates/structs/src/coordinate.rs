@@ -138,6 +138,3 @@ pub struct DatacenterMap {
 
 rpc_info!(write: CoordinateUpdateRequest);
 has_query_meta!(IndexedCoordinates);
-
-#[cfg(test)]
-mod tests;

@@ -326,6 +326,3 @@ fields! { EnvoyExtension {
     "ConsulVersion" => consul_version,
     "EnvoyVersion" => envoy_version,
 } }
-
-#[cfg(test)]
-mod tests;

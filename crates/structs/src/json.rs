@@ -142,6 +142,12 @@ pub fn to_wire(shape: Shape, form: Form, value: &Value) -> Result<Vec<u8>, JsonE
     Json::new(form).to_wire(shape, value)
 }
 
+/// Returns the encoding that a value of this shape gets when JSON leaves it out.
+#[doc(hidden)]
+pub fn zero_encoding(shape: Shape) -> Vec<u8> {
+    zero::zero(shape).to_vec()
+}
+
 /// JSON of the one value that bytes hold; see [`Json::from_wire`].
 ///
 /// # Errors
@@ -168,6 +174,3 @@ pub(crate) fn deserialize<'de, T: Shaped + DeserializeOwned, D: Deserializer<'de
     let bytes = to_wire(T::shape(), Form::Wire, &Value::deserialize(from)?).map_err(de::Error::custom)?;
     from_slice(&bytes).map_err(de::Error::custom)
 }
-
-#[cfg(test)]
-mod tests;

@@ -76,6 +76,3 @@ pub fn folded(name: &[u8]) -> GoStr {
     // Peer names are usually empty.
     if name.is_empty() { GoStr::EMPTY } else { GoStr::from(&*proconsul_types::fold::fold(name)) }
 }
-
-#[cfg(test)]
-mod tests;

@@ -140,6 +140,3 @@ const SERVICES: &[&[Marker]] = &[
     status::MARKERS,
     txn::MARKERS,
 ];
-
-#[cfg(test)]
-mod tests;

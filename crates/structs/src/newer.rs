@@ -137,6 +137,3 @@ impl ServiceDefaults {
         from_slice(self.rest.get(MAX_REQUEST_HEADERS_KB.as_bytes())?.as_bytes()).ok()
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -206,6 +206,3 @@ pub struct SnapshotHeader {
     /// Index of the last entry in it.
     pub last_index: u64,
 }
-
-#[cfg(test)]
-mod tests;

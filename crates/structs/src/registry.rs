@@ -74,7 +74,9 @@ fn from_json<T: Serialize + DeserializeOwned>(value: &serde_json::Value) -> Resu
 #[cfg(feature = "recode")]
 const NIL: u8 = 0xc0;
 
-const PARTS: [&[TypeRow]; 5] = [frame::TYPES, core::TYPES, acl::TYPES, config::TYPES, rest::TYPES];
+/// The rows of each file, sorted by name.
+#[doc(hidden)]
+pub const PARTS: [&[TypeRow]; 5] = [frame::TYPES, core::TYPES, acl::TYPES, config::TYPES, rest::TYPES];
 
 /// Every structure that there is a name for, part by part.
 pub fn types() -> impl Iterator<Item = &'static TypeRow> {
@@ -85,6 +87,3 @@ pub fn types() -> impl Iterator<Item = &'static TypeRow> {
 pub fn find(name: &str) -> Option<&'static TypeRow> {
     types().find(|row| row.name == name)
 }
-
-#[cfg(test)]
-mod tests;

@@ -195,6 +195,3 @@ fn scalar(shape: Shape, given: Value) -> Value {
     };
     made.unwrap_or(given)
 }
-
-#[cfg(test)]
-mod tests;

@@ -211,6 +211,3 @@ impl Upstream {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,11 +1,11 @@
+//! Message types of the Raft log and records of snapshots.
+
 use std::{fs, path::Path};
 
 use bytes::Bytes;
 use proconsul_msgpack::Shape;
+use proconsul_structs::{peering::PeeringTerminateByIdRequest, raft::*};
 use serde_json::Value;
-
-use super::*;
-use crate::peering::PeeringTerminateByIdRequest;
 
 fn golden() -> Value {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/wire/raftlog.json");

@@ -1,6 +1,7 @@
 //! Rules that hold for every field of a kind.
 
 use bytes::Bytes;
+use proconsul_convert::{Mirror, Reason};
 use proconsul_msgpack::{GoStr, Offset, Time, Value};
 use proconsul_proto::{pbcommon, pbconfigentry, pbservice};
 use proconsul_structs::{
@@ -15,8 +16,6 @@ use proconsul_structs::{
 };
 use proptest::prelude::*;
 use prost_types::{Duration, Struct, Timestamp};
-
-use crate::{Mirror, Reason};
 
 #[test]
 fn an_error_names_the_field_and_not_the_value() {

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
+use proconsul_structs::{
+    METHODS,
+    registry::{PARTS, find, types},
+};
 use serde_json::Value;
-
-use super::*;
-use crate::METHODS;
 
 #[test]
 fn names_are_unique_and_sorted_within_each_part() {

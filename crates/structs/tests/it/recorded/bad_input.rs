@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use self::cases::Verdict::{self, Dies, Refused, RefusedByGoAlone, Taken};
 use super::same_json;
-use crate::{
+use proconsul_structs::{
     acl::AclAuthMethod,
     catalog::ServiceSpecificRequest,
     config_entry::ServiceSplit,

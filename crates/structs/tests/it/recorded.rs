@@ -9,12 +9,11 @@ mod unsent; // fields of the Rust types alone
 use std::{fmt::Display, fs, path::PathBuf};
 
 use proconsul_msgpack::{Shape, without_defaults};
-use serde_json::Value;
-
-use crate::{
+use proconsul_structs::{
     json::{self, Form},
     registry::{TypeRow, find},
 };
+use serde_json::Value;
 
 /// One recorded encoding.
 struct Recorded {

@@ -1,6 +1,14 @@
-use super::*;
+//! The fields that filter expressions can select.
 
-/// Lists the selectable fields of a kind, in the format of `fields.txt`.
+use proconsul_bexpr::{Kind, Selectable};
+use proconsul_structs::{
+    check::HealthCheck,
+    filter::Consul,
+    node::Node,
+    service::{NodeService, ServiceNode},
+};
+
+/// Lists the selectable fields of a kind, in the format of `filter_fields.txt`.
 fn describe(row: &str, path: &str, kind: &Kind, out: &mut Vec<String>) {
     let word = match kind {
         Kind::Str => "str",
@@ -36,7 +44,8 @@ fn the_fields_are_those_that_consul_lets_select() {
         ours.push(format!("CheckServiceNode {name} {kind}"));
     }
     ours.sort();
-    let mut recorded: Vec<&str> = include_str!("fields.txt").lines().filter(|line| !line.starts_with('#')).collect();
+    let mut recorded: Vec<&str> =
+        include_str!("filter_fields.txt").lines().filter(|line| !line.starts_with('#')).collect();
     recorded.sort_unstable();
     assert!(recorded.len() > 80);
     assert_eq!(ours, recorded);

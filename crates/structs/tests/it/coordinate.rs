@@ -1,8 +1,9 @@
+//! Distances between network coordinates.
+
 use std::{fs, path::PathBuf};
 
+use proconsul_structs::coordinate::Point;
 use serde_json::Value;
-
-use super::*;
 
 fn at(vec: &[f64]) -> Point {
     Point { vec: Some(vec.to_vec()), ..Point::default() }

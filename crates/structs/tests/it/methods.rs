@@ -1,14 +1,15 @@
+//! The method table against the recorded facts, and its marker types.
+
 use std::{
     collections::{HashMap, HashSet},
     fs,
     path::Path,
 };
 
+use proconsul_msgpack::Shape;
+use proconsul_structs::{methods::*, registry};
 use proconsul_types::{AnsweredBy, Listener, MethodRow, Operation, Options};
 use serde_json::Value;
-
-use super::*;
-use crate::registry;
 
 fn recorded() -> Vec<Value> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/wire/netrpc.json");

@@ -1,13 +1,12 @@
 //! Fields that programs may name and that are not on the wire.
 #![allow(deprecated)]
 use proconsul_msgpack::{from_slice, to_vec};
-use serde_json::json;
-
-use crate::{
+use proconsul_structs::{
     json::{Form, from_wire, to_wire},
     prepared_query::{PreparedQuery, QueryFailoverOptions, ServiceQuery},
     registry::find,
 };
+use serde_json::json;
 
 /// A query with these fields, by name: programs that did so before go on compiling.
 fn query(set: bool) -> PreparedQuery {

@@ -1,10 +1,12 @@
 //! Converts every recorded structure that has a message, there and back.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 mod rules; // rules that the recordings do not cover
 
 use std::{collections::BTreeSet, fmt::Debug, fs, path::PathBuf};
 
 use bytes::Bytes;
+use proconsul_convert::{ConvertError, Mirror, Reason};
 use proconsul_msgpack::{Shaped, from_slice, to_vec};
 use proconsul_proto::{pbcommon, pbconfigentry, pbconnect, pbservice};
 use proconsul_structs::{
@@ -18,8 +20,6 @@ use proconsul_structs::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-
-use crate::{ConvertError, Mirror, Reason};
 
 /// One recorded encoding.
 struct Recorded {

@@ -6,7 +6,7 @@ use proconsul_msgpack::{Value, from_slice};
 use serde::de::DeserializeOwned;
 
 use super::recorded;
-use crate::{Secret, acl, connect_ca, internal, peering, prepared_query, snapshot};
+use proconsul_structs::{Secret, acl, connect_ca, internal, peering, prepared_query, snapshot};
 
 /// Reads the recorded `full` value of a type: its bytes have the words, its `Debug` does not.
 fn check<T: DeserializeOwned + Debug>(name: &str, words: &[&str]) {

@@ -1,8 +1,10 @@
-use super::*;
-use crate::{
+//! Validation of services.
+
+use proconsul_msgpack::Value;
+use proconsul_structs::{
     node::Locality,
-    proxy::ExposeConfig,
-    service::{ServiceConnect, ServiceDefinition},
+    proxy::{ConnectProxyConfig, ExposeConfig, ExposePath, Upstream},
+    service::{NodeService, ServiceConnect, ServiceDefinition, ServiceKind},
 };
 
 fn check(service: NodeService, expected: &[&str]) {
@@ -144,7 +146,7 @@ fn exposed_paths_have_ports_of_their_own() {
 
 #[test]
 fn a_metrics_directory_leaves_room_for_a_socket() {
-    let config = |len| Some([(METRICS_SOCKET_DIR.into(), Value::Str("x".repeat(len).into()))].into());
+    let config = |len| Some([("envoy_hcp_metrics_bind_socket_dir".into(), Value::Str("x".repeat(len).into()))].into());
     check(proxy(ConnectProxyConfig { config: config(70), ..ConnectProxyConfig::default() }), &[]);
     check(
         proxy(ConnectProxyConfig { config: config(71), ..ConnectProxyConfig::default() }),

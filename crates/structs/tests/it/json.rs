@@ -2,20 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use proconsul_msgpack::{GoStr, Layout, Offset, Rest, Time, Value as Any, Wire};
-use proptest::prelude::*;
-use serde_json::json;
-
-use super::*;
-use crate::{
+use proconsul_msgpack::{GoStr, Layout, Offset, Rest, Shape, Shaped, Time, Value as Any, Wire, from_slice, to_vec};
+use proconsul_structs::{
     catalog::RegisterRequest,
     config_entry::ConfigEntryRequest,
     intention::Intention,
+    json::*,
     kvs::{DirEntry, KvsRequest},
     operator::SerfStatus,
     query::QueryOptions,
     registry::types,
 };
+use proptest::prelude::*;
+use serde_json::{Value, json};
 
 fn refused(shape: Shape, form: Form, value: &Value) -> String {
     to_wire(shape, form, value).expect_err("it is refused").to_string()
@@ -166,7 +165,7 @@ fn what_nests_too_deep_is_refused() {
     let deep = (0..=JSON_DEPTH_MAX).fold(json!(1), |inner, _| json!([inner]));
     assert_eq!(to_wire(Any::shape(), Form::Wire, &deep).unwrap_err().problem, Problem::TooDeep);
     let sidecars = (0..JSON_DEPTH_MAX).fold(json!({}), |inner, _| json!({"Connect": {"SidecarService": inner}}));
-    let error = to_wire(crate::service::NodeService::shape(), Form::Wire, &sidecars).unwrap_err();
+    let error = to_wire(proconsul_structs::service::NodeService::shape(), Form::Wire, &sidecars).unwrap_err();
     assert_eq!(error.problem, Problem::TooDeep);
 }
 
@@ -199,7 +198,7 @@ fn unknown_fields_are_shown_where_they_are_kept_and_taken_only_when_asked() {
     assert_eq!(refused(Keeps::shape(), Form::Cli, &json), "Newer: Keeps has no such field");
     let keeping = Json { keep_unknown: true, ..Json::new(Form::Cli) };
     assert_eq!(keeping.to_wire(Keeps::shape(), &json).unwrap(), newer);
-    assert!(keeping.to_wire(crate::node::Locality::shape(), &json!({"Newer": 1})).is_err());
+    assert!(keeping.to_wire(proconsul_structs::node::Locality::shape(), &json!({"Newer": 1})).is_err());
 }
 
 #[test]
@@ -272,7 +271,7 @@ fn the_example_of_every_type_is_right_in_both_forms() {
 fn what_is_left_out_is_what_the_structure_itself_begins_as() {
     for row in types() {
         let shape = (row.shape)();
-        let zero = zero::zero(shape).to_vec();
+        let zero = zero_encoding(shape);
         // Nil is not a bool, number or raw at the top, and a change of no entry has no encoding.
         let again = match shape {
             Shape::Sequence(Layout::WordThenFields, _) => continue,

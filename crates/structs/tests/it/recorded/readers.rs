@@ -1,8 +1,7 @@
 //! Input that a peer may send and we never would: keys we do not know, fields left out, nil in place of a value.
 
 use proconsul_msgpack::from_slice;
-
-use crate::{
+use proconsul_structs::{
     kvs::{KeyRequest, KvOp, KvsRequest},
     service::{NodeService, ServiceKind},
 };

@@ -1,12 +1,9 @@
 //! Every structure within a stored record keeps its unknown fields, and a leader names those that it cannot keep.
 
-use proconsul_msgpack::same_unknown_fields;
-use serde::Serialize;
-use serde_json::json;
-
-use super::*;
-use crate::{
-    acl::{AclBindingRule, AclPolicy, AclRole},
+use proconsul_msgpack::{Carrier, GoStr, Shape, Shaped, Value, from_slice, same_unknown_fields, to_vec};
+use proconsul_structs::{
+    acl::{AclAuthMethod, AclBindingRule, AclPolicy, AclRole, AclToken},
+    catalog::RegisterRequest,
     check::HealthCheck,
     config_entry::{ConfigEntry, ConfigEntryResponse},
     connect_ca::{CaConfiguration, CaConsulProviderState, CaRoot},
@@ -14,14 +11,18 @@ use crate::{
     federation::FederationState,
     intention::Intention,
     kvs::DirEntry,
+    newer::{UNKNOWN_BYTES_MAX, check_write},
     node::Node,
     operator::AutopilotConfig,
     prepared_query::PreparedQuery,
-    service::NodeService,
+    service::{NodeService, ServicePort},
     session::Session,
     system_metadata::SystemMetadataEntry,
     txn::TxnRequest,
 };
+use proconsul_types::WireText;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::json;
 
 /// Makes a value with every structure that its shape can have. Each gets an unknown field if `plant` returns a value for its path.
 fn full(shape: Shape, path: &str, plant: &mut dyn FnMut(&str) -> Option<Value>) -> Value {

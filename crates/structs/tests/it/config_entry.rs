@@ -1,9 +1,7 @@
 //! Messages that carry entries: their kind reaches the reader, and kinds and fields that are unknown here are kept.
 
 use proconsul_msgpack::{GoStr, Value, from_slice, to_vec};
-
-use super::*;
-use crate::{Nested, query::QueryMeta};
+use proconsul_structs::{Nested, config_entry::*, query::QueryMeta};
 
 /// A raw that holds these values one after another.
 fn raw(values: &[&[u8]]) -> Vec<u8> {
@@ -188,7 +186,8 @@ fn how_many_entries_are_claimed_costs_nothing() {
 
 #[test]
 fn debug_of_a_certificate_hides_its_key() {
-    let entry = InlineCertificate { private_key: crate::Secret::new("PEM"), ..InlineCertificate::default() };
+    let entry =
+        InlineCertificate { private_key: proconsul_structs::Secret::new("PEM"), ..InlineCertificate::default() };
     let shown = format!("{:?}", request(entry));
     assert!(shown.contains("<hidden>") && !shown.contains("PEM"), "{shown}");
 }

@@ -1,16 +1,16 @@
-use proconsul_msgpack::Shaped;
-use serde_json::json;
+//! Payloads of the HTTP API as requests.
 
-use super::*;
-use crate::{
+use proconsul_msgpack::{Shape, Shaped};
+use proconsul_structs::{
     acl::AclTokenSetRequest,
     catalog::{DeregisterRequest, RegisterRequest},
     config_entry::ConfigEntryRequest,
-    json::to_wire,
+    json::{Form, from_payload, same_name, to_wire},
     registry::types,
     session::SessionRequest,
     txn::TxnRequest,
 };
+use serde_json::{Value, json};
 
 /// A payload stands for the same request as JSON with every name and type exact.
 fn same<T: Shaped>(payload: Value, exact: Value) {
@@ -105,7 +105,7 @@ fn config_entries_are_typed_loosely_and_nothing_else_is() {
 fn exact_json_of_every_type_stays_what_it_is() {
     for row in types() {
         let shape = (row.shape)();
-        let example = crate::json::example(shape, Form::Cli);
+        let example = proconsul_structs::json::example(shape, Form::Cli);
         let wire =
             |value: &Value| to_wire(shape, Form::Cli, value).unwrap_or_else(|error| panic!("{}: {error}", row.name));
         assert_eq!(wire(&from_payload(shape, example.clone())), wire(&example), "{}", row.name);
