@@ -99,7 +99,7 @@ impl<T: Mirror<P>, P> Mirror<Vec<P>> for List<T> {
 
 impl<T: Mirror<P>, P> Mirror<BTreeMap<String, P>> for Map<T> {
     fn to_proto(&self) -> Result<BTreeMap<String, P>, ConvertError> {
-        self.iter().flatten().map(|(key, value)| Ok((key.to_proto()?, value.to_proto()?))).collect()
+        map_of(self.iter().flatten().map(|(key, value)| Ok((key.to_proto()?, value.to_proto()?))))
     }
 
     fn from_proto(proto: BTreeMap<String, P>) -> Result<Self, ConvertError> {
@@ -107,7 +107,7 @@ impl<T: Mirror<P>, P> Mirror<BTreeMap<String, P>> for Map<T> {
             return Ok(None);
         }
         let convert = |(key, value)| Ok((GoStr::from_proto(key)?, T::from_proto(value)?));
-        proto.into_iter().map(convert).collect::<Result<_, _>>().map(Some)
+        map_of(proto.into_iter().map(convert)).map(Some)
     }
 }
 
@@ -254,4 +254,16 @@ impl Mirror<Option<Timestamp>> for Option<Time> {
 /// Converts a list that is never nil in Consul, even where the message has none.
 pub(crate) fn never_nil<T: Mirror<P>, P>(proto: Vec<P>) -> Result<List<T>, ConvertError> {
     proto.into_iter().map(T::from_proto).collect::<Result<_, _>>().map(Some)
+}
+
+/// Makes a map of converted pairs; the last of several pairs with the same key counts. `collect` would compile a sort for each caller.
+pub(crate) fn map_of<K: Ord, V>(
+    pairs: impl Iterator<Item = Result<(K, V), ConvertError>>,
+) -> Result<BTreeMap<K, V>, ConvertError> {
+    let mut map = BTreeMap::new();
+    for pair in pairs {
+        let (key, value) = pair?;
+        map.insert(key, value);
+    }
+    Ok(map)
 }

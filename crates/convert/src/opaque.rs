@@ -1,13 +1,11 @@
 //! Free-form settings: `google.protobuf.Struct`, which is JSON.
 
-use std::collections::BTreeMap;
-
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_structs::proxy::Opaque;
 use prost_types::{ListValue, Struct, Value as JsonValue, value::Kind};
 
-use crate::{ConvertError, Mirror, Reason};
+use crate::{ConvertError, Mirror, Reason, mirror::map_of};
 
 /// `None` and an empty map both become an absent message. Numbers become floats and bytes base64, as JSON has no other types for them.
 impl Mirror<Option<Struct>> for Opaque {
@@ -18,7 +16,7 @@ impl Mirror<Option<Struct>> for Opaque {
 
     fn from_proto(proto: Option<Struct>) -> Result<Self, ConvertError> {
         let convert = |(key, value)| Ok((GoStr::from_proto(key)?, Value::from_proto(value)?));
-        proto.map(|settings| settings.fields.into_iter().map(convert).collect()).transpose()
+        proto.map(|settings| map_of(settings.fields.into_iter().map(convert))).transpose()
     }
 }
 
@@ -63,5 +61,5 @@ impl Mirror<JsonValue> for Value {
 /// Makes a message of pairs; the last of several pairs with the same key counts.
 fn fields<'a>(pairs: impl Iterator<Item = (&'a GoStr, &'a Value)>) -> Result<Struct, ConvertError> {
     let fields = pairs.map(|(key, value)| Ok((key.to_proto()?, value.to_proto()?)));
-    Ok(Struct { fields: fields.collect::<Result<BTreeMap<_, _>, ConvertError>>()? })
+    Ok(Struct { fields: map_of(fields)? })
 }
