@@ -68,7 +68,8 @@ fn lines(text: &str, input: &MessageDescriptor) -> Result<Vec<DynamicMessage>> {
 
 fn message(value: Value, input: &MessageDescriptor) -> Result<DynamicMessage> {
     let value = with_field_names(value, input);
-    DynamicMessage::deserialize(input.clone(), &value).with_context(|| match misspelt(&value, input) {
+    // An owned value, as for all other messages: each type of input compiles the whole JSON mapping again.
+    DynamicMessage::deserialize(input.clone(), value.clone()).with_context(|| match misspelt(&value, input) {
         Some(meant) => format!("the request is not a valid {}: did you mean {meant}?", input.full_name()),
         None => format!("the request is not a valid {}", input.full_name()),
     })
