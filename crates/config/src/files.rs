@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proconsul_types::ColdSort;
+
 use super::error::ConfigError;
 
 /// Longest file that is read, 1 MiB.
@@ -72,7 +74,7 @@ impl Directory {
                 paths.push(path);
             }
         }
-        paths.sort();
+        paths.cold_sort();
         let (files, others) = paths.into_iter().partition(|path| format.or(Format::of(path)).is_some());
         Ok(Self { files, others })
     }

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use proconsul_types::ColdSort;
+
 use crate::{
     ConnId, Direction, Event, EventKind,
     conversation::{Begins, Conversation},
@@ -79,7 +81,7 @@ impl Decoder {
     /// Ends the recording, and emits the remaining events of open connections.
     pub fn finish(&mut self) {
         let mut left: Vec<_> = self.open.drain().collect();
-        left.sort_by_key(|(conn, _)| *conn);
+        left.cold_sort_by_key(|(conn, _)| *conn);
         for (conn, mut conversation) in left {
             let at = conversation.last;
             conversation.end(&mut EventSink::new(conn, at, &mut self.events), false);

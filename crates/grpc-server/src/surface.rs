@@ -14,7 +14,7 @@ use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_budget::Work;
 use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, stack};
-use proconsul_types::{CallInfo, GrpcListener, GrpcRow, metric};
+use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_service::Service;
 
@@ -180,14 +180,14 @@ impl Surface {
     pub fn served(&self) -> Vec<&'static GrpcRow> {
         let mut served: Vec<_> =
             self.methods.values().filter(|method| method.is_implemented).map(|method| method.row).collect();
-        served.sort_unstable_by_key(|row| row.path);
+        served.cold_sort_by_key(|row| row.path);
         served
     }
 
     /// Returns the full names of the services, sorted.
     pub fn services(&self) -> Vec<&'static str> {
         let mut services: Vec<_> = self.services.iter().copied().collect();
-        services.sort_unstable();
+        services.cold_sort();
         services
     }
 

@@ -2,6 +2,7 @@
 use proconsul_netrpc::Fault;
 use proconsul_services::{Access, Context, Rights};
 use proconsul_structs::{GoDuration, Token};
+use proconsul_types::ColdSort;
 use tonic::{Status, metadata::MetadataMap};
 
 /// Metadata key of the token: Consul's.
@@ -58,7 +59,7 @@ pub(crate) fn asked(metadata: &MetadataMap) -> Result<Asked, Status> {
     if faults.is_empty() {
         return Ok(asked);
     }
-    faults.sort_unstable();
+    faults.cold_sort();
     let count = faults.len();
     Err(Status::unknown(format!("{count} error(s) decoding:\n\n* {}", faults.join("\n* "))))
 }

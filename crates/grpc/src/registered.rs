@@ -18,6 +18,7 @@ use proconsul_proto_public::{
 };
 use proconsul_services::{Consensus, Context, Features, ReadWaiters, ServerBackend, Services, SoleServer};
 use proconsul_types::{
+    ColdSort,
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
 };
@@ -92,7 +93,7 @@ impl Surfaces {
         let surfaces = [&self.internal, &self.external, &self.raft_forwarding];
         let mut served: Vec<_> = surfaces.iter().flat_map(|surface| surface.served()).collect();
         served.retain(|row| XDS_METHODS.iter().all(|xds| xds.path != row.path));
-        served.sort_unstable_by_key(|row| row.path);
+        served.cold_sort_by_key(|row| row.path);
         served.dedup_by_key(|row| row.path);
         served
     }

@@ -31,6 +31,7 @@ use proconsul_raft::{
     storage::{FileSystem, write_durably},
 };
 use proconsul_router::Router;
+use proconsul_types::ColdSort;
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -149,7 +150,7 @@ impl Source for AdminSource {
         let newest =
             activities.iter().rev().flat_map(|(entry, activity)| views::streams(entry, activity)).take(at_most);
         let mut streams: Vec<_> = newest.collect();
-        streams.sort_by_key(|view| (view.conn, view.stream));
+        streams.cold_sort_by_key(|view| (view.conn, view.stream));
         streams
     }
 

@@ -1,6 +1,7 @@
 //! One generation of rustls configurations, built from files and settings. All are built before the first is used.
 use std::sync::Arc;
 
+use proconsul_types::ColdSort;
 use rustls::{ServerConfig, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
@@ -216,7 +217,7 @@ impl Configs {
     pub(crate) fn files(&self) -> Vec<std::path::PathBuf> {
         let mut files = files::named(&self.source.settings.internal_rpc);
         files.extend(files::named(&self.source.settings.grpc));
-        files.sort();
+        files.cold_sort();
         files.dedup();
         files
     }

@@ -4,6 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proconsul_types::ColdSort;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 
@@ -102,7 +103,7 @@ impl Folder {
         for entry in fs::read_dir(folder).map_err(|error| unreadable(folder, error))? {
             paths.push(entry.map_err(|error| unreadable(folder, error))?.path());
         }
-        paths.sort();
+        paths.cold_sort();
         for path in paths {
             let kind = fs::symlink_metadata(&path).map_err(|error| unreadable(&path, error))?;
             if kind.is_dir() {

@@ -8,6 +8,7 @@ mod advice; // advice for a caller whose call failed
 #[doc(hidden)]
 pub mod backoff; // pauses between retries
 mod call; // facts of one call: method, caller, times
+mod cold_sort; // sorts that share one copy of the algorithm
 mod const_text; // text that is compared while compiling
 pub mod fold; // letter case of names
 mod grpc_method; // one row of the method table for gRPC
@@ -25,6 +26,8 @@ mod wire_text; // the table of error texts that are protocol
 
 pub use advice::Advice;
 pub use call::{Call, CallInfo};
+#[doc(hidden)]
+pub use cold_sort::ColdSort;
 pub use const_text::same_text;
 pub use grpc_method::{GRPC_PREFIX_BYTES, GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
 pub use ids::{Datacenter, NodeName, RequestSeq};

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use proconsul_types::ColdSort;
+
 use super::{
     TLS,
     findings::EmptyReason,
@@ -150,7 +152,7 @@ impl Tcp {
     /// there are no findings.
     pub(super) fn finish(mut self, decoder: &mut Decoder, note: &mut dyn FnMut(String)) -> EmptyReason {
         let mut left: Vec<_> = self.open.drain().map(|(_, connection)| connection).collect();
-        left.sort_by_key(|connection| connection.id);
+        left.cold_sort_by_key(|connection| connection.id);
         for mut connection in left {
             connection.flush(decoder);
         }
@@ -219,7 +221,7 @@ impl PacketStats {
     /// Names the other ports with the most packets, and returns the first of them.
     fn others(&self) -> (String, u16) {
         let mut others: Vec<_> = self.others.iter().map(|(port, packets)| (*port, *packets)).collect();
-        others.sort_by_key(|(port, packets)| (std::cmp::Reverse(*packets), *port));
+        others.cold_sort_by_key(|(port, packets)| (std::cmp::Reverse(*packets), *port));
         let named = others.iter().take(OTHER_PORTS_NAMED).map(|(port, count)| format!("{port} ({})", packets(*count)));
         (named.collect::<Vec<_>>().join(", "), others.first().map_or(0, |(port, _)| *port))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use proconsul_types::ColdSort;
 use proconsul_yamux::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::{
@@ -216,7 +217,7 @@ impl Yamux {
         self.half_end(out, Direction::ToServer);
         self.half_end(out, Direction::ToClient);
         let mut streams: Vec<_> = self.streams.drain().collect();
-        streams.sort_by_key(|(id, _)| *id);
+        streams.cold_sort_by_key(|(id, _)| *id);
         for (id, mut stream) in streams {
             stream.rpc.end(&mut out.of_stream(id));
         }

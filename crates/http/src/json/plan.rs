@@ -7,6 +7,7 @@ use std::{
 use parking_lot::RwLock;
 use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
 use proconsul_structs::json::same_name;
+use proconsul_types::ColdSort;
 
 use super::{
     omitted::OMIT_EMPTY,
@@ -120,7 +121,7 @@ impl Structure {
         let omitted = row(OMIT_EMPTY, shape.name).unwrap_or_default();
         let fields: Vec<_> = shape.fields.iter().map(|field| Field::compile(field, &rule, omitted)).collect();
         let mut order: Vec<_> = (0..fields.len()).filter(|at| !fields[*at].is_hidden).collect();
-        order.sort_by_key(|at| {
+        order.cold_sort_by_key(|at| {
             let among_first = rule.first.split(' ').position(|key| key == fields[*at].key);
             (among_first.unwrap_or(usize::MAX), shape.fields[*at].position)
         });

@@ -6,6 +6,7 @@ use proconsul_structs::{
     config_entry::ConfigEntry,
     json::{Form, from_wire},
 };
+use proconsul_types::ColdSort;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -97,7 +98,7 @@ fn arranged_fields(
     StructShape { name, mut fields, .. }: StructShape,
 ) -> Map<String, Value> {
     fields.retain(|field| field.key != "Hash" && place_in(HIDDEN, name, field).is_none());
-    fields.sort_by_key(|field| (place_in(LEADING, name, field).unwrap_or(usize::MAX), field.position));
+    fields.cold_sort_by_key(|field| (place_in(LEADING, name, field).unwrap_or(usize::MAX), field.position));
     let printed = |field: &FieldShape| {
         let (value, shape) = (values.remove(field.key)?, (field.shape)());
         let value = match (shape, value.as_i64()) {

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
+use proconsul_types::ColdSort;
 use serde_json::{Value, json};
 
 use super::{
@@ -131,7 +132,7 @@ async fn services(Services { node, tags, selection }: &Services, json: bool) -> 
             services.entry(instance["Service"].text().to_owned()).or_default().extend(instance["Tags"].texts());
         }
     }
-    services.values_mut().for_each(|tags| tags.sort());
+    services.values_mut().for_each(|tags| tags.cold_sort());
     if json {
         return line(json!(services).to_string());
     }

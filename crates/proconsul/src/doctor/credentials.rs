@@ -6,6 +6,7 @@ use std::{
 };
 
 use proconsul_tls::{BadPair, Fault, read_certificates, read_pair};
+use proconsul_types::ColdSort;
 use rustls::sign::CertifiedKey;
 
 use super::{certificate::Certificate, facts::CredentialFacts};
@@ -46,7 +47,7 @@ impl Credentials {
         } else if let Some(directory) = &files.ca_path {
             let mut found = Vec::new();
             walk(directory, 0, &mut found, &mut facts.unusable);
-            found.sort();
+            found.cold_sort();
             facts.authorities = found.iter().flat_map(|file| certificates(file, &mut facts.unusable)).collect();
         }
         let before = facts.unusable.len();

@@ -9,6 +9,8 @@ mod tls; // handshakes and the client's certificate
 
 pub(super) use {certificates::presented, tls::alert_name};
 
+use proconsul_types::ColdSort;
+
 use super::{
     facts::{Expected, Facts, Outcome, Port, Probe, Way},
     finding::{Finding, Severity},
@@ -80,7 +82,7 @@ pub(super) fn diagnose(facts: &Facts, expected: &Expected) -> Vec<Finding> {
             told.push(finding);
         }
     }
-    told.sort_by_key(|finding| finding.severity);
+    told.cold_sort_by_key(|finding| finding.severity);
     told
 }
 

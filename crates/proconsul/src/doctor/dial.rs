@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_tls::{in_words, proves_tls12, proves_tls13, tls_error};
+use proconsul_types::ColdSort;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, ProtocolVersion, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -75,7 +76,7 @@ impl Dialer {
             });
         }
         let mut done = tasks.join_all().await;
-        done.sort_by_key(|(at, ..)| *at);
+        done.cold_sort_by_key(|(at, ..)| *at);
         done.into_iter().map(|(_, probe, outcome)| (probe, outcome)).collect()
     }
 

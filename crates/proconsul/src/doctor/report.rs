@@ -1,6 +1,7 @@
 //! Output of facts and findings: tables for people, JSON for programs.
 use proconsul_gossip::Reply;
 use proconsul_mux::{H2, ROUTES, Then};
+use proconsul_types::ColdSort;
 use rustls::AlertDescription;
 use serde_json::{Value, json};
 
@@ -32,7 +33,7 @@ fn lines(facts: &Facts) -> Vec<Line> {
         let line = &mut lines[at];
         *if probe.certificate { &mut line.with } else { &mut line.without } = Some(reading);
     }
-    lines.sort_by_key(|line| order(&line.probe));
+    lines.cold_sort_by_key(|line| order(&line.probe));
     lines
 }
 

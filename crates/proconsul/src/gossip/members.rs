@@ -3,6 +3,7 @@ use std::{iter, process};
 
 use anyhow::{Result, bail};
 use proconsul_admin::view::MemberView;
+use proconsul_types::ColdSort;
 
 use super::{
     answer::{columns, printable},
@@ -45,7 +46,7 @@ fn chosen(mut members: Vec<MemberView>, arguments: &MembersArguments) -> Vec<Mem
         arguments.status.as_ref().is_none_or(|pattern| pattern.matches(member.status))
             && segment.is_none_or(|segment| tag(member, "segment") == segment)
     });
-    members.sort_by(|one, other| order(one).cmp(&order(other)));
+    members.cold_sort_by(|one, other| order(one).cmp(&order(other)));
     members
 }
 

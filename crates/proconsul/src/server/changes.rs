@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_types::ColdSort;
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 
 /// Time between two looks at the files.
@@ -30,7 +31,7 @@ impl Stamps {
             Some((file, about.ino(), about.len(), about.ctime(), about.ctime_nsec()))
         };
         let mut stamps: Vec<Stamp> = paths.iter().flat_map(files).filter_map(stamp).collect();
-        stamps.sort();
+        stamps.cold_sort();
         Self(stamps)
     }
 }

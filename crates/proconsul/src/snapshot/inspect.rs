@@ -7,6 +7,7 @@ use proconsul_msgpack::from_slice;
 use proconsul_snapshot::{Meta, read_archive};
 use proconsul_state::snapshot::{AnyItem, Item, Records, RecordsError};
 use proconsul_structs::{kvs::DirEntry, raft::MessageType};
+use proconsul_types::ColdSort;
 use serde_json::{Value, json};
 
 use super::{Format, InspectArguments, READ_BYTES, failure, open};
@@ -131,7 +132,7 @@ fn prefix(key: &str, depth: usize) -> String {
 /// Sorts by size, the largest first, then by name.
 fn sorted(sums: &BTreeMap<String, Sum>) -> Vec<(&str, Sum)> {
     let mut sorted: Vec<_> = sums.iter().map(|(name, sum)| (&**name, *sum)).collect();
-    sorted.sort_by(|(left_name, left), (right_name, right)| {
+    sorted.cold_sort_by(|(left_name, left), (right_name, right)| {
         right.bytes.cmp(&left.bytes).then_with(|| left_name.cmp(right_name))
     });
     sorted

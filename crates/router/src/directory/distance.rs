@@ -2,6 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_gossip::Coordinate;
+use proconsul_types::ColdSort;
 
 use super::Directory;
 use crate::{Area, server_list::ServerList};
@@ -31,7 +32,7 @@ impl Directory {
             let names = list.servers.iter().map(|listed| listed.server.name.as_str());
             let mut times: Vec<Duration> =
                 names.map(|name| distance(list.area, name).unwrap_or(Duration::MAX)).collect();
-            times.sort_unstable();
+            times.cold_sort();
             times.get(times.len() / 2).copied()
         };
         let distances = self.datacenters.iter().filter_map(|(datacenter, lists)| {
@@ -39,7 +40,7 @@ impl Directory {
             Some((if *datacenter == self.datacenter { Duration::ZERO } else { nearest }, datacenter))
         });
         let mut distances: Vec<_> = distances.collect();
-        distances.sort();
+        distances.cold_sort();
         distances.into_iter().map(|(_, datacenter)| Arc::clone(datacenter)).collect()
     }
 
@@ -51,11 +52,11 @@ impl Directory {
             let names = list.servers.iter().map(|listed| &listed.server.name);
             let known = names.filter_map(|name| Some((name.clone(), coordinate(list.area, name)?)));
             let mut coordinates: Vec<_> = known.collect();
-            coordinates.sort_by(|(one, _), (other, _)| one.cmp(other));
+            coordinates.cold_sort_by(|(one, _), (other, _)| one.cmp(other));
             DatacenterMap { datacenter: Arc::clone(datacenter), area: list.area, coordinates }
         });
         let mut maps: Vec<_> = maps.filter(|map| !map.coordinates.is_empty()).collect();
-        maps.sort_by_key(|map| map.area);
+        maps.cold_sort_by_key(|map| map.area);
         maps
     }
 }

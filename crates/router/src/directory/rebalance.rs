@@ -6,6 +6,7 @@ use std::{
 };
 
 use fastrand::Rng;
+use proconsul_types::ColdSort;
 
 use super::{Directory, Pick};
 use crate::{
@@ -118,7 +119,7 @@ impl ServerList {
             let at = order.iter().position(|other| *other == id);
             at.map_or(usize::MAX, |at| (at + order.len() - first) % order.len())
         };
-        self.servers.sort_by_key(|listed| place(listed.id));
+        self.servers.cold_sort_by_key(|listed| place(listed.id));
     }
 }
 

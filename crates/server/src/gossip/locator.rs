@@ -10,6 +10,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_router::Gateways;
 use proconsul_state::{Peer, Store, WatchSet};
 use proconsul_structs::{check::CRITICAL, federation::FederationState, health::CheckServiceNode, service::ServiceKind};
+use proconsul_types::ColdSort;
 
 use super::MeshGateways;
 
@@ -51,7 +52,7 @@ impl Locator {
         let gateways = state.as_ref().and_then(|state| state.mesh_gateways.as_deref()).unwrap_or_default();
         let mut there: Vec<String> = gateways.iter().filter_map(|gateway| address(gateway, true)).collect();
         there.extend(self.config.primary_gateways.iter().cloned());
-        there.sort_unstable();
+        there.cold_sort();
         there.dedup();
         there
     }

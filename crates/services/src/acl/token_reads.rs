@@ -14,6 +14,7 @@ use proconsul_structs::{
     },
     methods::acl::{TokenBatchRead, TokenList, TokenRead},
 };
+use proconsul_types::ColdSort;
 
 use super::{
     AclSettings,
@@ -131,7 +132,7 @@ impl Query for List {
         };
         tokens.retain(|token| has_wanted_locality(request, token) && !is_expired(token, now));
         // The order of Consul's table.
-        tokens.sort_unstable_by(|one, other| one.secret_id.reveal().cmp(other.secret_id.reveal()));
+        tokens.cold_sort_by(|one, other| one.secret_id.reveal().cmp(other.secret_id.reveal()));
         let stubs =
             tokens.into_iter().map(|token| AclTokenListStub::from(&*shown(token.relinked(at), redacted)).into());
         Ok(found(AclTokenListResponse { tokens: Some(stubs.collect()), query_meta: AclToken::meta(at) }))

@@ -7,6 +7,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use proconsul_types::ColdSort;
+
 use crate::LogSettings;
 
 /// Age at which a file is rotated unless `log_rotate_duration` is set.
@@ -80,7 +82,7 @@ impl LogFile {
             Some((number, entry.path()))
         };
         let mut rotated: Vec<_> = fs::read_dir(directory)?.flatten().filter_map(with_number).collect();
-        rotated.sort_unstable();
+        rotated.cold_sort();
         let kept = usize::try_from(self.max_files).unwrap_or(0);
         rotated.iter().rev().skip(kept).try_for_each(|(_, path)| fs::remove_file(path))
     }

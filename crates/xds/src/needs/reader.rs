@@ -11,6 +11,7 @@ use proconsul_agent::leaves::LeafSubject;
 use proconsul_backend::Callable;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasCaller, HasQueryMeta, HasQueryOptions, RpcInfo, connect_ca::IssuedCert};
+use proconsul_types::ColdSort;
 use prost::Message;
 
 use super::{
@@ -154,7 +155,7 @@ impl<'a> Reader<'a> {
 
     /// Follows the leaf of a service, which has these DNS names besides its SPIFFE ID. It needs `service:write`.
     pub(crate) fn leaf(&mut self, service: &GoStr, mut dns_names: Vec<String>) -> Option<Arc<IssuedCert>> {
-        dns_names.sort_unstable();
+        dns_names.cold_sort();
         dns_names.dedup();
         let encoded = format!("{service:?} {dns_names:?}");
         self.leaf_of(service, encoded.into(), &LeafSubject::Service { name: service.clone(), dns_names })

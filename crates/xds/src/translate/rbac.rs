@@ -29,6 +29,7 @@ use proconsul_structs::{
     config_entry::{JwtProvider, Mesh},
     intention::{Intention, IntentionAction},
 };
+use proconsul_types::ColdSort;
 
 use self::principals::{Callers, Source};
 use super::{TranslateError, Warnings, jwt, listeners::network_filter, proxying::http_filter};
@@ -159,7 +160,7 @@ impl<'a> Authorization<'a> {
     /// Returns the intentions that can take effect, highest precedence first.
     fn rules(&self, callers: &Callers<'a>) -> Vec<Rule<'a>> {
         let mut ordered: Vec<&'a Intention> = self.intentions.iter().map(|intention| &**intention).collect();
-        ordered.sort_by_key(|it| (Reverse(it.precedence), &it.source_peer, &it.source_name, &it.destination_name));
+        ordered.cold_sort_by_key(|it| (Reverse(it.precedence), &it.source_peer, &it.source_name, &it.destination_name));
         let mut seen = BTreeSet::new();
         let mut wildcards: BTreeMap<&GoStr, &Intention> = BTreeMap::new();
         let mut rules: Vec<Rule<'a>> = Vec::new();

@@ -1,5 +1,6 @@
 //! Displayed data, and the effects of keys. Nothing here blocks.
 use proconsul_admin::view::{ConnState, Snapshot};
+use proconsul_types::ColdSort;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::{
@@ -158,7 +159,7 @@ impl State {
     pub(super) fn rows_of(&self, view: View) -> Vec<Row> {
         let (column, descending) = self.sort(view);
         let mut rows = view.rows(&self.snapshot);
-        rows.sort_by(|one, other| {
+        rows.cold_sort_by(|one, other| {
             let order = one.keys[column].compare(&other.keys[column]);
             if descending { order.reverse() } else { order }
         });

@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 
 use proconsul_structs::operator::SerfStatus;
+use proconsul_types::ColdSort;
 
 use super::{Facts, Failure, Peer, versions};
 use crate::doctor::finding::{Cause, Finding, note, problem, warning};
@@ -27,7 +28,7 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);
         warning(Cause::DutyMissing, what, "keep Consul servers as voters")
     }));
-    findings.sort_by_key(|finding| finding.severity);
+    findings.cold_sort_by_key(|finding| finding.severity);
     findings
 }
 

@@ -14,6 +14,7 @@ use proconsul_services::{
     autopilot::{Member, Presence},
     duties,
 };
+use proconsul_types::ColdSort;
 use tokio::task::spawn_blocking;
 
 use super::Membership;
@@ -45,7 +46,7 @@ impl Membership {
         let state = self.state();
         let is_healthy =
             |id: &str| state.servers.iter().flatten().any(|(of, server)| *of == id && server.health.healthy);
-        consuls.sort_by_key(|consul| !is_healthy(&consul.id));
+        consuls.cold_sort_by_key(|consul| !is_healthy(&consul.id));
         consuls.into_iter().map(|consul| consul.id).collect()
     }
 

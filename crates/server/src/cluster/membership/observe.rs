@@ -17,7 +17,7 @@ use proconsul_structs::{
     operator::{AutopilotConfig, ServerStats},
     query::DcSpecificRequest,
 };
-use proconsul_types::metric;
+use proconsul_types::{ColdSort, metric};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -54,7 +54,7 @@ impl Membership {
         let servers = self.parts.lan.members_with_tag("role", "consul");
         let local = servers.iter().filter(|server| server.tag("dc") == self.parts.datacenter);
         let mut members: Vec<_> = local.filter_map(member).collect();
-        members.sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
+        members.cold_sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
         members.dedup_by(|one, other| one.id == other.id);
         members
     }

@@ -7,6 +7,7 @@ use proconsul_structs::{
     proxy::{ConnectProxyConfig, EnvoyExtension, Opaque},
     service::{NodeService, ServiceKind},
 };
+use proconsul_types::ColdSort;
 
 /// Extensions that run code.
 const CODE_EXTENSIONS: [&str; 2] = ["builtin/lua", "builtin/wasm"];
@@ -46,7 +47,7 @@ pub(super) fn adds_code(tables: &Tables, node: &GoStr, service: &NodeService) ->
     if let Some(ConfigEntry::ServiceDefaults(own)) = own.as_deref() {
         known.extend(of_defaults(own));
     }
-    known.sort_unstable();
+    known.cold_sort();
     wanted.iter().any(|setting| known.binary_search(setting).is_err())
 }
 
@@ -101,6 +102,6 @@ fn setting(value: &Value) -> Setting {
 
 fn map<'a>(pairs: impl Iterator<Item = (&'a GoStr, &'a Value)>) -> Setting {
     let mut pairs: Vec<_> = pairs.map(|(key, value)| (key.clone(), setting(value))).collect();
-    pairs.sort_by(|left, right| left.0.cmp(&right.0));
+    pairs.cold_sort_by(|left, right| left.0.cmp(&right.0));
     Setting::Map(pairs)
 }

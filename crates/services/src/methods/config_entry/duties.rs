@@ -13,7 +13,7 @@ use proconsul_structs::{
     query::WriteRequest,
     raft::RaftIndex,
 };
-use proconsul_types::metric;
+use proconsul_types::{ColdSort, metric};
 
 use super::write::stored;
 use crate::{
@@ -58,7 +58,7 @@ async fn initialize(services: Arc<Services>) {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let mut missing = services.features.bootstrap_entries.clone();
-    missing.sort_by_key(rank);
+    missing.cold_sort_by_key(rank);
     missing.iter_mut().for_each(|entry| entry.set_raft_index(RaftIndex::default()));
     missing.retain(|entry| stored(&services, entry).is_none());
     let mut changes = missing.into_iter().map(|entry| (ConfigEntryOp::UpsertCas, entry)).collect();
@@ -105,9 +105,9 @@ fn differences(local: &[Arc<ConfigEntry>], remote: &[ConfigEntry], reached: u64)
     };
     let mut written: Vec<_> = remote.iter().filter(is_copied).collect();
     written.retain(|original| !unmatched.remove(&original.key().ok()).is_some_and(|copy| is_current(copy, original)));
-    written.sort_by_key(|entry| rank(entry));
+    written.cold_sort_by_key(|entry| rank(entry));
     let mut deleted: Vec<_> = unmatched.into_values().collect();
-    deleted.sort_by_key(|entry| Reverse(rank(entry)));
+    deleted.cold_sort_by_key(|entry| Reverse(rank(entry)));
     let deletions = deleted.into_iter().map(|entry| (ConfigEntryOp::Delete, entry.clone()));
     deletions.chain(written.into_iter().map(|entry| (ConfigEntryOp::Upsert, entry.clone()))).collect()
 }

@@ -7,7 +7,7 @@ use proconsul_structs::{
     kvs::{DirEntry, KvOp},
     txn::{OPS_MAX, RecordOp, TxnError, TxnOp},
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{ColdSort, GoQuoted, WireText};
 
 use crate::{
     Caller,
@@ -33,7 +33,7 @@ pub(super) fn vet(caller: Caller<'_>, ops: &mut [TxnOp]) -> Option<Vec<TxnError>
         return None;
     }
     denials.extend(authorize::denied_steps(caller, ops));
-    denials.sort_by_key(|denial| denial.step);
+    denials.cold_sort_by_key(|denial| denial.step);
     denials.dedup_by_key(|denial| denial.step);
     Some(errors(denials))
 }

@@ -14,6 +14,7 @@ use proconsul_structs::config_entry::{
     HttpPathMatchType, HttpQueryMatchType, HttpRouteRule, HttpService, ServiceRoute, ServiceRouteDestination,
     ServiceRouteHttpMatch, ServiceRouteHttpMatchHeader, ServiceRouteHttpMatchQueryParam, ServiceRouteMatch,
 };
+use proconsul_types::ColdSort;
 
 use super::edge::{EdgePort, domains};
 use crate::{
@@ -45,7 +46,7 @@ pub(super) fn virtual_hosts(port: &EdgePort<'_>, bound: &ApiListener) -> Result<
     }
     let mut hosts = Vec::new();
     for (host, mut rules) in by_host {
-        rules.sort_by_key(|(matching, _)| {
+        rules.cold_sort_by_key(|(matching, _)| {
             Reverse((matching.path.value.len(), items(&matching.headers).len(), items(&matching.query).len()))
         });
         let (gateway, listener) = (&port.context.snapshot.service, &bound.listener.name);
