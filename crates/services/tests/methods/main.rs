@@ -165,7 +165,7 @@ async fn a_partial_argument_is_answered_or_refused() {
             }
             for argument in mutate::variants(&request) {
                 // Any answer will do. Parked calls are kept, so that they are evaluated once more.
-                if let Called::Parked(hold) = server.send(name, &argument).await {
+                if let Called::Parked(hold) = server.call(name, &argument).await {
                     server.keep(hold);
                 }
                 calls += 1;
@@ -196,13 +196,24 @@ async fn the_beginning_of_an_argument_is_looked_at_without_harm() {
 }
 
 #[tokio::test]
-async fn stray_bytes_in_an_argument_are_answered_or_refused() {
+async fn stray_bytes_at_even_offsets_of_an_argument_are_answered_or_refused() {
+    send_stray_bytes(0).await;
+}
+
+#[tokio::test]
+async fn stray_bytes_at_odd_offsets_of_an_argument_are_answered_or_refused() {
+    send_stray_bytes(1).await;
+}
+
+/// Replaces every second byte of each recorded argument in turn, from offset `first`. Two tests share the work, so that it uses
+/// two processors.
+async fn send_stray_bytes(first: usize) {
     const BYTES: [u8; 12] = [0x00, 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0, 0xcb, 0xdd, 0xff];
     let server = Server::new();
     for name in SERVED {
         for request in recorded::requests(METHODS[usize::from(methods::find(name).unwrap())].arg) {
             let body = proconsul_msgpack::to_vec(&request).unwrap();
-            for at in 0..body.len() {
+            for at in (first..body.len()).step_by(2) {
                 let mut strayed = body.clone();
                 strayed[at] = BYTES[at % BYTES.len()];
                 server.call(name, &strayed).await;

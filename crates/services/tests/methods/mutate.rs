@@ -1,5 +1,7 @@
 //! Arguments with missing or wrong parts.
-use proconsul_msgpack::Value;
+use std::ops::Range;
+
+use proconsul_msgpack::{GoStr, Value};
 
 /// Map with these entries.
 pub(crate) fn map(entries: &[(&str, Value)]) -> Value {
@@ -57,42 +59,49 @@ fn strangers() -> Vec<Value> {
     ]
 }
 
-/// The value itself, then copies in which one part, at any depth, is missing or replaced.
-pub(crate) fn variants(value: &Value) -> Vec<Value> {
-    let mut all = vec![value.clone()];
-    vary(value, &mut |variant| all.push(variant));
-    all
+/// Encodings of the value itself, then of copies in which one part, at any depth, is missing or replaced.
+///
+/// Each copy is made from the value's bytes when it is needed. A transaction has over ten thousand copies, and building and encoding
+/// a tree of values for each takes about as long as the calls do.
+pub(crate) fn variants(value: &Value) -> impl Iterator<Item = Vec<u8>> {
+    let whole = encoded(value);
+    let mut edits = vec![(0..0, Vec::new())];
+    collect_edits(value, &whole, 0, &mut edits);
+    edits.into_iter().map(move |(range, bytes)| [&whole[..range.start], &bytes[..], &whole[range.end..]].concat())
 }
 
-fn vary(value: &Value, take: &mut dyn FnMut(Value)) {
-    strangers().into_iter().for_each(&mut *take);
+fn encoded(value: &Value) -> Vec<u8> {
+    proconsul_msgpack::to_vec(value).unwrap()
+}
+
+/// Adds the edits for the part whose encoding begins at `start` in `whole`, and returns where that encoding ends. An edit is a
+/// range of `whole` and the bytes that replace it.
+fn collect_edits(value: &Value, whole: &[u8], start: usize, edits: &mut Vec<(Range<usize>, Vec<u8>)>) -> usize {
+    let own = encoded(value);
+    let end = start + own.len();
+    assert!(whole[start..end] == own[..], "{value:?} is not encoded at byte {start}");
+    edits.extend(strangers().iter().map(|stranger| (start..end, encoded(stranger))));
+    let length = |part: &Value| encoded(part).len();
+    let key_length = |key: &GoStr| length(&Value::Str(key.clone()));
     match value {
         Value::Map(entries) => {
-            for (at, (key, part)) in entries.iter().enumerate() {
-                let with = |part: Option<Value>| {
-                    let mut entries = entries.clone();
-                    match part {
-                        Some(part) => entries[at] = (key.clone(), part),
-                        None => drop(entries.remove(at)),
-                    }
-                    Value::Map(entries)
-                };
-                take(with(None));
-                vary(part, &mut |part| take(with(Some(part))));
+            let mut at = end - entries.iter().map(|(key, part)| key_length(key) + length(part)).sum::<usize>();
+            for (number, (key, part)) in entries.iter().enumerate() {
+                let mut others = entries.clone();
+                others.remove(number);
+                edits.push((start..end, encoded(&Value::Map(others))));
+                at = collect_edits(part, whole, at + key_length(key), edits);
             }
         }
         Value::List(items) => {
-            for (at, part) in items.iter().enumerate() {
-                let with = |part: Value| {
-                    let mut items = items.clone();
-                    items[at] = part;
-                    Value::List(items)
-                };
-                vary(part, &mut |part| take(with(part)));
+            let mut at = end - items.iter().map(length).sum::<usize>();
+            for item in items {
+                at = collect_edits(item, whole, at, edits);
             }
         }
         _ => {}
     }
+    end
 }
 
 /// Copies of the value in which one text, at any depth, is replaced by `stranger`.
