@@ -472,8 +472,9 @@ proptest! {
     ) {
         let mut world = World::default();
         let reads = every_read(&keys);
+        let ask_all = |world: &World| reads.iter().map(|read| ask(world, read)).collect::<Vec<_>>();
+        let mut before = ask_all(&world);
         for step in &steps {
-            let before: Vec<_> = reads.iter().map(|read| ask(&world, read)).collect();
             let mut waiting = WatchIndex::new();
             for (id, (_, _, watches)) in before.iter().enumerate() {
                 for watch in watches.watches() {
@@ -484,8 +485,9 @@ proptest! {
             let applied = world.apply(&step.entry(&world.clone()));
             let mut found = Vec::new();
             waiting.affected(&applied.changes, &mut found);
+            let after = ask_all(&world);
             for (id, (read, (index, answer, watches))) in reads.iter().zip(&before).enumerate() {
-                let (new_index, new_answer, _) = ask(&world, read);
+                let (new_index, new_answer) = (after[id].0, &after[id].1);
                 // Reaped tombstones are gone, and a deleted tree leaves the old ones below it. A list goes by what is left then,
                 // as in Consul.
                 let may_go_back = matches!((step, read), (Step::Reap { .. } | Step::DeleteTree { .. }, Read::List(_)));
@@ -494,7 +496,7 @@ proptest! {
                 if found.contains(&id) && wakes_only_for_changes(read) {
                     prop_assert_eq!(new_index, world.index, "{:?} was woken by {:?} for nothing", read, step);
                 }
-                if new_answer != *answer {
+                if new_answer != answer {
                     prop_assert!(found.contains(&id), "{:?} changed and nobody was woken by {:?}", read, step);
                     let told = new_index == world.index || (may_go_back && applied.changes.took_tree());
                     prop_assert!(told, "{:?} changed without its index, {:?}", read, step);
@@ -506,6 +508,7 @@ proptest! {
                 prop_assert_eq!(after, before, "{:?} changed something in silence", step);
             }
             prop_assert_eq!(timeless(&world.tables.with_gateways_derived()), timeless(&world.tables), "after {:?}", step);
+            before = after;
         }
         prop_assert_eq!(timeless(&saved_and_restored(&world)), timeless(&world.tables));
     }
