@@ -1,5 +1,5 @@
 //! Locks whose holders cannot reach the servers, on a paused clock. The methods are the server's own.
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use proconsul_client::{
     Client, LOCK_DELAY, LOCK_UNCONFIRMED, Lock, Session, SessionOptions,
@@ -170,10 +170,19 @@ async fn a_lock_that_is_taken_again_is_not_given_back_by_the_one_before() {
     assert!(timeout(60 * SEC, lock.lost()).await.is_err());
 }
 
-/// Links fail at random, and sessions are ended meanwhile: never do two candidates lead, and in the end one does.
 #[tokio::test(start_paused = true)]
-async fn no_two_lead_at_once() {
-    for seed in 1..=30_u64 {
+async fn no_two_lead_at_once_with_seeds_1_to_15() {
+    no_two_lead_at_once(1..=15).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_two_lead_at_once_with_seeds_16_to_30() {
+    no_two_lead_at_once(16..=30).await;
+}
+
+/// Links fail at random, and sessions are ended meanwhile: never do two candidates lead, and in the end one does.
+async fn no_two_lead_at_once(seeds: RangeInclusive<u64>) {
+    for seed in seeds {
         let cluster = Cluster::new();
         let leads = Arc::new(tokio::sync::Semaphore::new(1));
         let (_, admin) = candidate(&cluster).await;
