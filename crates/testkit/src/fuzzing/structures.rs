@@ -4,6 +4,7 @@ use proconsul_structs::{
     json::{Form, Json},
     registry::{self, TypeRow},
 };
+use serde_json::Value;
 
 /// Input: Consul's name of a type, a line feed, then bytes of such a value.
 ///
@@ -33,14 +34,13 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
         let json = Json::new(form);
         let value = json.from_wire(shape(), &written).unwrap_or_else(|error| panic!("{name}: {error}"));
         // JSON has one NaN, the wire has many.
-        let text = value.to_string();
-        if text.contains("NaN") {
+        if mentions_nan(&value) {
             return;
         }
         // The type name before an entry may differ from the one in it, and JSON holds only one of them.
         if matches!(shape(), Shape::Sequence(..)) {
             if let Ok(bytes) = json.to_wire(shape(), &value) {
-                assert!(recode(&bytes).is_ok(), "{name}\n{text}");
+                assert!(recode(&bytes).is_ok(), "{name}\n{value}");
             }
             continue;
         }
@@ -48,12 +48,22 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
             // JSON leaves out the unknown fields that an inner structure has left to its carrier.
             let is_same = bytes == written
                 || bytes.len() < written.len() && json.from_wire(shape(), &bytes).is_ok_and(|again| again == value);
-            assert!(is_same, "{name}\n{text}\n{}\n{}", written.escape_ascii(), bytes.escape_ascii());
+            assert!(is_same, "{name}\n{value}\n{}\n{}", written.escape_ascii(), bytes.escape_ascii());
             continue;
         }
         // Fields of a newer peer are shown in JSON, and encoded only with `keep_unknown`. The bytes may differ then, but not their meaning.
         let json = Json { keep_unknown: true, ..json };
-        let bytes = json.to_wire(shape(), &value).unwrap_or_else(|error| panic!("{name}: {error}\n{text}"));
+        let bytes = json.to_wire(shape(), &value).unwrap_or_else(|error| panic!("{name}: {error}\n{value}"));
         assert_eq!(json.from_wire(shape(), &bytes).ok(), Some(value), "{name}");
+    }
+}
+
+/// Returns true if a string or key contains `NaN`.
+fn mentions_nan(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.contains("NaN"),
+        Value::Array(items) => items.iter().any(mentions_nan),
+        Value::Object(entries) => entries.iter().any(|(key, part)| key.contains("NaN") || mentions_nan(part)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
     }
 }

@@ -34,8 +34,9 @@ pub(crate) fn inputs(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
 fn variants(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let step = 1 + bytes.len() / 128;
     let cuts = (0..bytes.len()).step_by(step).map(|cut| bytes[..cut].to_vec());
+    // A byte that is replaced by itself would only repeat the input.
     let bent = (0..bytes.len()).step_by(step).flat_map(move |at| {
-        [0x00, 0x7f, 0xc1, 0xff].into_iter().map(move |byte| {
+        [0x00, 0x7f, 0xc1, 0xff].into_iter().filter(move |byte| *byte != bytes[at]).map(move |byte| {
             let mut bent = bytes.to_vec();
             bent[at] = byte;
             bent
