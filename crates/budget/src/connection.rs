@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::{
     meter::{Interruptible, spent},
-    pool::{self, AnyOutput, AnyWork, Places, Ran},
+    pool::{self, AnyOutput, AnyWork, LanePermits, Ran},
 };
 
 /// Units of work after which a connection starts no further call until the other connections have had their turn.
@@ -36,7 +36,7 @@ pub struct Account(Option<Arc<Share>>);
 #[derive(Default)]
 pub(crate) struct Share {
     /// A connection queues no more work for a lane than the lane has threads. So connections take turns, however many calls each has.
-    places: Places,
+    places: LanePermits,
     /// One bit for each method whose last call was costly.
     costly: [AtomicU64; COSTLY_WORDS],
     /// True while the peer has too many unread responses. Each read that waits for that to end holds a receiver.

@@ -32,9 +32,9 @@ pub const LANE_WIDTH_MAX: usize = 16;
 pub(crate) const LANES: usize = 3;
 
 /// Free places in each lane, handed out in the order of arrival.
-pub(crate) struct Places([Arc<Semaphore>; LANES]);
+pub(crate) struct LanePermits([Arc<Semaphore>; LANES]);
 
-impl Default for Places {
+impl Default for LanePermits {
     fn default() -> Self {
         static CORES: LazyLock<usize> =
             LazyLock::new(|| thread::available_parallelism().map_or(1, NonZeroUsize::get).min(LANE_WIDTH_MAX));
@@ -42,7 +42,7 @@ impl Default for Places {
     }
 }
 
-impl Places {
+impl LanePermits {
     /// Waits for a place. The semaphores are never closed, so the result is never `None`.
     pub(crate) async fn take(&self, lane: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0[lane]).acquire_owned().await.ok()
@@ -54,7 +54,7 @@ impl Places {
 }
 
 /// The pool is one for the process, as its cores are.
-static POOL: LazyLock<Places> = LazyLock::new(Places::default);
+static POOL: LazyLock<LanePermits> = LazyLock::new(LanePermits::default);
 
 /// Work that runs on a thread of the pool.
 struct Job {

@@ -11,7 +11,7 @@ use super::{
     Arguments,
     flags::{NO_ACCESS_LOG, given},
     stats, template,
-    xds_address::{Place, XdsAddress, split_host_port},
+    xds_address::{XdsAddress, XdsSocket, split_host_port},
 };
 
 /// Name of the cluster by which Envoy reaches the agent.
@@ -263,8 +263,8 @@ impl Bootstrap<'_> {
 
     fn agent_cluster(&self) -> Value {
         let address = match &self.xds.place {
-            Place::Tcp(ip, port) => socket_address(&ip.to_string(), *port),
-            Place::Unix(path) => pipe(path),
+            XdsSocket::Tcp(ip, port) => socket_address(&ip.to_string(), *port),
+            XdsSocket::Unix(path) => pipe(path),
         };
         let tls = self.xds.is_tls.then(|| {
             json!({"name": "tls", "typed_config": {

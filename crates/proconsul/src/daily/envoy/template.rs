@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     bootstrap::{AGENT_CLUSTER, Bootstrap, Parts},
     flags::given,
-    xds_address::Place,
+    xds_address::XdsSocket,
 };
 
 pub(super) fn render(source: &str, bootstrap: &Bootstrap<'_>, parts: &Parts) -> Result<Value> {
@@ -21,8 +21,8 @@ pub(super) fn render(source: &str, bootstrap: &Bootstrap<'_>, parts: &Parts) -> 
     let flag = |flag| text(given(flag).unwrap_or_default());
     let json = |values: &[Value]| Variable::String(values.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
     let (address, port, socket) = match &xds.place {
-        Place::Tcp(ip, port) => (ip.to_string(), port.to_string(), ""),
-        Place::Unix(path) => (String::new(), String::new(), path.as_str()),
+        XdsSocket::Tcp(ip, port) => (ip.to_string(), port.to_string(), ""),
+        XdsSocket::Unix(path) => (String::new(), String::new(), path.as_str()),
     };
     let grpc = [
         ("AgentAddress", text(&address)),

@@ -12,12 +12,12 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Address of the xDS service.
 pub(super) struct XdsAddress {
-    pub(super) place: Place,
+    pub(super) place: XdsSocket,
     pub(super) is_tls: bool,
 }
 
 /// Envoy's cluster for the agent is static, so it has an IP address and no name.
-pub(super) enum Place {
+pub(super) enum XdsSocket {
     Tcp(IpAddr, u16),
     Unix(String),
 }
@@ -32,20 +32,20 @@ impl XdsAddress {
             }
         };
         if let Some(path) = address.strip_prefix("unix://") {
-            return Ok(Self { place: Place::Unix(path.to_owned()), is_tls: flags.grpc_ca() != (None, None) });
+            return Ok(Self { place: XdsSocket::Unix(path.to_owned()), is_tls: flags.grpc_ca() != (None, None) });
         }
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", &address));
         let (host, port) = split_host_port(rest).context("Invalid -grpc-addr")?;
         let ip = resolve(host).await.context("Failed to resolve agent address")?;
-        Ok(Self { place: Place::Tcp(ip, port), is_tls: scheme.eq_ignore_ascii_case("https") })
+        Ok(Self { place: XdsSocket::Tcp(ip, port), is_tls: scheme.eq_ignore_ascii_case("https") })
     }
 
     /// Opens a connection and closes it.
     pub(super) async fn dial(&self) -> io::Result<()> {
         let dial = async {
             match &self.place {
-                Place::Tcp(ip, port) => TcpStream::connect((*ip, *port)).await.map(drop),
-                Place::Unix(path) => UnixStream::connect(path).await.map(drop),
+                XdsSocket::Tcp(ip, port) => TcpStream::connect((*ip, *port)).await.map(drop),
+                XdsSocket::Unix(path) => UnixStream::connect(path).await.map(drop),
             }
         };
         tokio::time::timeout(DIAL_TIMEOUT, dial).await?
