@@ -160,7 +160,7 @@ pub static FLAGS: &[Flag] = &[
         "log-level",
         "log_level",
         "LEVEL",
-        "trace, debug, info, warn or error; also a filter of the tracing-subscriber kind",
+        "trace, debug, info, warn or error; or a filter such as info,proconsul_mux=debug",
     ),
     flag("log-json", "log_json", "BOOL", "Write the log as JSON, one object a line"),
     flag("log-file", "log_file", "PATH", "File, or directory with a trailing slash, that the log is also written to"),

@@ -159,8 +159,8 @@ impl Settings {
                 let text = if self.is_client() {
                     "has no certificate, so every handshake fails: set cert_file and key_file in tls.grpc, or use auto_encrypt"
                 } else {
-                    "has no certificate (tls.grpc, cert_file and key_file): the port shows an automatic one, which no client \
-                     can verify without the mesh's roots"
+                    "has no certificate (tls.grpc, cert_file and key_file): the port presents an automatic certificate, which \
+                     no client can verify without the mesh's roots"
                 };
                 (placed, text)
             })

@@ -7,7 +7,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::Erro
 
 pub(crate) use configuration::Configuration;
 
-/// Consul's server RPC system: a server, and diagnostic tools.
+/// Consul's servers and client agents, with their commands and diagnostic tools.
 #[derive(Debug, Parser)]
 #[command(name = "proconsul", disable_version_flag = true, arg_required_else_help = true, after_help = EXIT_CODES)]
 pub(crate) struct Cli {
@@ -53,7 +53,7 @@ const SIGNALS: &str = "Signals:
   SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
                    unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT)
   SIGHUP           reload the configuration; the log names the changed keys that need a restart
-  SIGUSR1          print all metrics on the standard error; what they mean: docs/metrics.md";
+  SIGUSR1          print all metrics on the console; docs/metrics.md describes them";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -207,7 +207,7 @@ where
             Poll::Ready(Ok(Answer::Later(park))) => self.park(to, self.received_ms(received), park),
             Poll::Ready(Err(fault)) => self.fault(sink, to, &fault),
             Poll::Pending => {
-                tracing::trace!("in hand");
+                tracing::trace!("in flight");
                 Answered::Later(self.calls.keep(to, self.received_ms(received), future))
             }
         }

@@ -159,7 +159,7 @@ pub(crate) enum HttpError {
     #[error("{request}: {why}")]
     NoResponse { request: String, why: String },
     /// The response is not from Consul's API.
-    #[error("the response is not JSON, so the address may not be that of an HTTP API")]
+    #[error("the response is not JSON, so the address may not be an HTTP API")]
     NotJson(#[source] serde_json::Error),
     /// The request cannot be written. Nothing was sent.
     #[error("the token or the address has characters that HTTP does not allow")]

@@ -79,7 +79,7 @@ fn argument(flag: &'static Flag) -> Arg {
         Form::Text | Form::Texts | Form::Pairs => arg,
     };
     if flag.help.is_empty() {
-        arg.help(format!("Key {}", flag.key)).help_heading(WITHOUT_EFFECT).hide_short_help(true)
+        arg.help(format!("Sets the ignored key {}", flag.key)).help_heading(WITHOUT_EFFECT).hide_short_help(true)
     } else {
         arg.help(flag.help)
     }

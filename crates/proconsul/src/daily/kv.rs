@@ -98,7 +98,7 @@ pub(crate) struct Delete {
     /// With --cas: ModifyIndex that the key must have.
     #[arg(long, value_name = "INDEX", default_value = "0", value_parser = unsigned)]
     modify_index: u64,
-    /// Delete all keys below the prefix. Without a prefix, that is the whole store.
+    /// Delete all keys below the prefix. Without a prefix, that is the whole KV store.
     #[arg(long)]
     recurse: bool,
     #[command(flatten)]

@@ -27,8 +27,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(180);
 /// Time limit of a blocking query, which an agent ends after 10 minutes and a random part at the latest.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(11 * 60);
 
-pub(super) const HELP: &str = "Without a program, the present result is printed once. A program is run for it and after every change, with the result
-as JSON on its standard input and the index in CONSUL_INDEX. The watch ends with 1 if the program fails.
+pub(super) const HELP: &str = "Without a program, the current result is printed once. A program is run for it and after every change, with the result
+as JSON on its standard input and the index in CONSUL_INDEX. The watch exits with 1 if the program fails.
 
 Examples:
   proconsul watch -type key -key app/colour

@@ -45,7 +45,7 @@ gRPC: a method is named package.Service.Method or package.Service/Method. Each m
 Where a method takes a stream, -d has any number of JSON values; with -d - each line is sent when it is read.
 
 JSON: fields are named as in Consul's HTTP API, in any case; bytes are base64, durations \"10s\" (or a number of nanoseconds),
-times RFC 3339. A field that is left out is zero. A field that the request does not have is refused.
+times RFC 3339. A field that is left out is zero. A field that the request does not have is rejected.
 
 Exit codes:
   0  success; with --watch, and for streams: stopped by SIGINT or SIGTERM, or by --count
