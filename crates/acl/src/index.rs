@@ -71,7 +71,7 @@ impl<'a> Name<'a> {
 }
 
 impl Index {
-    /// Sorts rules. Of those with one key, that of the highest rank stays.
+    /// Sorts rules. Among rules with the same key, only the highest-ranking rule stays.
     pub(crate) fn new(mut rules: Vec<Arc<Rule>>) -> Self {
         rules.sort_by(|one, other| key(one).cmp(&key(other)));
         rules.dedup_by(|later, kept| {
@@ -140,7 +140,8 @@ fn exact<'a>(group: &'a [Slot], name: Name<'_>) -> Option<&'a Rule> {
     Some(&group[group.binary_search_by(|slot| slot.order(name)).ok()?].rule)
 }
 
-/// Position of the longest prefix of `name` among the slots of a group that sort up to it. Each such prefix is one of the last slot too.
+/// Position of the longest prefix of `name` among the slots of a group that sort up to it. Each such prefix is also a prefix of the last
+/// slot.
 #[inline]
 fn covering(before: &[Slot], name: Name<'_>) -> Option<usize> {
     let shared = before.last()?.shared(name);

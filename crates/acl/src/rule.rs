@@ -17,7 +17,7 @@ pub enum Resource {
     Node,
     /// Services.
     Service,
-    /// Intentions, by destination. Their rules stand within those of services.
+    /// Intentions, by destination. Their rules are written inside service rules.
     Intention,
     /// Sessions, by node name.
     Session,
@@ -29,9 +29,9 @@ pub enum Resource {
     Keyring,
     /// Raft, autopilot and the CA's configuration.
     Operator,
-    /// Settings of the whole mesh. Without a rule, that of `operator` counts.
+    /// Settings of the whole mesh. Without a rule, the `operator` rule applies.
     Mesh,
-    /// Peerings. Without a rule, that of `operator` counts.
+    /// Peerings. Without a rule, the `operator` rule applies.
     Peering,
 }
 
@@ -72,7 +72,7 @@ impl Resource {
         }
     }
 
-    /// True if there are many of it, each with a name.
+    /// True if rules for this resource have a name.
     pub const fn has_names(self) -> bool {
         !matches!(self, Self::Acl | Self::Keyring | Self::Operator | Self::Mesh | Self::Peering)
     }
@@ -150,7 +150,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Rule on the intentions of a service whose rule says nothing of them.
+    /// Rule on the intentions of a service whose rule does not mention intentions.
     pub(crate) fn implied_intentions(&self) -> Self {
         let level = if self.rank.is_lowercase { self.level.min(Level::Read) } else { Level::Deny };
         Self { resource: Resource::Intention, level, rank: Rank { is_explicit: false, ..self.rank }, ..self.clone() }

@@ -6,7 +6,7 @@ use crate::{
     index::{Index, Key, Name, key},
 };
 
-/// Most policies that are searched one by one. A set of more has an index of its own.
+/// Most policies that are searched one by one. A larger set gets a merged index.
 const SEARCHED_MAX: usize = 8;
 
 /// Access that a caller wants.

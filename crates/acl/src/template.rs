@@ -1,4 +1,4 @@
-//! Templated policies. Service and node identities are two of them.
+//! Templated policies. Service and node identities are templated policies too.
 use crate::{
     Level::{self, Read, Write},
     Policy,
@@ -57,7 +57,7 @@ pub static TEMPLATES: &[Template] = &[
 ];
 
 impl Template {
-    /// Rights of a node identity.
+    /// Permissions of a node identity.
     pub const NODE: Self = Self {
         name: "builtin/node",
         id: "00000000-0000-0000-0000-000000000004",
@@ -66,7 +66,7 @@ impl Template {
         grants: &[(Node, Write, Some("")), (Service, Read, None)],
     };
 
-    /// Rights of a service identity.
+    /// Permissions of a service identity.
     pub const SERVICE: Self = Self {
         name: "builtin/service",
         id: "00000000-0000-0000-0000-000000000003",

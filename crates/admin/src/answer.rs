@@ -33,7 +33,7 @@ const EVENTS: &str = "text/event-stream";
 /// Prometheus's text format.
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Content security policy of every answer but the page, which has its own.
+/// Content security policy of every response except the page, which has a separate policy.
 const DEFAULT_POLICY: &str = "default-src 'none'; frame-ancestors 'none'";
 
 /// Answers requests; shared by all connections of a listener.
@@ -151,7 +151,7 @@ impl<S: Source> Handler<S> {
         }
     }
 
-    /// Builds a response about the xDS streams on a thread of its own, because there may be thousands of streams or resources.
+    /// Builds a response about the xDS streams on a separate thread, because there may be thousands of streams or resources.
     async fn about_proxies(&self, respond: impl FnOnce(&dyn Proxies) -> Answer + Send + 'static) -> Answer {
         let Some(proxies) = self.source.proxies() else {
             return plain(StatusCode::NOT_FOUND, "this process does not serve xDS\n");

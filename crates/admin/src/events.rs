@@ -1,5 +1,5 @@
 //! Event stream: one snapshot a second, made once for all subscribers, and only while there are any. A subscriber with an ACL
-//! token has a feed of its own, since its snapshots are filtered.
+//! token has a separate feed, since its snapshots are filtered.
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -138,7 +138,7 @@ impl FilteredFeed {
     }
 }
 
-/// A snapshot as it is sent. [`Snapshot`] has neither members nor Raft: programs make values of it, which one more field would break.
+/// A snapshot as it is sent. [`Snapshot`] has neither members nor Raft: programs construct that struct, so a new field would break them.
 #[derive(Debug, Serialize)]
 pub(crate) struct WithMembers {
     #[serde(flatten)]
@@ -167,7 +167,7 @@ pub async fn snapshot<S: Source>(source: &S) -> Snapshot {
         conn.certificate_names.iter_mut().for_each(|name| truncate(name, NAME_CHARS_MAX));
     }
     let (mut closed, mut slow) = (source.closed().await, source.slow().await);
-    // Each kind has its own bound: many ordinary ends do not displace the others.
+    // Each kind has a separate limit, so that many normal closes do not displace the other kinds.
     let mut shown = [0, 0];
     closed.retain(|closed| {
         let shown = &mut shown[usize::from(closed.ordinary)];

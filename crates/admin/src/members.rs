@@ -1,4 +1,4 @@
-//! Members of the gossip pools in a snapshot: which of them, in which order, and how much of each.
+//! Members of the gossip pools in a snapshot: their selection, their order, and their level of detail.
 use serde::Serialize;
 
 use crate::{
@@ -31,7 +31,7 @@ pub(crate) struct Members {
 pub(crate) async fn members<S: Source>(source: &S, caller: &Caller) -> Option<Members> {
     let mut members = source.members(false).await.ok()?;
     let here = source.server().datacenter;
-    // A server may be in no pool between datacenters. Servers of its own datacenter are in both.
+    // A server may be in no pool between datacenters. Servers of the local datacenter are in both pools.
     let elsewhere = source.members(true).await.unwrap_or_default();
     members.extend(elsewhere.into_iter().filter(|member| member.tags.get("dc").is_none_or(|dc| *dc != here)));
     let mut members = caller.filter(members);

@@ -21,7 +21,7 @@ impl Page {
     /// Makes the page with `diagram`, an SVG element that must be trusted: it is not escaped. Its text elements with ids `live-<label>`
     /// show the number of connections on that route.
     pub fn new(diagram: &str) -> Self {
-        // An XML declaration before `<svg` belongs to a file of its own.
+        // An XML declaration before `<svg` belongs to a standalone file.
         let diagram = diagram.find("<svg").map_or("", |start| &diagram[start..]);
         let diagram = diagram.replace("<style>", &format!("<style nonce=\"{NONCE}\">"));
         let html = HTML.replace("@style@", STYLE).replace("@script@", SCRIPT).replace("@diagram@", &diagram);

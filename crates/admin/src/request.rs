@@ -140,7 +140,7 @@ pub(crate) enum BadBody {
 /// Reads a body of at most `bytes_max` bytes to its end.
 pub(crate) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, BadBody> {
     if body.size_hint().lower() > bytes_max as u64 {
-        return Err(BadBody::TooLong); // said in the head: not a byte of it is read
+        return Err(BadBody::TooLong); // declared in the head, so the body is not read at all
     }
     let all = timeout(BODY_TIME_MAX, Limited::new(body, bytes_max).collect()).await.map_err(|_| BadBody::TooSlow)?;
     // Hyper reports a broken connection itself.

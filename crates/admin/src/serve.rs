@@ -98,7 +98,7 @@ impl Admin {
     }
 }
 
-/// Makes snapshots for the subscribers, from `after` now on. Runs in a task of its own: a source that panics ends that task, and
+/// Makes snapshots for the subscribers, from `after` now on. Runs in a separate task: a source that panics ends that task, and
 /// nothing else.
 async fn feed<S: Source>(handler: Arc<Handler<S>>, after: Duration) {
     sleep(after).await;

@@ -16,7 +16,7 @@ const NO_GOSSIP: &str = "this server has no gossip";
 /// An answer that takes longer than [`ANSWER_TIME_MAX`](crate::ANSWER_TIME_MAX) is dropped: its future must be one that
 /// loses nothing by that.
 pub trait Source: Send + Sync + 'static {
-    /// Connections on the server port, by number: the newest `at_most` of them.
+    /// The newest `at_most` connections on the server port, by number.
     fn conns(&self, at_most: usize) -> impl Future<Output = Vec<ConnView>> + Send;
 
     /// Number of connections on the server port.
@@ -81,7 +81,7 @@ pub trait Source: Send + Sync + 'static {
     /// Answers a request about the gossip pools within [`GOSSIP_TIME_MAX`](crate::GOSSIP_TIME_MAX). The default is for a source without
     /// gossip.
     ///
-    /// The future is dropped when the client closes its connection: a join or a leave that must go on then needs a task of its own.
+    /// The future is dropped when the client closes its connection: a join or a leave that must go on then needs a separate task.
     ///
     /// # Errors
     /// The reason why it was not done, for the operator.
@@ -131,8 +131,8 @@ pub trait Proxies: Send + Sync + 'static {
     fn explain(&self, stream: u64) -> Option<serde_json::Value>;
 }
 
-/// Readings of a process's metrics recorder. A server that embeds no recorder has none, and its [`Source`] answers from
-/// its own state.
+/// Readings of a process's metrics recorder. A server that embeds no recorder has none, and its [`Source`] responds from the server's
+/// state.
 pub trait Recorded: Send + Sync + 'static {
     /// Every metric, in Prometheus's text format 0.0.4.
     fn metrics_text(&self) -> String;

@@ -132,7 +132,7 @@ pub struct ResetView {
     pub detail: String,
     /// Bytes that the stream held.
     pub bytes: u64,
-    /// Time since the peer last took or sent any of them.
+    /// Time since the peer last took or sent any of these bytes.
     pub idle_ms: u64,
     /// Time since it was given up.
     pub ago_ms: u64,
@@ -156,7 +156,7 @@ pub struct SlowView {
 /// Connections of one peer that ended for one reason, at `/v1/closed`; the latest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedView {
-    /// The address and port of the last of them.
+    /// The address and port of the last such connection.
     pub peer: String,
     /// The reason's label, as in `rpc.conn.closed`.
     pub reason: String,
@@ -165,9 +165,9 @@ pub struct ClosedView {
     /// True if this is a usual end of a connection, which needs no operator's attention.
     #[serde(default)]
     pub ordinary: bool,
-    /// Time since the last of them ended.
+    /// Time since the last such connection closed.
     pub ago_ms: u64,
-    /// Number of them.
+    /// Number of such connections.
     pub count: u64,
 }
 
@@ -210,7 +210,7 @@ pub struct ServerView {
     pub node: String,
     /// Its datacenter.
     pub datacenter: String,
-    /// Its own version.
+    /// Version of the program.
     pub version: String,
     /// Address of its server port.
     pub rpc_address: String,
@@ -229,7 +229,7 @@ pub struct Health {
 
 /// All views together: at `/v1/snapshot`, and at `/events` once a second.
 ///
-/// If the server has gossip, the JSON also has `members`: at most [`MEMBERS_SHOWN_MAX`](crate::MEMBERS_SHOWN_MAX) of them, each a
+/// If the server has gossip, the JSON also has `members`: at most [`MEMBERS_SHOWN_MAX`](crate::MEMBERS_SHOWN_MAX) members, each a
 /// [`MemberView`], and their number as `members_total`. [`Client::members`](crate::client::Client::members) returns all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {

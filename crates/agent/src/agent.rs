@@ -212,7 +212,7 @@ impl Agent {
         self.0.state.lock().local.checks().cloned().collect()
     }
 
-    /// Returns the checks that decide on the health of a local service: its own and the node's, in order of their IDs.
+    /// Returns the checks that decide on the health of a local service: the service's checks and the node's checks, in order of their IDs.
     pub fn checks_affecting(&self, service_id: &GoStr) -> Vec<Arc<HealthCheck>> {
         let is_relevant = |check: &&Arc<HealthCheck>| check.service_id.is_empty() || check.service_id == *service_id;
         self.0.state.lock().local.checks().filter(is_relevant).cloned().collect()

@@ -27,7 +27,7 @@ pub use self::{
 /// Bytes of a snapshot file. A read fails if the file was cut off on this node.
 pub type SnapshotStream = Pin<Box<dyn AsyncRead + Send>>;
 
-/// Failure of a request to the process. The text is the one that Consul's HTTP API sends.
+/// Failure of a request to the process. The text is the same as in Consul's HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 #[non_exhaustive]

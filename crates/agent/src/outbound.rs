@@ -1,6 +1,6 @@
 //! Connections and child processes of checks and watch handlers. Errors are texts in Go's form, as they become a check's output.
 pub(crate) mod client; // an HTTP request with its redirects
-pub(crate) mod command; // runs a command in its own process group
+pub(crate) mod command; // runs a command in a separate process group
 pub(crate) mod dial; // resolves and connects
 pub(crate) mod exchange; // one request on one connection
 mod proxy; // `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`

@@ -51,7 +51,7 @@ impl fmt::Debug for EncodedCall {
 /// The form of [`Backend`] that can be a trait object.
 pub trait EncodedBackend: Send + Sync {
     /// Runs a method as [`Backend::call`] does. Identical blocking queries that one change wakes may get the same buffer, so a caller
-    /// can convert it once for all of them.
+    /// can convert it once for all these queries.
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_>;
 }
 

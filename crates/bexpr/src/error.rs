@@ -31,7 +31,7 @@ pub enum FilterError {
         /// Quoted as Go's `%q` does.
         selector: String,
     },
-    /// The value cannot be one of the field's.
+    /// The value does not fit the field's type.
     #[error("Failed to coerce value {value} for selector {selector}: {why}")]
     Value {
         /// Quoted as Go's `%q` does.
@@ -41,7 +41,7 @@ pub enum FilterError {
         /// Go's `strconv` error.
         why: String,
     },
-    /// The regular expression is not one of Go's.
+    /// The regular expression is not valid in Go's syntax.
     #[error("Failed to compile regular expression {pattern}: {why}")]
     Regex {
         /// Quoted as Go's `%q` does.

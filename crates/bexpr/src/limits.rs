@@ -1,6 +1,6 @@
 //! Limits on the cost of a peer's expression.
 
-/// Longest expression, in bytes. Consul has no bound of its own here; its parser's time is exponential in nesting.
+/// Longest expression, in bytes. Consul has no such limit; its parser's time is exponential in nesting.
 pub const EXPRESSION_BYTES_MAX: usize = 64 * 1024;
 
 /// Deepest nesting of parentheses and `not`.

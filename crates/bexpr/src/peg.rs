@@ -3,7 +3,7 @@
 //! The error for a bad expression lists the tokens that were expected at the farthest position any alternative reached.
 //! So the interpreter tries the same alternatives in the same order and records the same attempts. It differs in two ways
 //! that do not change the result. It memoizes rules by position, where pigeon backtracks in time exponential in nested
-//! parentheses. It keeps its own stack, so that a peer's text cannot exhaust the thread's.
+//! parentheses. It keeps an explicit stack, so that a peer's text cannot exhaust the thread's.
 
 use std::collections::HashMap;
 

@@ -94,7 +94,7 @@ pub(crate) struct Selected {
     pub(crate) kind: Kind,
 }
 
-/// Step from a value to the one that a name selects in it.
+/// Step from a value to the inner value that a name selects in it.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     /// A struct's field by its place in the table.

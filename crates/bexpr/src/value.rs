@@ -16,12 +16,12 @@ pub enum Own {}
 /// A type whose values expressions can select and compare.
 ///
 /// `S` names the schema: which table of fields describes the type. It lets a crate describe a type of another crate
-/// (with `S` a type of its own), and lets a type have a table per kind of query.
+/// (with `S` a local type), and lets a type have a table per kind of query.
 pub trait Selectable<S: 'static = Own> {
     /// Kind of the type's values, which determines the selectors and operators that apply.
     const KIND: Kind;
 
-    /// The value, borrowed. Its variant is that of [`Self::KIND`], or [`Value::Absent`].
+    /// The value, borrowed. Its variant matches [`Self::KIND`], or [`Value::Absent`].
     fn value(&self) -> Value<'_, S>;
 }
 

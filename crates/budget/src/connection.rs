@@ -151,7 +151,7 @@ pub(crate) fn end_connection_turn() {
 }
 
 /// Holds back the current connection's costly reads, or releases them. A connection holds them while its peer has many unread
-/// responses, so that no more of them are produced.
+/// responses, so that no more responses are produced.
 pub fn hold_reads(holds: bool) {
     let apply = |share: &Share| share.holds_reads.send_if_modified(|held| std::mem::replace(held, holds) != holds);
     if holds {
@@ -228,7 +228,7 @@ impl Share {
         Box::pin(self.queue(lane, is_read, interruptible, work))
     }
 
-    /// A task of its own waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
+    /// A separate task waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
     /// polled only when that future gets a place. If the caller held a place meanwhile, a few such calls would block a lane for good.
     async fn queue(
         self: &Arc<Self>,

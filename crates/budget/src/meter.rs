@@ -100,7 +100,7 @@ fn check() {
         meter.scope.set(Some(scope));
         scope.is_over && scope.interruptible == Interruptible::Everywhere
     });
-    // A destructor that runs while the stack unwinds may spend too. Unwinding out of it would abort the process.
+    // A destructor that runs while the stack unwinds may spend too. Unwinding out of that destructor would abort the process.
     if must_stop && cfg!(panic = "unwind") && !thread::panicking() {
         resume_unwind(Box::new(Interruption));
     }

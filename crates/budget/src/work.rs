@@ -155,7 +155,7 @@ impl Work {
         if let Some(result) = in_turns.await {
             return result;
         }
-        // Boxed, because every pending call holds this function's state, and few of them get here.
+        // Boxed, because every pending call holds this function's state, and few calls get here.
         Box::pin(self.drive_on_pool(future, interruptible)).await
     }
 

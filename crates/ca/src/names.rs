@@ -19,7 +19,7 @@ const IP: u64 = 7;
 
 const MALFORMED: Error = Error::Malformed("subject alternative name");
 
-/// Subject alternative names, in ASCII. Those of other kinds are dropped.
+/// Subject alternative names, in ASCII. Names of other kinds are dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
     /// Host names.

@@ -49,7 +49,7 @@ impl Pair {
 }
 
 impl PrivateKey {
-    /// Generates a key. One of RSA may take seconds.
+    /// Generates a key. An RSA key may take seconds.
     ///
     /// # Errors
     /// An RSA size other than 2048, 3072, 4096 and 8192 bits.

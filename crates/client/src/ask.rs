@@ -13,7 +13,7 @@ pub trait Ask: HasCaller + Sized {
         self
     }
 
-    /// Sends the request to this datacenter; the server that is asked passes it on.
+    /// Sends the request to this datacenter; the server that receives it forwards it.
     #[must_use]
     fn in_datacenter(mut self, name: impl Into<GoStr>) -> Self {
         *self.datacenter_mut() = name.into();
@@ -25,7 +25,7 @@ impl<T: HasCaller> Ask for T {}
 
 /// Sets the consistency, filter and wait of a query.
 pub trait AskQuery: HasQueryOptions + Sized {
-    /// Allows any server to answer from its own state, however old: faster, and possible without a leader.
+    /// Allows any server to respond from its local state, however old: faster, and possible without a leader.
     #[must_use]
     fn stale(mut self) -> Self {
         let options = self.options_mut();
@@ -55,7 +55,7 @@ pub trait AskQuery: HasQueryOptions + Sized {
         self
     }
 
-    /// Limits that delay; the answer then comes without news. Servers cap the limit, and add up to a sixteenth.
+    /// Limits that delay; the answer then comes without a change. Servers cap the limit, and add up to a sixteenth.
     #[must_use]
     fn wait(mut self, at_most: Duration) -> Self {
         self.options_mut().max_query_time = at_most.into();

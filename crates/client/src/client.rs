@@ -90,7 +90,7 @@ impl Client {
         self.call_with::<M>(request, CallOptions::default()).await
     }
 
-    /// As [`call`](Self::call), with options of its own.
+    /// As [`call`](Self::call), with explicit options.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -165,7 +165,7 @@ impl Client {
         answer.map_err(|Failed { cause, peer, attempts }| CallError { method: row.name, peer, attempts, cause })
     }
 
-    /// Repeats a query that can wait for news, and gives every answer that differs from the one before: see [`Watch`].
+    /// Repeats a blocking query, and yields every reply that differs from the previous reply: see [`Watch`].
     pub fn watch<M: Method>(&self, request: M::Request) -> Watch<M::Reply>
     where
         M::Request: Serialize + HasQueryOptions + Send + Sync + 'static,
@@ -174,7 +174,7 @@ impl Client {
         self.watch_with::<M>(request, WatchOptions::default())
     }
 
-    /// As [`watch`](Self::watch), with options of its own.
+    /// As [`watch`](Self::watch), with explicit options.
     pub fn watch_with<M: Method>(&self, request: M::Request, options: WatchOptions) -> Watch<M::Reply>
     where
         M::Request: Serialize + HasQueryOptions + Send + Sync + 'static,
@@ -193,7 +193,7 @@ impl Client {
         &self.0.options
     }
 
-    /// Ends this client and all its clones: the connection is closed, calls in hand fail, later ones are refused.
+    /// Ends this client and all its clones: the connection is closed, calls in flight fail, later ones are refused.
     pub async fn close(&self) {
         self.0.gate.close();
         match &self.0.way {

@@ -22,7 +22,7 @@ pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
 /// Number of servers that are kept of a list; the others are ignored.
 pub const CLUSTER_SERVERS_MAX: usize = 256;
 
-/// Name under which the router has the servers: a client knows one datacenter, and servers pass on what is for others.
+/// Name under which the router has the servers: a client knows one datacenter, and servers forward requests for other datacenters.
 const HERE: &str = "cluster";
 
 /// Settings of a cluster.

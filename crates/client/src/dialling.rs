@@ -21,7 +21,7 @@ pub(crate) async fn dial_within(
     timeout(limit, dialler.dial(server, route)).await.map_err(late)?
 }
 
-/// Error of a router as that of a dial. `server`: what it was to reach.
+/// Converts a router's error to a dial error. `server` is the server that was to be reached.
 pub(crate) fn unreached(server: String, error: &RouteError) -> DialError {
     let cause = Cause::Io(io::Error::other(ErrorChain(error).to_string()));
     DialError { server, step: Step::Connect, cause }

@@ -1,7 +1,8 @@
 //! A client of Consul's server RPC, for Rust programs that have a cluster.
 //!
-//! Start at [`Cluster`], which finds the servers of a cluster and calls the one that suits best, or at [`Client`], which keeps one
-//! connection to one of the servers that it is given. Calls are typed by the method table of `proconsul-structs`. [`Watch`] repeats a blocking query and gives what is new; a [`Session`] takes [`Lock`]s. Not
+//! Start at [`Cluster`], which finds the servers of a cluster and calls the best server, or at [`Client`], which keeps one
+//! connection to one of the servers that it is given. Calls are typed by the method table of `proconsul-structs`. [`Watch`] repeats a
+//! blocking query and gives what is new; a [`Session`] takes [`Lock`]s. Not
 //! here: what the methods mean, Consul's HTTP interface, agents.
 #![doc = include_str!("../README.md")]
 mod ask; // traits that set a request's token, datacenter and query options

@@ -6,7 +6,7 @@ use proconsul_types::MethodRow;
 
 use crate::Options;
 
-/// Default time limit of a call of `row` with this body; `None`: no limit. A query that waits for news gets its wait, the server's
+/// Default time limit of a call of `row` with this body; `None`: no limit. A blocking query gets its wait, the server's
 /// jitter, and [`Options::hold`] for a change of leader. Any other call gets [`Options::call_timeout`].
 pub fn lifetime(row: &MethodRow, body: &[u8], options: &Options) -> Option<Duration> {
     let Options { call_timeout, hold, default_query_time, max_query_time, .. } = *options;

@@ -57,7 +57,7 @@ pub struct Lock {
     held_until: watch::Receiver<Option<Instant>>,
 }
 
-/// Use of a key by one lock, which exists or is being taken. The last one of a key releases it when it is dropped.
+/// Use of a key by one lock, which exists or is being taken. Dropping the last use of a key releases the key.
 struct KeyUse {
     session: Session,
     entry: DirEntry,

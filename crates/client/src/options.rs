@@ -6,7 +6,7 @@ pub use proconsul_router::{DIAL_TIMEOUT, HOLD, pool::IDLE_STREAMS_MAX};
 
 use crate::{Backoff, SharedToken, random::random};
 
-/// Time limit of a call that does not wait for news, all attempts together. Consul's `limits.rpc_client_timeout`.
+/// Time limit of a call that does not block, all attempts together. Consul's `limits.rpc_client_timeout`.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wait of a blocking query that sets none. Consul's `default_query_time`.
 pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
@@ -14,7 +14,7 @@ pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
 pub const MAX_QUERY_TIME: Duration = Duration::from_secs(600);
 /// Number of calls of a client that are in progress at once; each has a stream.
 pub const CALLS_MAX: usize = 4096;
-/// Number of further calls that wait for one of those to end. One more is refused at once.
+/// Number of further calls that wait for a call in flight to finish. Any call beyond that is rejected at once.
 pub const WAITING_MAX: usize = 16_384;
 
 /// Settings of a client.
@@ -38,7 +38,7 @@ pub struct Options {
     pub waiting_max: usize,
     /// See [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
-    /// Source of random numbers for the jitter of pauses; a test gives its own.
+    /// Source of random numbers for the jitter of pauses; tests replace it.
     pub random: fn() -> u64,
     /// Settings of the yamux connection: keepalive, windows.
     pub yamux: proconsul_yamux::Config,

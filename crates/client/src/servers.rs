@@ -17,7 +17,7 @@ pub(crate) struct ServerConnection {
     pub(crate) session: RpcSession,
 }
 
-/// Servers of a cluster, with a connection to one of them.
+/// Servers of a cluster, with a connection to one server.
 pub(crate) struct Servers {
     names: Vec<Arc<str>>,
     dialler: Box<dyn Dialler>,
@@ -122,7 +122,7 @@ impl Servers {
         self.current.lock().clone().filter(|connection| !connection.session.is_over())
     }
 
-    /// Takes this connection out of use, if it is the one in use; calls on it go on.
+    /// Takes this connection out of use, if it is the current connection; calls on it go on.
     pub(crate) fn forget(&self, connection: &Arc<ServerConnection>) {
         let mut current = self.current.lock();
         if current.as_ref().is_some_and(|used| Arc::ptr_eq(used, connection)) {

@@ -33,8 +33,8 @@ const END_RETRY: Duration = Duration::from_secs(5);
 pub struct SessionOptions {
     /// Its name, for people.
     pub name: GoStr,
-    /// Time that it lives without being renewed, from 10 s to a day; it is renewed at half of it. Zero: it lives until it is closed,
-    /// or its node or one of its checks fails, also where no server can be reached.
+    /// Time that it lives without being renewed, from 10 s to a day; it is renewed after half of that time. Zero: it lives until it is
+    /// closed, or its node or one of its checks fails, also where no server can be reached.
     pub ttl: Duration,
     /// Time that others wait for keys which it held when it ended and did not release; a minute at most. Also decides for how long a
     /// [`Lock`](crate::Lock) counts as held while the servers are silent.

@@ -9,8 +9,8 @@ use proconsul_structs::Token;
 
 /// Token that may change while a program runs. Clones are the same token.
 ///
-/// A client that has one in its [`Options`](crate::Options) sends it with every request without a token of its own, also with those
-/// of watches, sessions and locks.
+/// A client that has one in its [`Options`](crate::Options) sends it with every request that carries no token, including the requests of
+/// watches, sessions and locks.
 // The standard library's lock, because `Options` must stay `UnwindSafe`, which `parking_lot`'s is not. A poisoned lock still holds a
 // whole token, as the only write is one assignment.
 #[derive(Clone, Debug, Default)]

@@ -22,7 +22,7 @@ use crate::{AnswerKind, Backoff, CallError, CallOptions, Cause, Client, Watching
 /// Answers to a query as they change: a [`Stream`] that never ends by itself. Dropping it ends the watch and cancels the question
 /// that is in progress.
 ///
-/// The first answer comes at once, later ones when they differ from the one before. Answers are not buffered: the next question
+/// The first answer comes at once, later ones when they differ from the previous answer. Answers are not buffered: the next question
 /// is asked when the last item was taken. An error is an item, too, once the call's own retries have failed. The watch goes on
 /// when the next item is read, after a pause that grows from error to error.
 pub struct Watch<Reply>(BoxStream<'static, Result<Reply, CallError>>);
@@ -30,7 +30,7 @@ pub struct Watch<Reply>(BoxStream<'static, Result<Reply, CallError>>);
 /// Settings of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// Pauses after errors, and between questions to a server that answers them at once without news.
+    /// Pauses after errors, and between questions to a server that answers them at once without a change.
     pub backoff: Backoff,
     /// Shortest time from one answer to the next question, for content that changes more often than the caller needs.
     pub pace: Duration,
@@ -62,7 +62,7 @@ impl<Reply: Send + 'static> Watch<Reply> {
         M::Request: Serialize + HasQueryOptions + Send + Sync + 'static,
         Reply: DeserializeOwned + Serialize + HasQueryMeta,
     {
-        // Servers leave the content out only where its index is the one in the request.
+        // Servers leave the content out only where its index equals the index in the request.
         request.options_mut().allow_not_modified_response = true;
         let watching = Watching::new(options.backoff, options.every_index);
         let hasher = RandomState::new();

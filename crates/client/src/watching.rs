@@ -5,7 +5,7 @@ use proconsul_structs::query::QueryMeta;
 
 use crate::Backoff;
 
-/// Time below which an answer without news counts as immediate. The watch pauses before it asks such a server again, since the server
+/// Time below which an answer without a change counts as immediate. The watch pauses before it asks such a server again, since the server
 /// may be unable to block.
 pub const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
 
@@ -28,7 +28,7 @@ pub use self::AnswerKind as Heard;
 
 /// The state of a watch between its questions.
 ///
-/// The rules are those of Consul's blocking queries. The next question waits for the index of the last answer. An index that goes
+/// The rules are the same as for Consul's blocking queries. The next question waits for the index of the last answer. An index that goes
 /// backwards (the servers' state was restored, or another server knows less) is forgotten, and so is one after an error. An index
 /// of 0 is read as 1, as a question with index 0 would not wait at all.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct Watching {
     every_index: bool,
     /// Errors since the last answer.
     failures: u32,
-    /// Number of answers in a row that came at once without news.
+    /// Number of answers in a row that came at once without a change.
     quick: u32,
 }
 
@@ -52,7 +52,8 @@ struct Seen {
 }
 
 impl Watching {
-    /// Starts a watch that has seen nothing. With `every_index`, an answer with the same content is news if its index is another.
+    /// Starts a watch that has seen nothing. With `every_index`, an answer with the same content counts as a change if its index is
+    /// another.
     pub fn new(backoff: Backoff, every_index: bool) -> Self {
         Self { backoff, index: 0, seen: None, every_index, failures: 0, quick: 0 }
     }
@@ -98,7 +99,7 @@ impl Watching {
 
     /// Pause before the next question.
     ///
-    /// One quick answer without news is usual: it follows an index that went backwards, or a change of something that is not watched.
+    /// One quick answer without a change is usual: it follows an index that went backwards, or a change of something that is not watched.
     /// A second one in a row is not.
     pub fn pause(&self, random: u64) -> Duration {
         self.backoff.pause(self.failures.max(self.quick.saturating_sub(1)), random)
@@ -153,7 +154,7 @@ mod tests {
 
     #[test]
     fn an_index_that_goes_backwards_is_forgotten() {
-        // The answer itself is news if it differs; the next question does not wait.
+        // The answer itself counts as a change if it differs; the next question does not wait.
         check(false, &[((50, 1), News, 50), ((3, 2), News, 0), ((3, 2), Nothing, 3), ((4, 1), News, 4)]);
         check(false, &[((50, 1), News, 50), ((3, 1), Nothing, 0), ((3, 1), Nothing, 3)]);
         // It moved between the two.

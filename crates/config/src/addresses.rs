@@ -40,7 +40,7 @@ pub(super) fn store(to: &mut Settings, key: &'static str, value: &Value) -> Resu
     Ok(())
 }
 
-/// Setter of a list whose texts are expanded later. Those of all files are joined.
+/// Setter of a list whose texts are expanded later. The lists of all files are combined.
 pub(super) fn store_all(to: &mut Settings, key: &'static str, value: &Value) -> Result<(), String> {
     let items: &[Node] = if let Value::List(items) = value { items } else { &[] };
     let placed = |item: &Node| Placed {
@@ -52,7 +52,7 @@ pub(super) fn store_all(to: &mut Settings, key: &'static str, value: &Value) -> 
     Ok(())
 }
 
-/// Setter of `tagged_addresses`. Those of all files are joined.
+/// Setter of `tagged_addresses`. The addresses of all files are combined.
 pub(super) fn tagged(to: &mut Settings, value: &Value) -> Result<(), String> {
     let pairs = entries(value).iter().map(|entry| (entry.name.clone(), text(&entry.node.value).to_owned()));
     to.addresses.tagged.extend(pairs);
@@ -340,7 +340,7 @@ fn is_private(ip: IpAddr) -> bool {
     PRIVATE.iter().filter_map(|network| network.parse::<Network>().ok()).any(|network| network.contains(host))
 }
 
-/// Private IPv4 addresses of interfaces that are up; those of the loopback only if there is no other interface.
+/// Private IPv4 addresses of interfaces that are up; loopback addresses only if there is no other interface.
 fn private_ipv4(machine: &Machine) -> Vec<IpAddr> {
     let up: Vec<_> = machine.addresses.iter().filter(|one| one.flags.has(Flags::UP)).collect();
     let only_loopback = up.iter().all(|one| one.flags.has(Flags::LOOPBACK));

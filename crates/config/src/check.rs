@@ -17,7 +17,7 @@ pub(super) struct Checker<'a> {
     pub(super) settings: &'a mut Settings,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<Warning>,
-    /// Effect of the enclosing block, which applies to each key that has no effect of its own.
+    /// Effect of the enclosing block, which applies to each key that does not specify an effect.
     inherited: Effect,
 }
 

@@ -17,7 +17,7 @@ pub fn parse_entry(text: &str) -> Result<ConfigEntry, String> {
     from_document(&untyped(&tree.value)).map_err(|fault| fault.to_string())
 }
 
-/// Adds the entries to those of earlier files.
+/// Adds the entries to the entries from earlier files.
 pub(super) fn bootstrap(to: &mut Settings, value: &Value) -> Result<(), String> {
     let documents = match untyped(value) {
         Untyped::List(documents) => documents,

@@ -55,13 +55,13 @@ pub enum ConfigError {
     Invalid {
         /// Path, as it was given.
         file: PathBuf,
-        /// All of them, in the order of the file.
+        /// All problems, in the order of the file.
         problems: Vec<Problem>,
     },
     /// Keys that contradict each other, or name files that cannot be used. They may be in several files.
     #[error("{}", placed(problems))]
     Together {
-        /// All of them.
+        /// All problems.
         problems: Vec<PlacedProblem>,
     },
     /// Several errors.

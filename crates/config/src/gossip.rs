@@ -220,7 +220,7 @@ pub(super) fn reconnect_timeout(
     Ok(())
 }
 
-/// Setter of `serf_lan_allowed_cidrs` and `serf_wan_allowed_cidrs`. Those of all files are joined.
+/// Setter of `serf_lan_allowed_cidrs` and `serf_wan_allowed_cidrs`. The lists of all files are combined.
 pub(super) fn allowed(
     to: &mut Settings,
     value: &Value,

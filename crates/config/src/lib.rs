@@ -302,7 +302,7 @@ impl Loaded {
     }
 
     /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] and
-    /// [`read`] only warn of them, and a server joins the other entries.
+    /// [`read`] only warn about such strings, and a server joins the other entries.
     ///
     /// # Errors
     /// There are cloud auto-join strings. The error lists them all.
@@ -321,7 +321,7 @@ impl Loaded {
         self.check(self.server.tls.clone())
     }
 
-    /// Reads the certificates of `tls`, which is the whole stanza or a part of it.
+    /// Reads the certificates of `tls`, which is the whole stanza or a part of the stanza.
     fn check(&self, tls: TlsSettings) -> Result<Vec<Expiry>, ConfigError> {
         // Each listener is loaded alone, so that both report their faults; a fault in the defaults is reported once.
         let mut problems: Vec<PlacedProblem> = Vec::new();

@@ -68,7 +68,7 @@ pub(super) fn set(
 
 impl Settings {
     /// True if the operating system chooses the server port, or a client agent's gossip port. No deployment of Consul relies on the other
-    /// ports of such a node. It is one of several in a test, and must not take a well-known port by default.
+    /// ports of such a node. It runs beside other nodes in a test, and must not take a well-known port by default.
     pub(super) fn has_ephemeral_ports(&self) -> bool {
         self.server.server_port == 0 || self.is_client() && self.gossip.lan.port == PortAt::At(0)
     }

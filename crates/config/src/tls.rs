@@ -106,7 +106,8 @@ impl Stanza {
         *self = file.or(old).or(std::mem::take(self));
     }
 
-    /// Name and place of the key that gives a listener (`internal_rpc`, `grpc`, `https`) its value: in its own stanza or in the defaults.
+    /// Name and place of the key that gives a listener (`internal_rpc`, `grpc`, `https`) its value: in the listener's stanza or in the
+    /// defaults.
     pub(super) fn place(&self, listener: &str, key: &str) -> Option<(&str, &Place)> {
         let own = match listener {
             "internal_rpc" => &self.internal_rpc,
@@ -271,7 +272,7 @@ pub(super) fn min_version(to: &mut Settings, value: &Value, field: Field<MinVers
     Ok(())
 }
 
-/// Setter of the deprecated `tls_min_version` at the top level, which has names of its own for versions.
+/// Setter of the deprecated `tls_min_version` at the top level, which has different names for versions.
 pub(super) fn old_min_version(to: &mut Settings, value: &Value, field: Field<MinVersion>) -> Result<(), String> {
     let version = text(value);
     let least = MinVersion::parse(version).map_err(|error| format!("is {version:?}: {error}"))?;

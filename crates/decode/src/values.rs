@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use proconsul_msgpack::{Scan, Scanner};
 
 /// Largest single message that is assembled: a net/rpc body, a raft message or a gRPC message. No real peer sends more: Consul does
-/// not limit replies, but one of this size would block its server.
+/// not limit replies, but a reply of this size would block its server.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Buffer of one direction's undecoded bytes.

@@ -1,4 +1,4 @@
-//! The checks of a DNS port before a query is answered. They are those of the Go library that Consul uses.
+//! The checks of a DNS port before a query is answered. They are the same as in the Go library that Consul uses.
 use crate::{
     Request,
     record::{Code, bits},

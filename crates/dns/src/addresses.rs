@@ -39,7 +39,7 @@ fn fitting(asked_type: u16, plain: String, tagged: impl Fn(&[u8]) -> Option<Stri
     ipv6().or_else(ipv4).unwrap_or(plain)
 }
 
-/// Parses an address. An IPv4-mapped IPv6 address becomes one of IPv4.
+/// Parses an address. An IPv4-mapped IPv6 address becomes an IPv4 address.
 pub(crate) fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
 }

@@ -230,7 +230,7 @@ impl<C: Catalog> Responder<'_, C> {
             expire: soa.expire,
             min_ttl: soa.min_ttl,
         };
-        // Its time to live is that of negative answers.
+        // Its time to live applies to negative answers.
         Record { name: domain.to_owned(), ttl: soa.min_ttl, data: Data::Soa(Box::new(data)) }
     }
 

@@ -99,7 +99,7 @@ impl Settings {
         self.domains.alt.as_deref()
     }
 
-    /// Time to live of an answer about a service, in seconds: that of its name, or else of the longest prefix.
+    /// Time to live of an answer about a service, in seconds: the TTL set for its name, or else for the longest prefix.
     pub(crate) fn ttl_of(&self, service: &str) -> u32 {
         let by_name = || self.service_ttl.iter().find(|(name, _)| *name == service && !name.ends_with('*'));
         let by_prefix = || {

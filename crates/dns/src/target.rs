@@ -77,7 +77,7 @@ pub fn parse(labels: &[&str], asked_type: u16) -> Option<Target> {
         Kind::Ingress => Some(Target::Ingress { name: last()?, place: place(suffixes)? }),
         Kind::Virtual => {
             let (name, place) = (last()?, place(suffixes)?);
-            // A single label names a peer here: a virtual address is of use within its datacenter alone.
+            // A single label names a peer here: a virtual IP is of use within its datacenter alone.
             let peer = place.peer.or(place.datacenter.filter(|_| suffixes.len() == 1));
             Some(Target::Virtual { name, peer })
         }

@@ -1,4 +1,4 @@
-//! Error texts for messages that cannot be read. Peers see them: they are those of `miekg/dns` 1.1.50, which Consul uses.
+//! Error texts for messages that cannot be read. Peers see them: they are the same as in `miekg/dns` 1.1.50, which Consul uses.
 use std::{borrow::Cow, fmt};
 
 /// Reason why a message cannot be read, in the words of Go's library.

@@ -30,7 +30,7 @@ pub const DEFAULT: &str = "default";
 const WILDCARD: &str = "*";
 const KIND: &[u8] = b"service-intentions";
 
-/// Index of the store's intentions, and some of them.
+/// Index of the store's intentions, and a list of intentions.
 pub type Listed = (u64, Vec<Shared<Intention>>);
 
 /// Sort of destinations whose intentions are wanted.

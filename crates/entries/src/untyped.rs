@@ -17,7 +17,7 @@ use crate::{
 /// Reads an entry as people write it in HCL or JSON: see [`Mode::Document`]. The entry is neither normalized nor validated.
 ///
 /// # Errors
-/// The kind is missing or unknown, a value has the wrong type, or a key is not one of the kind.
+/// The kind is missing or unknown, a value has the wrong type, or a key does not exist for that kind.
 pub fn from_document(document: &Value) -> Result<ConfigEntry, WireText> {
     let kind = match document.get("Kind").or_else(|| document.get("kind")) {
         Some(Value::Str(kind)) => kind,

@@ -24,7 +24,7 @@ pub enum Change {
     Left,
 }
 
-/// User of a [`Memberlist`](crate::Memberlist): gives each member metadata and a state of its own, and sends messages. [`Serf`](crate::Serf)
+/// User of a [`Memberlist`](crate::Memberlist): gives each member metadata and a state, and sends messages. [`Serf`](crate::Serf)
 /// has one. Every method has a default that does nothing.
 pub trait Delegate {
     /// Metadata of this member, at most [`META_BYTES_MAX`](crate::META_BYTES_MAX) bytes.
@@ -42,7 +42,7 @@ pub trait Delegate {
         let _ = (overhead, bytes_max, out);
     }
 
-    /// State for an exchange with another member. `join`: one of them joins the other's pool.
+    /// State for an exchange with another member. `join`: one member joins the other's pool.
     fn local_state(&mut self, join: bool) -> Vec<u8> {
         let _ = join;
         Vec::new()
@@ -89,5 +89,5 @@ pub trait Delegate {
     }
 }
 
-/// For a memberlist on its own.
+/// For a memberlist without a layer above it.
 impl Delegate for () {}

@@ -205,7 +205,7 @@ impl Pool {
         let (events, receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
         let driving = Driver { shared: Arc::clone(&shared), udp, events, snapshot }.run();
         let accepting = streams::accept(Arc::clone(&shared), tcp);
-        // One task for both, so that a panic of either closes the events, by which the pool's owner learns of it.
+        // One task for both, so that a panic of either closes the events, by which the pool's owner learns of the panic.
         tokio::spawn(async move { tokio::join!(driving, accepting) });
         let pool = Self(Arc::new(Running { shared }));
         if !previous.alive.is_empty() {

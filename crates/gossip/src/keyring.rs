@@ -104,7 +104,7 @@ pub enum KeyError {
     Full,
 }
 
-/// Installed keys. The first is the primary one: it encrypts. All of them decrypt. An empty keyring means gossip in clear.
+/// Installed keys. The first is the primary one: it encrypts. All keys decrypt. An empty keyring means gossip in clear.
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
     keys: Vec<Key>,

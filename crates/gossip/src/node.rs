@@ -65,9 +65,9 @@ impl fmt::Display for Versions {
 /// Protocol versions of several members, each for memberlist and for what stands above it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Agreement {
-    /// Lowest and highest version that all of them understand.
+    /// Lowest and highest version that all members understand.
     understood: [(u8, u8); 2],
-    /// Lowest and highest version that one of them speaks.
+    /// Lowest and highest version that any member speaks.
     spoken: [(u8, u8); 2],
 }
 

@@ -15,7 +15,7 @@ pub const PACKET_EXPANDED_BYTES_MAX: usize = 256 * 1024;
 
 /// Bytes before the lengths in a compound message.
 pub(crate) const COMPOUND_HEADER_BYTES: usize = 2;
-/// Bytes that each message takes in a compound one, besides its own.
+/// Bytes that each message takes in a compound message, in addition to its length.
 pub(crate) const COMPOUND_ENTRY_BYTES: usize = 2;
 /// Most messages in a compound one.
 pub(crate) const COMPOUND_MESSAGES_MAX: usize = 255;

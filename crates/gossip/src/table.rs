@@ -11,7 +11,8 @@ use crate::{
     shared_node::SharedNode,
 };
 
-/// A member, as this one sees it. There is one for each member of the pool, so what few of them have is kept elsewhere.
+/// A member, as the local member sees it. There is one record for each member of the pool, so data that few members have is stored
+/// elsewhere.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) node: SharedNode,

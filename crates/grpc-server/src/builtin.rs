@@ -5,7 +5,7 @@ use proconsul_types::{
     GrpcRow, Operation,
 };
 
-/// Rows of health and reflection in the method table. The rate limiter counts none of them, as in Consul, whose table lacks them.
+/// Rows of health and reflection in the method table. The rate limiter does not count these methods, as in Consul, whose table lacks them.
 pub static BUILTIN_METHODS: [GrpcRow; 5] = ROWS;
 
 /// Former name of [`BUILTIN_METHODS`].

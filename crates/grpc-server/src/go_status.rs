@@ -1,6 +1,6 @@
-//! Statuses that grpc-go answers with in place of a service, with its texts: Go peers match on some of them.
+//! Statuses that grpc-go answers with in place of a service, with its texts: Go peers match on some of these texts.
 //!
-//! `tonic` has texts of its own for the same errors. They are recognised by that text here, which a test
+//! `tonic` has different texts for the same errors. They are recognised by that text here, which a test
 //! of the server compares with `tonic`'s, and replaced.
 use proconsul_types::GrpcRow;
 use tonic::{Code, Status};

@@ -1,6 +1,6 @@
 //! Buffering of large requests until they are complete.
 //!
-//! The decoder allocates as many bytes as a message's prefix declares. So it sees a large message only when all of it is there: a
+//! The decoder allocates as many bytes as a message's prefix declares. So it sees a large message only when the message is complete: a
 //! client that declares megabytes and sends none occupies none.
 use std::{
     collections::VecDeque,

@@ -1,7 +1,7 @@
 use proconsul_types::GrpcRow;
 use tonic::Status;
 
-/// Decides which methods one connection may call, by what is known of it before its first call.
+/// Decides which methods one connection may call, by what is known about the connection before its first call.
 pub trait MethodFilter: Send + Sync {
     /// Lets calls of a method through.
     ///

@@ -56,7 +56,7 @@ fn is_grpc(content_type: &str) -> bool {
     base.eq_ignore_ascii_case(BASE) && matches!(content_type.as_bytes().get(BASE.len()), None | Some(b'+' | b';'))
 }
 
-/// Splits a path into service and method, as grpc-go does. `None`: one of them is missing.
+/// Splits a path into service and method, as grpc-go does. `None`: either part is missing.
 pub(crate) fn split_path(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix('/').unwrap_or(path).rsplit_once('/')
 }

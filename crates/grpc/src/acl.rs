@@ -120,7 +120,7 @@ impl Acl {
     }
 }
 
-/// Consul's status for a datacenter without known servers. The text is that of its gRPC library.
+/// Consul's status for a datacenter without known servers. The text comes from its gRPC library.
 fn unknown_datacenter() -> Status {
     Status::unavailable("resolver error: resolver produced no addresses")
 }

@@ -1,5 +1,5 @@
 //! Blocking queries, as net/rpc has them: a read waits for a change after its caller's index. Index and wait time come in the request's
-//! metadata, and the new index goes out in that of the response.
+//! metadata, and the new index goes out in the response's metadata.
 //!
 //! Source: Consul 1.21, blocking queries over gRPC (peerings are read so).
 use std::sync::Arc;

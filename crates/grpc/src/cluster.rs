@@ -51,7 +51,7 @@ impl Cluster {
     }
 
     /// Waits until this server has its data, up to the `index` that a caller has seen elsewhere. An index that does not
-    /// come in time is taken for one of another cluster.
+    /// come in time is assumed to belong to another cluster.
     ///
     /// # Errors
     /// The server has not caught up since its start. The status sends clients to another server.

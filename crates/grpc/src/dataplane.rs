@@ -14,7 +14,7 @@ use crate::options;
 pub(crate) mod access_logs; // loggers of Envoy's admin listener
 mod bootstrap; // Envoy's bootstrap parameters
 
-/// Features of Consul's servers, with true for those of this server.
+/// Features of Consul's servers, with true for the features that this server has.
 const FEATURES: [(DataplaneFeatures, bool); 4] = [
     (DataplaneFeatures::WatchServers, true),
     (DataplaneFeatures::EdgeCertificateManagement, true),

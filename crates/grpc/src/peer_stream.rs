@@ -1,6 +1,7 @@
 //! `hashicorp.consul.internal.peerstream.PeerStreamService`: the accepting end of a peering.
 //!
-//! A token's secret buys a pending stream secret, once. The first stream with that makes it the active one, and revokes the one before.
+//! A token's secret buys a pending stream secret, once. The first stream with that secret makes it the active secret, and revokes the
+//! previous secret.
 #[cfg(test)]
 mod tests;
 
@@ -41,7 +42,7 @@ use crate::{
 
 /// Time that a caller has for its first message.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest first message. Parts of it are stored or repeated.
+/// Longest first message. Parts of that message are stored or repeated.
 const OPEN_BYTES_MAX: usize = 4096;
 
 /// Full name of the message with the leader's address.
@@ -101,7 +102,7 @@ impl PeerStreams {
         written.await.map(drop).map_err(|fault| Status::internal(format!("failed to persist peering: {fault}")))
     }
 
-    /// Runs the stream in a task of its own, which goes on while the peer does not read.
+    /// Runs the stream in a separate task, which goes on while the peer does not read.
     fn replicate(self, peering: Arc<Peering>, mut incoming: Box<Incoming>) -> Result<Outgoing, Status> {
         let link = self.0.link(&peering);
         let permit = Arc::clone(&link.accepted).try_acquire_owned();

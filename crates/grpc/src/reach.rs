@@ -22,8 +22,8 @@ pub enum Reach {
 impl Reach {
     /// Decides by the server name (SNI) of the client's TLS handshake.
     ///
-    /// A peer's is `server.DATACENTER.peering.TRUST-DOMAIN`. Consul compares all of it. Any trust domain is accepted here, as a restore
-    /// may change it after a handshake that asked for no client certificate.
+    /// A peer's is `server.DATACENTER.peering.TRUST-DOMAIN`. Consul compares the whole name. Any trust domain is accepted here, as a
+    /// restore may change it after a handshake that asked for no client certificate.
     pub fn of(server_name: Option<&str>, datacenter: &str) -> Self {
         let prefix = format!("server.{datacenter}.peering.");
         let is_peering = |name: &str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(&prefix));

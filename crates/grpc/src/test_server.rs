@@ -33,7 +33,7 @@ impl Log for LocalLog {
     }
 }
 
-/// Leader of the cluster: this server, or the one at an address.
+/// Leader of the cluster: this server, or the server at an address.
 #[derive(Clone, Copy)]
 enum Leader {
     Here,

@@ -54,7 +54,7 @@ impl Merged {
         Self { object: Object { at, entries: Vec::new() }, known: HashMap::new() }
     }
 
-    /// Adds a key's value, or merges it with the one that the key has.
+    /// Adds a key's value, or merges it with the key's existing value.
     fn set(&mut self, Name { at, text: key, .. }: Name, node: Node, labelled: bool) -> Result<(), Error> {
         let Some(&(index, was_labelled)) = self.known.get(&key) else {
             self.known.insert(key.clone(), (self.object.entries.len(), labelled));

@@ -4,7 +4,7 @@ use proconsul_types::GoQuoted;
 /// Parses a signed integer with an optional base prefix.
 ///
 /// # Errors
-/// Those of Go's `strconv.ParseInt`.
+/// The same as in Go's `strconv.ParseInt`.
 pub fn parse_int(text: &str) -> Result<i64, String> {
     const RANGE: &str = "value out of range";
     let refusal = |why| format!("strconv.ParseInt: parsing {}: {why}", GoQuoted(text));

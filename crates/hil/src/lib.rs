@@ -159,7 +159,7 @@ impl Template {
 /// Parses and renders a text. One without `${` stays as it is, `$$` included.
 ///
 /// # Errors
-/// Those of [`Template::parse`] and [`Template::render`].
+/// The errors of [`Template::parse`] and [`Template::render`].
 pub fn interpolate(text: &str, scope: &impl Scope) -> Result<String, TemplateError> {
     if text.contains("${") { Template::parse(text)?.render(scope) } else { Ok(text.into()) }
 }

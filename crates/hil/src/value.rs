@@ -43,7 +43,7 @@ impl Type {
         }
     }
 
-    /// Reads a value of this type. The error is that of Go's `strconv`.
+    /// Reads a value of this type. The error is the same as in Go's `strconv`.
     pub(crate) fn parse(self, text: String) -> Result<Value, String> {
         match self {
             Self::Text => Ok(Value::Text(text)),

@@ -18,7 +18,7 @@ const GENERATION_QUERIES_MAX: usize = 16 * 1024;
 #[derive(Default)]
 pub(crate) struct CachedQueries {
     hasher: RandomState,
-    /// The current generation and the one before.
+    /// The current generation and the previous generation.
     generations: Mutex<(HashSet<u64>, HashSet<u64>)>,
 }
 

@@ -80,7 +80,7 @@ pub(crate) struct Admission {
 }
 
 impl Clients {
-    /// `request_bytes_max` is the largest request that the settings allow. A client can always buffer two of them.
+    /// `request_bytes_max` is the largest request that the settings allow. A client can always buffer two such requests.
     pub(crate) fn new(connections_per_client_max: usize, request_bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             open: Mutex::default(),

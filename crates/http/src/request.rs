@@ -84,7 +84,7 @@ impl Request {
         &self.state.node_name
     }
 
-    /// The agent's own datacenter. [`Request::datacenter`] is the one that the request is for.
+    /// The agent's own datacenter. [`Request::datacenter`] returns the datacenter that the request is for.
     pub(crate) fn local_datacenter(&self) -> &GoStr {
         &self.state.datacenter
     }

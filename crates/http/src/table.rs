@@ -77,7 +77,7 @@ pub enum Permission {
     Filtered(&'static str),
 }
 
-/// A query parameter, or a group of them.
+/// A query parameter, or a group of parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
     /// Name of the parameter. It is empty for a group.

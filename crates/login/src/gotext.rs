@@ -20,7 +20,8 @@ pub(crate) fn base64(alphabet: &Alphabet, text: &str) -> Result<Vec<u8>, String>
     })
 }
 
-/// Decodes JSON. Input that is cut off, or is no JSON at all, gets the error of `encoding/json`; any other that of `serde_json`.
+/// Decodes JSON. Input that is cut off, or is no JSON at all, gets the error of `encoding/json`; any other invalid input gets the error
+/// of `serde_json`.
 pub(crate) fn json<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
     serde_json::from_slice(text).map_err(|error| match wrong_beginning(text.trim_ascii_start()) {
         Some((byte, place)) => format!("invalid character {} {place}", GoQuotedChar(byte.into())),

@@ -94,7 +94,7 @@ impl Identity {
         }
     }
 
-    /// Returns the value of a JWT's claim by its mapped name, in its own letter case.
+    /// Returns the value of a JWT's claim by its mapped name, in its original letter case.
     pub fn claim(&self, name: &str) -> Option<&str> {
         let Facts::Jwt(claims) = &self.facts else { return None };
         claims.values.get(name).map(String::as_str)

@@ -10,7 +10,7 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{Identity, aws::AwsIam, jwt::Jwt, kubernetes::Kubernetes};
 
-/// Types of auth methods, sorted. They are those of Consul's community edition.
+/// Types of auth methods, sorted. They are the same as in Consul's community edition.
 pub const TYPES: [&str; 3] = ["aws-iam", "jwt", "kubernetes"];
 
 /// Longest bearer token.

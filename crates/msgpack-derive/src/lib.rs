@@ -26,11 +26,11 @@ use proc_macro::TokenStream;
 /// | `nil_when_empty` | written as nil when `is_empty()` |
 /// | `skip` | not on the wire |
 /// | `rest` | a `Rest` that keeps unknown fields and writes them back; not in embedded structures |
-/// | `carrier` | a `GoStr` to which unknown fields are attached, also those of inner structures: see `Carrier`; not in embedded or generic structures |
+/// | `carrier` | a `GoStr` to which unknown fields are attached, also the unknown fields of inner structures: see `Carrier`; not in embedded or generic structures |
 /// | `with = "path"` | written and read by `path::serialize` and `path::deserialize`; `path::shape` returns its shape |
 ///
 /// `Vec<u8>`, `bytes::Bytes`, `&[u8]`, `Cow<[u8]>` and options of them are byte strings. `&str`, `&[u8]` and `Cow` borrow.
-/// A lifetime parameter is taken to be that of the bytes read from.
+/// A lifetime parameter is taken to be the lifetime of the input bytes.
 #[proc_macro_derive(Wire, attributes(wire))]
 pub fn wire(input: TokenStream) -> TokenStream {
     let input = syn::parse_macro_input!(input as syn::DeriveInput);

@@ -49,7 +49,7 @@ pub trait Carrier: Serialize + Shaped + Sized {
         self.carrier().attached().is_some()
     }
 
-    /// Returns the unknown fields, without those of inner structures that keep their own.
+    /// Returns the unknown fields, except the fields that an inner structure keeps itself.
     #[inline]
     fn unknown_fields(&self) -> &UnknownFields {
         self.carrier().attached().unwrap_or(UnknownFields::NONE)
@@ -60,7 +60,7 @@ pub trait Carrier: Serialize + Shaped + Sized {
         self.carrier_mut().attach(fields);
     }
 
-    /// Replaces the unknown fields by those of another structure.
+    /// Replaces the unknown fields with the unknown fields of another structure.
     #[inline]
     fn copy_unknown_fields(&mut self, from: &impl Carrier) {
         if self.may_have_unknown_fields() || from.may_have_unknown_fields() {
@@ -69,7 +69,8 @@ pub trait Carrier: Serialize + Shaped + Sized {
     }
 }
 
-/// Returns true if two structures have the same unknown fields, at every depth. They are encoded only if one of them has any.
+/// Returns true if two structures have the same unknown fields, at every depth. They are encoded only if either structure has unknown
+/// fields.
 #[inline]
 pub fn same_unknown_fields<T: Carrier>(one: &T, other: &T) -> bool {
     !(one.may_have_unknown_fields() || other.may_have_unknown_fields())

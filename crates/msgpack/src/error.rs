@@ -28,7 +28,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end where the next one was due: before the value, or between two parts of it.
+    /// The bytes end where the next one was due: before the value, or between two of its parts.
     #[error("the bytes end where a value or a part of one was due")]
     Eof,
     /// The bytes end inside a number, a string or a length.
@@ -101,7 +101,7 @@ impl DecodeError {
         text::of(self)
     }
 
-    /// Returns true if the bytes so far are valid and only more of them are missing.
+    /// Returns true if the bytes so far are valid and the value is merely incomplete.
     pub fn is_incomplete(&self) -> bool {
         matches!(self, Self::Eof | Self::UnexpectedEof)
     }

@@ -1,6 +1,6 @@
 //! Support for the derive's code: keys sorted at compile time, fields written by number and read by key or position.
 //!
-//! Not for use by hand. Fields are numbered in declaration order, those of embedded structures in place.
+//! Not for use by hand. Fields are numbered in declaration order, with the fields of embedded structures in place.
 
 use std::fmt;
 
@@ -341,7 +341,7 @@ impl Expected {
     }
 }
 
-/// Compares two keys, without a function call for those of usual length.
+/// Compares two keys, without a function call for keys of usual length.
 #[inline]
 fn same(a: &[u8], b: &[u8]) -> bool {
     if a.len() != b.len() {

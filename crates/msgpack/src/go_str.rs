@@ -33,7 +33,7 @@ pub struct GoStr(Repr);
 
 #[derive(Clone)]
 enum Repr {
-    // The first variant, so that an empty string is all zeros, and initializing a structure of them only clears memory.
+    // The first variant, so that an empty string is all zeros, and initializing a structure of strings only clears memory.
     Inline { len: u8, bytes: [u8; INLINE_BYTES_MAX] },
     Static(&'static [u8]),
     Counted(Counted),

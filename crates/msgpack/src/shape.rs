@@ -96,7 +96,7 @@ pub struct OneOf {
     pub name: &'static str,
     /// Description of the structures.
     pub doc: &'static str,
-    /// Key of the word in JSON. Not every structure has it as a field of its own.
+    /// Key of the word in JSON. Not every structure has it as a field.
     pub tag: &'static str,
     /// The structures.
     pub arms: &'static [Arm],
@@ -134,7 +134,7 @@ pub enum Layout {
     CountEntriesFields,
 }
 
-/// Fields of a structure, including those of embedded ones, sorted by key: the order in which they are written.
+/// Fields of a structure, including the fields of embedded structures, sorted by key: the order in which they are written.
 #[derive(Clone, Debug)]
 pub struct StructShape {
     /// Name of the type in Rust.

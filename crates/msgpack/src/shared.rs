@@ -28,7 +28,7 @@ thread_local! {
 }
 
 /// Decodes the one value in `bytes`. [`crate::GoStr`]s and, with the derive, `bytes::Bytes` fields of at least
-/// [`SHARED_BYTES_MIN`] bytes refer to the buffer instead of copying from it. They keep all of it alive: to keep a small part of
+/// [`SHARED_BYTES_MIN`] bytes refer to the buffer instead of copying from it. They keep the whole buffer alive: to keep a small part of
 /// a large reply for long, copy it (`GoStr::from(text.as_bytes())`).
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use crate::rest::{Rest, Verbatim};
 use crate::shape::{Shape, Shaped, StructShape};
 use crate::{DEPTH_MAX, GoStr, Value};
 
-/// Unknown fields of a structure, with those of the structures in it that cannot keep their own.
+/// Unknown fields of a structure, including the unknown fields of inner structures that have no carrier.
 ///
 /// A field that is nil or the empty string is left out, because Go reads a missing field as the same. A zero or `false` is kept:
 /// it may be the target of a pointer, which differs from nil.
@@ -117,7 +117,7 @@ impl UnknownFields {
         out
     }
 
-    /// Adds the fields to an encoded value. A field that the value has is not replaced, and those of a part that is gone are left
+    /// Adds the fields to an encoded value. A field that the value has is not replaced, and the fields of a part that is gone are left
     /// out.
     pub(crate) fn add_to(&self, encoded: &[u8]) -> Result<Verbatim, EncodeError> {
         let malformed = |cause: DecodeError| <EncodeError as serde::ser::Error>::custom(cause);

@@ -25,7 +25,7 @@ impl Stage {
     }
 }
 
-/// Declares the reasons with their facts, so that every reason has all of them.
+/// Declares the reasons with their facts, so that every reason has every fact.
 macro_rules! reasons {
     ($($reason:ident = $label:literal, $stage:ident, $loud:literal, $what:literal, $advice:literal;)*) => {
         /// Reason for closing a connection of the port. A closed set: each reason has a label for metrics and advice for

@@ -13,7 +13,7 @@ pub enum Route {
     Snapshot,
     /// gRPC for agents and other servers: the internal surface.
     InternalGrpc,
-    /// gRPC for data planes, peers and all clients with a token: the external surface, on ports of its own.
+    /// gRPC for data planes, peers and all clients with a token: the external surface, on separate ports.
     ExternalGrpc,
     /// gRPC writes of resources that a follower passes to the leader.
     RaftForwarding,
@@ -126,7 +126,7 @@ pub const GRPC_TLS_PORT: Row = row(None, None, "grpc_tls_port", Needs::Tls, Then
 /// Number of rows in [`rows`].
 pub const ROW_COUNT: usize = ROUTES.len() + PORTS.len();
 
-/// Returns all rows: those of [`ROUTES`], then those of [`PORTS`].
+/// Returns all rows: first [`ROUTES`], then [`PORTS`].
 pub fn rows() -> impl Iterator<Item = &'static Row> {
     ROUTES.iter().chain(PORTS)
 }

@@ -17,7 +17,7 @@ pub trait Encode {
     /// Appends the value to `out`.
     ///
     /// # Errors
-    /// The codec cannot write the value; `out` may then hold a part of it.
+    /// The codec cannot write the value; `out` may then hold a part of the value.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError>;
 }
 
@@ -27,7 +27,7 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
     }
 }
 
-/// Encodes a value into bytes of its own, as for [`Reply::Encoded`].
+/// Encodes a value into a new buffer, as for [`Reply::Encoded`].
 ///
 /// # Errors
 /// The fault that answers a reply that cannot be encoded.

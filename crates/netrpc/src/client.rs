@@ -1,4 +1,4 @@
-//! Calls methods of a server over any byte stream: a connection of its own (type byte 0) or a yamux stream (byte 4).
+//! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
 use std::{
     future::poll_fn,
     io,

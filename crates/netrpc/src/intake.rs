@@ -6,7 +6,7 @@ use proconsul_types::RequestSeq;
 
 use crate::{HEADER_BYTES_MAX, MethodTable, header::read_header_and_caller};
 
-/// Largest request body that is accepted. Consul has no bound of its own here; the largest legal request, a key's value over RPC,
+/// Largest request body that is accepted. Consul has no such limit; the largest legal request, a key's value over RPC,
 /// is limited by Raft to a few MiB.
 pub const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -250,7 +250,7 @@ impl Intake {
         }
     }
 
-    /// Address of the first caller of the pending call, as the server says that passed it on. `None`: the peer itself calls.
+    /// Address of the first caller of the pending call, as the server that forwarded it reports it. `None`: the peer itself calls.
     pub fn caller(&self) -> Option<SocketAddr> {
         self.caller.as_deref().copied()
     }

@@ -4,7 +4,7 @@ use std::{error::Error, io, path::PathBuf};
 use proconsul_agent::LoadError;
 use proconsul_http::ListenError;
 
-/// Reason why a node does not start. Nothing of it runs then.
+/// Reason why a node does not start. No part of the node runs then.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {

@@ -130,7 +130,7 @@ impl Exporter {
     fn assign_slots(&mut self) {
         let Exports { services, chains, .. } = &self.source.exports;
         let proxies = |name: &GoStr| Key(Kind::Service, format!("{name}{PROXY_SUFFIX}"));
-        // The peer's catalog ignores letter case: empty proxies of `Web` would remove those of `web`.
+        // The peer's catalog ignores letter case: empty proxies of `Web` would remove the proxies of `web`.
         let meshed: BTreeSet<_> = chains.iter().map(|name| fold(name)).collect();
         let unmeshed = services.iter().filter(|name| !meshed.contains(&fold(name)));
         let keys =

@@ -52,7 +52,7 @@ pub struct Report {
     pub last_ack: Option<SystemTime>,
     /// Resources that wait for the peer's answer.
     pub unacknowledged: usize,
-    /// Age of the oldest of them.
+    /// Age of the oldest unacknowledged resource.
     pub lag: Duration,
     /// Resources that the peer has refused, or that cannot be sent.
     pub rejected: usize,

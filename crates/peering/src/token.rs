@@ -100,7 +100,7 @@ impl Token {
 
     /// Text of the token.
     pub fn encode(&self) -> String {
-        // Strings and lists of them always have a form in JSON.
+        // Strings and lists of strings always have a form in JSON.
         BASE64.encode(serde_json::to_vec(self).unwrap_or_default())
     }
 

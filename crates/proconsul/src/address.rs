@@ -39,7 +39,7 @@ pub(crate) fn grpc(text: &str) -> Result<String, String> {
 }
 
 /// Completes an address to `HOST:PORT`: a host with or without a port, an IPv6 address with or without brackets, or a port number
-/// alone, which is one of 127.0.0.1.
+/// alone, which means a port of 127.0.0.1.
 ///
 /// # Errors
 /// The text is none of these; the message says what to write.

@@ -10,7 +10,7 @@ mod paced; // reads and writes at fixed rates
 mod report; // the printed table
 mod scenario; // table of scenarios
 mod snapshot; // save and restore of the whole store
-mod subscribers; // subscriptions, and changes that all of them receive
+mod subscribers; // subscriptions, and changes that all subscribers receive
 
 use std::{net::IpAddr, time::Duration};
 

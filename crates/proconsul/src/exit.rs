@@ -18,7 +18,7 @@ pub(crate) const ANSWERED_WITH_ERROR: u8 = 3;
 /// No answer: not reachable, closed, or too late.
 pub(crate) const NO_ANSWER: u8 = 4;
 
-/// Exit code for the kind of an error; 1 if it has none of its own. (2 means that the command line is not understood.)
+/// Exit code for the kind of an error; 1 if that kind has no specific code. (2 means that the command line is not understood.)
 pub(crate) fn code(error: &anyhow::Error) -> ExitCode {
     if let Some(failure) = error.downcast_ref::<crate::gossip::Failure>() {
         return ExitCode::from(failure.exit_code());

@@ -32,7 +32,7 @@ use tokio::{
 use relay::relay;
 use targets::Targets;
 
-/// Most simultaneous connections; others wait until one of them ends.
+/// Most simultaneous connections; others wait until a connection closes.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
 
 /// Time for connections to end after SIGINT or SIGTERM.

@@ -10,7 +10,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 const RETURN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Size in KiB from which a freed block is returned at once. Otherwise the allocator soon divides the block among its size classes, and
-/// all of it stays resident although little is used. Every start frees such a block: the buffer for a segment of Raft's log.
+/// the whole block stays resident although little is used. Every start frees such a block: the buffer for a segment of Raft's log.
 const RETURN_AT_ONCE_KIB: c_long = 8 * 1024;
 
 /// Starts the thread that returns freed memory. By itself the allocator does that only while the process allocates, so an idle

@@ -106,7 +106,7 @@ async fn read(peer @ Named { name, remote }: &Named) -> Result<(Peering, Option<
     Ok((http::peering(&peering), None))
 }
 
-/// Reads a peering with one of our metadata keys. Consul ignores them, and sends no report.
+/// Reads a peering with a metadata key of proconsul. Consul ignores them, and sends no report.
 async fn read_with_key(Named { name, remote }: &Named, key: &'static str) -> Result<(Peering, Option<Report>)> {
     let mut request =
         remote.grpc_request(PeeringReadRequest { name: name.clone(), ..PeeringReadRequest::default() })?;

@@ -198,7 +198,7 @@ fn save_as_next(request: &CertRequest, pair: &Pair) -> Result<(String, String)> 
     bail!("Could not find a filename that doesn't already exist")
 }
 
-/// Writes a certificate and its key, or neither; `false` if one of the files exists.
+/// Writes a certificate and its key, or neither; `false` if either file exists.
 fn save(files: &(String, String), pair: &Pair) -> Result<bool> {
     if !write(&files.0, &pair.cert_pem, CERTIFICATE_MODE)? {
         return Ok(false);

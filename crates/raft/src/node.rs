@@ -83,7 +83,7 @@ pub(crate) struct Node {
     applying: Arc<AsyncMutex<HeldBack>>,
     /// The state before the first entry.
     empty: Arc<dyn Image>,
-    /// Snapshot threshold and interval in effect. They start as those of `options`.
+    /// Snapshot threshold and interval in effect. They start with the values in `options`.
     pub(crate) snapshot_policy: Mutex<(u64, std::time::Duration)>,
     /// Time of the last warning about a stranger.
     stranger_logged: Mutex<Option<Instant>>,

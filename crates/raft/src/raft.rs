@@ -39,7 +39,7 @@ impl Raft {
         self.0.serve(Box::new(stream)).await
     }
 
-    /// Founds a cluster. Either one of its voters does so, or several with the same servers.
+    /// Bootstraps a cluster. Either a single voter calls this, or several voters call it with the same servers.
     ///
     /// # Errors
     /// The server [has state](Self::has_state), or no vote in the configuration.

@@ -19,7 +19,7 @@ pub(crate) struct Servers {
     pub(crate) configuration: Arc<Configuration>,
 }
 
-/// State of a server. The engine changes vote and log here before it tells any peer of them.
+/// State of a server. The engine changes vote and log here before it reports the change to any peer.
 #[derive(Debug)]
 pub(crate) struct State {
     own: Header,
@@ -34,7 +34,7 @@ pub(crate) struct State {
     pub(crate) committed: Position,
     /// Last entry that the engine counts as applied.
     pub(crate) applied: Position,
-    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of it while the
+    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of `applied` while the
     /// log is received again after a rollback.
     pub(crate) visible: Position,
     /// Stands in for the entries that this server acknowledged before a rollback.

@@ -91,7 +91,7 @@ impl Tail {
         }
     }
 
-    /// Returns the first entries of `range`, about `bytes_max` of them; none if the log lacks the first. The error is the range to
+    /// Returns the first entries of `range`, about `bytes_max` bytes; none if the log lacks the first. The error is the range to
     /// read from disk instead.
     pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Range<u64>> {
         let end = range.end.min(self.last.index + 1);

@@ -110,7 +110,7 @@ impl Cache {
         self.0.last_replies.lock().retain(|_, _| false);
     }
 
-    /// Removes the last replies that nobody reads. It never returns. A followed entry is removed by its own task.
+    /// Removes the last replies that nobody reads. It never returns. A followed entry is removed by the task that follows it.
     pub(crate) async fn expire(&self) {
         loop {
             sleep(EXPIRY_INTERVAL).await;

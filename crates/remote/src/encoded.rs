@@ -19,7 +19,7 @@ static META: LazyLock<Vec<u8>> = LazyLock::new(|| to_vec(&QueryMeta::default()).
 
 /// What a query reads and with whose permissions: a request without its wishes for waiting, consistency and caching.
 ///
-/// The token is part of it, so callers with different tokens never share a reply.
+/// The token is part of the key, so callers with different tokens never share a reply.
 #[derive(Clone)]
 pub(crate) struct QueryKey {
     pub(crate) method: &'static MethodRow,

@@ -46,7 +46,7 @@ struct FlightKey {
     allow_not_modified: bool,
 }
 
-/// The calls in flight. There are no more of them than callers that wait.
+/// The calls in flight. There are no more such calls than callers that wait.
 pub(crate) struct Flights {
     servers: Arc<Servers>,
     in_flight: Mutex<HashMap<FlightKey, Listed>>,
@@ -78,7 +78,7 @@ impl Flights {
 
     /// Runs a blocking query that waits for up to `wait`.
     ///
-    /// The caller that starts a flight lends it its wait. A caller that joins has a deadline of its own: if the flight ends earlier
+    /// The caller that starts a flight lends it its wait. A caller that joins has a separate deadline: if the flight ends earlier
     /// without a change, the caller keeps that reply and waits on; at its deadline it returns the reply that it keeps, or reads one.
     pub(crate) async fn wait(
         self: &Arc<Self>,

@@ -47,7 +47,7 @@ impl Grpc {
 
     pub(crate) async fn unary(&self, call: GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
         let only_reads = proconsul_methods::find(call.path).is_some_and(|method| changes_nothing(method.row()));
-        // A write has a connection of its own, to a server that has just responded, and waits for its outcome however slow the server is.
+        // A write has a separate connection, to a server that has just responded, and waits for its outcome however slow the server is.
         let channel = if only_reads { self.reads.clone() } else { channel(&self.servers, false) };
         let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let mut attempts = 0;

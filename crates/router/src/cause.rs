@@ -13,7 +13,7 @@ use crate::ErrorChain;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The server answered with an error. Servers that passed it on have put their own text in front.
+    /// The server answered with an error. Servers that forwarded the call have put their own text in front.
     #[error("it answered: {0}")]
     Answered(WireText),
     /// No server could be connected to. Nothing was sent.
@@ -76,7 +76,7 @@ impl Cause {
         match (self, operation) {
             (Self::Answered(text), Operation::Read) if is_lost_elsewhere(text) => Advice::AskAnother,
             (Self::Answered(text), _) => text.advice(),
-            // All of them were tried.
+            // All servers were tried.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
             (Self::Open(_) | Self::Dial(_), _) => Advice::AskAnother,

@@ -95,7 +95,7 @@ impl Directory {
         Self { is_sticky: true, ..self }
     }
 
-    /// Adds a server, or replaces the one of its name. Returns why it is not called, if so.
+    /// Adds a server, or replaces the server with the same name. Returns why it is not called, if so.
     pub fn upsert(&mut self, area: Area, server: ServerMeta, now: Instant) -> Option<Misfit> {
         self.forget_elsewhere(area, &server);
         if let Some(misfit) = self.misfit_of(area, &server) {
@@ -155,7 +155,7 @@ impl Directory {
         best.is_some_and(|(fitness, _)| matches!(fitness, Fitness::Fresh | Fitness::LeftOut))
     }
 
-    /// Takes a call that waits for news out of the server's load. Its time tells nothing about the server.
+    /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
     pub fn waits(&mut self, pick: &mut Pick) {
         if !std::mem::replace(&mut pick.waits, true)
             && let Some(listed) = self.list_of(pick).and_then(|list| list.by_id(pick.id))
@@ -252,7 +252,7 @@ impl Pick {
     }
 }
 
-/// The list with the fittest server; the first one of equals.
+/// The list with the fittest server; in a tie, the first list.
 fn best_list<'l>(lists: &'l mut [ServerList], wanted: Wanted<'_>) -> Option<(Fitness, &'l mut ServerList)> {
     let may_serve = |list: &&mut ServerList| wanted.order == Order::Balanced || !list.is_offline;
     let rated = lists.iter_mut().filter(may_serve).filter_map(|list| Some((list.best_fitness(wanted)?, list)));

@@ -49,20 +49,20 @@ pub enum BreakerChange {
     Back,
 }
 
-/// Latency, load and failures of a server, and whether it is left out because of them.
+/// Latency, load and failures of a server, and whether it is left out because of these failures.
 #[derive(Debug)]
 pub(crate) struct Health {
     /// Smoothed latency in seconds.
     latency: f64,
     measured: Option<Instant>,
-    /// Calls without an answer yet, but for those that wait for news.
+    /// Calls without an answer yet, except blocking queries.
     pub(crate) in_flight: u32,
     /// Failures since the last answer.
     pub(crate) failures: u32,
     /// Time of the last answer.
     answered: Option<Instant>,
     breaker: Option<Breaker>,
-    /// Calls so far, brought up to those of other servers.
+    /// Calls so far, raised to the counts of other servers.
     calls: u64,
 }
 
@@ -142,7 +142,7 @@ impl Health {
         self.breaker = Some(Breaker { pause, trial_at: now + pause });
     }
 
-    /// Asks for a trial at once: there is news of a server that was left out.
+    /// Asks for a trial at once: gossip has reported a change of a server that was left out.
     pub(crate) fn try_soon(&mut self, now: Instant) {
         if let Some(breaker) = &mut self.breaker {
             *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now };
@@ -190,7 +190,7 @@ impl Health {
         self.in_flight > other.in_flight.saturating_mul(BUSIER_FACTOR).saturating_add(BUSIER_CALLS)
     }
 
-    /// Brings the number of calls up to that of another server, which was the worse choice. A server that was away thus gets its share
+    /// Raises the number of calls to the count of another server, which was the worse choice. A server that was away thus gets its share
     /// and not all that it missed.
     pub(crate) fn catch_up(&mut self, calls: u64) {
         self.calls = self.calls.max(calls.saturating_sub(CATCH_UP_MAX));

@@ -1,7 +1,7 @@
 //! Servers as targets of calls.
 use std::{fmt, net::SocketAddr, sync::Arc};
 
-/// A server to call. Sessions are kept by all of it.
+/// A server to call. All fields together are the key of a pooled session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     /// Datacenter of the server.

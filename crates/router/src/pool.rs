@@ -38,7 +38,7 @@ use tokio::{
 
 use crate::{Cause, Peer};
 
-/// Methods for callers that have no certificate yet. Each call has a connection of its own, after type byte 7.
+/// Methods for callers that have no certificate yet. Each call has a separate connection, after type byte 7.
 pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "AutoEncrypt.Sign"];
 
 /// The call that a server has to answer after it was given up, and its empty request.
@@ -47,8 +47,8 @@ const PING: Call<'_> = Call { method: "Status.Ping", body: &[0x80], timeout: Non
 /// Sessions with servers. Clones are the same pool.
 ///
 /// Calls share one session a server. It is dialled at the first call, by one dial for all calls that wait. A session that is over,
-/// has no stream left, or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a share
-/// of calls and connections of its own.
+/// has no stream left, or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a
+/// separate quota of calls and connections.
 #[derive(Clone)]
 pub struct Pool(Arc<Inner>);
 
@@ -171,7 +171,7 @@ impl Inner {
         Ok((place, table.session(to)))
     }
 
-    /// Waits for a session with a server: that of a dial in progress, or of a new one.
+    /// Waits for a session with a server: from a dial in progress, or from a new dial.
     async fn session(this: &Arc<Self>, to: &Arc<Peer>, repeatable: bool) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
@@ -188,7 +188,7 @@ impl Inner {
         dialled.unwrap_or(Err(Cause::Closed)) // with the runtime
     }
 
-    /// Dials in a task of its own: the caller that needs the session first may not wait until the end.
+    /// Dials in a separate task: the caller that needs the session first may not wait until the end.
     fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();

@@ -96,7 +96,7 @@ impl Router {
         log_misfit(area, &member.name, misfit);
     }
 
-    /// Adds a server, or replaces the one of its name.
+    /// Adds a server, or replaces the server with the same name.
     pub fn upsert(&self, area: Area, server: ServerMeta) {
         let name = server.name.clone();
         let misfit = self.0.directory.lock().upsert(area, server, now());

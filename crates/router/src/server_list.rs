@@ -73,7 +73,7 @@ impl ServerList {
         self.servers.iter_mut().find(|listed| listed.id == id)
     }
 
-    /// Adds a server to the end, or replaces the one of its name.
+    /// Adds a server to the end, or replaces the server with the same name.
     pub(crate) fn upsert(&mut self, server: ServerMeta, next_id: ServerId, now: Instant) {
         match self.position(&server.name) {
             Some(at) if self.servers[at].server.address == server.address => {
@@ -129,7 +129,7 @@ impl ServerList {
     pub(crate) fn choose(&mut self, fitness: Fitness, wanted: Wanted<'_>, random: &mut Rng) -> Option<&mut Listed> {
         let mut positions = (0..self.servers.len()).filter(|at| self.servers[*at].fitness(wanted) == fitness);
         let at = if fitness >= Fitness::LeftOut {
-            // The one whose last failure is the oldest.
+            // The server whose last failure is the oldest.
             positions.min_by_key(|at| self.servers[*at].health.trial_at())?
         } else if wanted.order == Order::Balanced && wanted.any_server {
             let (one, other) = two_of(positions.clone().count(), random);

@@ -36,7 +36,7 @@ pub enum Transport {
     /// In clear, by the type byte alone.
     Plain,
     /// In TLS after type byte 3, as Consul's own agents do. The settings say what is verified; with `verify_server_hostname`, the
-    /// certificate must be that of a server of this datacenter.
+    /// certificate must belong to a server of this datacenter.
     TypeByte {
         /// CAs, and a client certificate if the servers demand one.
         tls: Tls,
@@ -93,7 +93,7 @@ impl Dialler for Transport {
         Box::pin(async move {
             let failed = |cause| DialError { server: server.to_owned(), step: Step::Handshake, cause };
             let via = self.via(route).map_err(failed)?;
-            // The caller has a limit of its own, which is shorter.
+            // The caller has a shorter time limit.
             let dialled = dial(server, route, &via, DIAL_TIMEOUT * 6).await?;
             Ok(Box::new(InWords(dialled)) as Box<dyn Io>)
         })

@@ -19,7 +19,7 @@ pub struct Advertise {
     pub wan_ipv4: Option<Ipv4Addr>,
     /// `advertise_addr_wan_ipv6`.
     pub wan_ipv6: Option<Ipv6Addr>,
-    /// `tagged_addresses`: further addresses of the node, each by a name of its own.
+    /// `tagged_addresses`: further addresses of the node, each under a name.
     pub tagged: BTreeMap<String, String>,
 }
 

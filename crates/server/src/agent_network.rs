@@ -1,4 +1,4 @@
-//! Gossip and TLS of this server, as auto-config tells agents of them.
+//! Gossip and TLS of this server, as auto-config reports them to agents.
 use std::net::SocketAddr;
 
 use proconsul_gossip::Pool;

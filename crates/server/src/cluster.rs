@@ -166,7 +166,7 @@ impl Cluster {
         }
     }
 
-    /// Leaves Raft and the pools, and goes on answering until clients have heard of it.
+    /// Leaves Raft and the pools, and goes on answering until clients have learnt that it left.
     pub(crate) async fn leave(&self) {
         self.membership.leave_raft().await;
         self.pools.leave().await;

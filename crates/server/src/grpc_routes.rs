@@ -25,7 +25,7 @@ use tracing::Instrument;
 
 use crate::GRPC_HANDSHAKE_TIMEOUT;
 
-/// Serves gRPC connections and keeps a list of them.
+/// Serves gRPC connections and lists them.
 pub(crate) struct GrpcRoutes {
     /// Services of the gRPC ports.
     external: Arc<Surface>,

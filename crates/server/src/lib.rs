@@ -1,9 +1,9 @@
-//! Assembles a server from the protocol, service and state crates. No other library depends on all of them.
+//! Assembles a server from the protocol, service and state crates. No other library depends on all these crates.
 //!
 //! Start at [`Server::start`]. Other crates hold the command line, configuration files, method handlers and type bytes.
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
-mod agent_network; // gossip and TLS, as auto-config tells agents of them
+mod agent_network; // gossip and TLS, as auto-config reports them to agents
 mod agent_tokens; // the server's own ACL tokens, set while it runs
 #[doc(hidden)]
 pub mod client; // gossip, tokens and listeners of a client agent, made of a server's parts

@@ -78,7 +78,7 @@ impl LocalServer {
         self.node.cluster.as_ref().map_or(1, |cluster| ready_servers(&Consensus::state(&*cluster.membership)).count())
     }
 
-    /// Serves HTTP/2 on `io` for the client at `peer`, with the internal gRPC services or with those of the gRPC ports.
+    /// Serves HTTP/2 on `io` for the client at `peer`, with the internal gRPC services or with the services of the gRPC ports.
     pub async fn serve_grpc(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
         self.port.grpc().serve_local(io, peer, is_internal).await;
     }

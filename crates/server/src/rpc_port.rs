@@ -192,8 +192,8 @@ impl Serve for RpcPort {
             && (self.cluster.is_some() || route != Route::Raft)
     }
 
-    /// Serves a connection until it ends. An `async fn` would keep its argument beside the values made of it, and this future is the
-    /// memory that an idle connection takes.
+    /// Serves a connection until it ends. An `async fn` would keep its argument beside the values derived from that argument, and this
+    /// future is the memory that an idle connection takes.
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
         let span = tracing::debug_span!("conn", peer = %accepted.peer, route = accepted.entry.label());
         let route = accepted.route;

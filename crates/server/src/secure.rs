@@ -15,7 +15,7 @@ pub(crate) fn load(config: &Config) -> Result<Tls, StartError> {
     Ok(tls)
 }
 
-/// Applies the `tls` stanza of another configuration. Names stay those of the start, as the catalog has them.
+/// Applies the `tls` stanza of another configuration. Names keep their values from the start, as the catalog has them.
 pub(crate) fn update(tls: &Tls, config: &Config) -> Result<(), StartError> {
     let before = tls.settings();
     let Settings { internal_rpc, grpc, .. } = settings(config);

@@ -130,7 +130,7 @@ impl Server {
     }
 
     /// As [`start_gossiping`](Self::start_gossiping), for a server that keeps its data in a directory and replicates it. It has
-    /// read its data when this returns, and may still lack a leader. The directory and the way of founding are those of `cluster`.
+    /// read its data when this returns, and may still lack a leader. The directory and the way of bootstrapping come from `cluster`.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -195,7 +195,7 @@ impl Server {
         &self.dns
     }
 
-    /// Methods that a server of this version answers, including those of type byte 7 and of gRPC.
+    /// Methods that a server of this version answers, including the methods of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
         let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
@@ -215,7 +215,7 @@ impl Server {
         netrpc.into_iter().chain(grpc).collect()
     }
 
-    /// Routes of the server port that a server of this version serves. Type byte 3 is one of them: it is answered with a TLS handshake.
+    /// Routes of the server port that a server of this version serves. Type byte 3 is included: it is answered with a TLS handshake.
     pub fn served_routes() -> impl Iterator<Item = &'static Row> {
         ROUTES.iter().filter(|row| match row.then {
             Then::StartTls(TlsPolicy::Verify) => true,

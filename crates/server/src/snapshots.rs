@@ -1,4 +1,5 @@
-//! Type byte 5: save and restore of snapshots. A connection carries one request and one answer; the snapshot follows one of them.
+//! Type byte 5: save and restore of snapshots. A connection carries one request and one answer; the snapshot follows the request of a
+//! restore, or the answer to a save.
 //!
 //! The encoded state is never in memory as a whole. A save encodes immutable tables piece by piece. A restore adds each record to
 //! new tables as it arrives; these replace the old ones at the end, all at once or not at all. Packing and unpacking keep a core
@@ -53,7 +54,7 @@ pub use self::request::REQUEST_BYTES_MAX;
 pub const SNAPSHOTS_AT_ONCE: usize = 4;
 /// Maximum clients that save snapshots at a time, slow ones included; further ones wait.
 pub const SAVES_OPEN_MAX: usize = 256;
-/// Maximum clients that restore snapshots at a time, as each builds tables of its own. Further ones wait.
+/// Maximum clients that restore snapshots at a time, as each builds separate tables. Further ones wait.
 pub const RESTORES_OPEN_MAX: usize = 4;
 /// Maximum time in which a client neither sends nor receives anything. It does not bound the whole save or restore.
 pub const SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(60);
@@ -317,7 +318,7 @@ async fn answer<IO: AsyncWrite + Unpin>(io: &mut IO, response: &SnapshotResponse
     in_time(io.flush()).await
 }
 
-/// Closes the sending side, then reads until the client closes its own. An earlier close could reset the connection, and the client
+/// Closes the sending side, then reads until the client closes its side. An earlier close could reset the connection, and the client
 /// would lose data that it has not read yet.
 async fn finish<IO: AsyncRead + AsyncWrite + Unpin>(io: &mut IO) -> Result<(), End> {
     in_time(io.shutdown()).await?;

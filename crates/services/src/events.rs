@@ -27,10 +27,10 @@ use std::iter;
 use proconsul_state::{Comparison, Tables, WatchSet};
 use proconsul_stream::Snapshot;
 
-/// Number of events of a snapshot that are encoded and sent together, where each is a message of its own.
+/// Number of events of a snapshot that are encoded and sent together, where each is a separate message.
 const TOGETHER_MAX: usize = 64;
 
-/// Reads the state of a subject, as a new subscriber receives it. The index is at least that of the state's last change.
+/// Reads the state of a subject, as a new subscriber receives it. The index is at least the index of the state's last change.
 pub fn read(tables: &Tables, subject: &Subject) -> Snapshot<EventBatch> {
     let source = subject.topic().row().source;
     let found = source.read(tables, subject.selection());

@@ -83,7 +83,7 @@ impl InterfaceAddress {
             "first_usable" => network.at(network.first_usable()).to_string(),
             "last_usable" => network.at(network.last_usable()).to_string(),
             "size" => match network.width() - network.prefix() {
-                128 => "340282366920938463463374607431768211456".to_owned(), // 2^128 has no type of its own
+                128 => "340282366920938463463374607431768211456".to_owned(), // 2^128 has no integer type
                 bits => (1_u128 << bits).to_string(),
             },
             "hex" if network.is_ipv4() => format!("{:08x}", network.value()),

@@ -99,7 +99,7 @@ const FUNCTIONS: &[Function] = &[
         let all: Vec<String> = all.addresses()?.iter().map(|one| one.attribute(&name)).collect::<Result<_, _>>()?;
         Ok(Value::Text(all.join(&between)))
     }),
-    // Those of Go's built-in functions that such templates use.
+    // The built-in functions of Go that such templates use.
     function("len VALUE", 1, |_, mut given| {
         let length = match given.pop() {
             Some(Value::Addresses(all)) => all.len(),
@@ -161,7 +161,7 @@ fn default_interfaces(on: &Machine) -> Answer {
     Ok(Value::Addresses(on.addresses.iter().filter(|one| *one.name == **name).cloned().collect()))
 }
 
-/// Forwardable addresses of enabled interfaces, either private or public. Those of the default route come first, then IPv4.
+/// Forwardable addresses of enabled interfaces, either private or public. Addresses on the default route come first, then IPv4.
 fn of_all(on: &Machine, private: bool) -> Result<Addresses, TemplateError> {
     let (forwarded, _) = partition("flags", "forwardable", &on.addresses)?;
     let (up, _) = partition("flags", "up", &forwarded)?;
@@ -191,7 +191,7 @@ fn offset(count: i64, mut all: Addresses) -> Answer {
     Ok(Value::Addresses(all.split_off(from)))
 }
 
-/// Removes each address that equals the one before it in `by`.
+/// Removes each address that equals the previous address in `by`.
 fn unique(by: &str, mut all: Addresses) -> Answer {
     match by.to_ascii_lowercase().as_str() {
         "address" => all.dedup_by(|a, b| a.network == b.network),

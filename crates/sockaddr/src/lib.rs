@@ -4,8 +4,7 @@
 //! [`expand`] is pure: a [`Machine`] and a text in, a text out. [`Machine::read`] asks the operating system. Start at [`expand`].
 //! Not here: the use of an address, and names that need DNS.
 //!
-//! Source: go-sockaddr 1.0.2, its functions and what they do with an address; Go's `text/template`, as much of it as such templates
-//! use.
+//! Source: go-sockaddr 1.0.2, its functions and what they do with an address; Go's `text/template`, as far as such templates use it.
 mod address; // an address of an interface, and its attributes
 mod error; // syntax errors and failures of templates
 mod function; // the functions of templates

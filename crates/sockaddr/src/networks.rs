@@ -79,7 +79,7 @@ impl Network {
         self.first() | self.hosts()
     }
 
-    /// First address for a host. In IPv4 it is the one after the network's own, except in networks of one or two addresses.
+    /// First address for a host. In IPv4 it is the address after the network address, except in networks of one or two addresses.
     pub(crate) fn first_usable(self) -> u128 {
         self.first() + u128::from(self.is_ipv4() && self.prefix < 31)
     }

@@ -144,7 +144,7 @@ impl Parser<'_> {
         Ok(Node::Print(pipeline))
     }
 
-    /// Skips a comment, which is an action of its own.
+    /// Skips a comment, which is a separate action.
     fn comment(&mut self) -> Result<bool, TemplateError> {
         let blank = self.rest().len() - self.rest().trim_start().len();
         if !self.rest()[blank..].starts_with("/*") {

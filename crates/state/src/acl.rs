@@ -1,4 +1,4 @@
-//! Rules of ACL records that the store shares with the methods in front of it.
+//! Rules of ACL records that the store shares with the RPC methods.
 //!
 //! Source: Consul 1.21.4, `agent/structs/acl.go`.
 mod builtin; // records that every cluster has

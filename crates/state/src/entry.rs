@@ -172,7 +172,7 @@ pub enum EntryError {
     /// The type is unknown.
     #[error("a log entry of unknown type {0} cannot be applied")]
     Unknown(u8),
-    /// The value after the type byte is not one of that type.
+    /// The value after the type byte does not have that type.
     #[error("a log entry of type {} does not decode", .kind.name())]
     Malformed {
         /// Type of the entry.

@@ -1,6 +1,6 @@
 //! Types of log entries and snapshot records that Consul has added after 1.21.
 //!
-//! [`Entry`] has no variant for them. Such an entry is system metadata with an operation of its own, the type byte as its key, and
+//! [`Entry`] has no variant for them. Such an entry is system metadata with a special operation, the type byte as its key, and
 //! the payload as its value. It is encoded as the entry that it was decoded from.
 
 use proconsul_msgpack::GoStr;
@@ -26,7 +26,7 @@ pub(crate) fn type_name(byte: u8) -> Option<&'static str> {
     }
 }
 
-/// Returns the entry that stands for one of a newer type.
+/// Returns the entry that stands for an entry of a newer type.
 pub(crate) fn entry(byte: u8, payload: &[u8]) -> Entry {
     let entry = SystemMetadataEntry { key: [byte].as_slice().into(), value: payload.into(), ..Default::default() };
     let op = SystemMetadataOp::Unknown(GoStr::from_static(OPERATION));

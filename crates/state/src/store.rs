@@ -29,7 +29,7 @@ pub trait Follower: Send + Sync {
     /// Handles an applied entry. The store already shows it.
     fn applied(&self, applied: &Applied);
 
-    /// Handles entries that were applied together. The store already shows the last of them.
+    /// Handles entries that were applied together. The store already shows the last entry.
     fn applied_all(&self, applied: &[Applied]) {
         applied.iter().for_each(|applied| self.applied(applied));
     }

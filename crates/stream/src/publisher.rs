@@ -4,7 +4,7 @@ use crate::{Batch, End, Limits, Snapshot, Subscription, Wakes, subject::Subject}
 
 /// Publishes batches of events to the subscribers of each subject.
 ///
-/// The caller holds it under a lock of its own. Subscribers do not need that lock.
+/// The caller holds it under a lock. Subscribers do not need that lock.
 #[derive(Debug)]
 pub struct Publisher<K, B> {
     limits: Limits,

@@ -1,13 +1,13 @@
-//! ACL: access control. Tokens have rights by policies and roles; auth methods and binding rules give tokens to those who can
+//! ACL: access control. Tokens have permissions by policies and roles; auth methods and binding rules give tokens to those who can
 //! prove who they are.
 //!
 //! For each noun there is the record itself, the requests and replies of its methods, and what the leader writes to the log.
 //! Requests name a datacenter; the log's entries do not.
 
 mod auth_method; // auth methods, which check proofs of identity
-mod authorize; // checks of a token's rights by a server
+mod authorize; // checks of a token's permissions by a server
 mod binding_rule; // links that a token gets by a proof of identity
-mod identity; // rights of services and nodes, without a policy of their own
+mod identity; // permissions of services and nodes, without a policy of their own
 mod login; // login by a proof of identity, and logout
 mod policy; // named sets of rules
 mod replication; // copies of another datacenter's records

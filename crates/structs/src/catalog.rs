@@ -15,9 +15,9 @@ use crate::{
 /// `Catalog.Register`: a node, with services and checks to put on it. Also a raft log entry, and a record of snapshots.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RegisterRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// The node's id. Empty: it keeps the one it has.
+    /// The node's id. Empty: the node keeps its current id.
     #[wire("ID")]
     pub id: GoStr,
     /// The node's name.
@@ -52,7 +52,7 @@ pub struct RegisterRequest {
 /// `Catalog.Deregister`: a service, else a check, else the node with all that is on it. Also a raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DeregisterRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The node's name.
     pub node: GoStr,
@@ -72,7 +72,7 @@ pub struct DeregisterRequest {
 /// A read about the instances of one service.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceSpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Peered cluster whose imported services are asked for.
     pub peer_name: GoStr,
@@ -98,7 +98,7 @@ pub struct ServiceSpecificRequest {
     pub source: QuerySource,
     /// Finds what the mesh can reach under this name: proxies and native instances.
     pub connect: bool,
-    /// Finds the ingress gateways in front of it.
+    /// Finds the ingress gateways that expose the service.
     pub ingress: bool,
     /// Merges central settings into the proxies' own.
     pub merge_central_config: bool,
@@ -155,7 +155,7 @@ impl HasQueryOptions for DatacentersRequest {
 /// A read about one node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeSpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The node's name.
     pub node: GoStr,

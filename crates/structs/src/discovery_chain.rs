@@ -17,7 +17,7 @@ use crate::{
 pub struct DiscoveryChainRequest {
     /// The service.
     pub name: GoStr,
-    /// The datacenter that names are taken to be in. Empty: that of the server that answers.
+    /// The datacenter that names are taken to be in. Empty: the datacenter of the responding server.
     pub evaluate_in_datacenter: GoStr,
     /// The namespace. Empty here always.
     pub evaluate_in_namespace: GoStr,
@@ -47,7 +47,7 @@ pub struct DiscoveryChainResponse {
     pub query_meta: QueryMeta,
 }
 
-/// Graph of decisions behind a service's name, which ends in targets. Names of nodes and targets mean nothing outside of it.
+/// Graph of decisions behind a service's name, which ends in targets. Names of nodes and targets mean nothing outside the chain.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CompiledDiscoveryChain {
     /// The service.
@@ -60,9 +60,9 @@ pub struct CompiledDiscoveryChain {
     pub datacenter: GoStr,
     /// A digest of what the request had changed, to tell such chains from others. Empty: nothing.
     pub customization_hash: GoStr,
-    /// True if no router, splitter or resolver is part of it.
+    /// True if no router, splitter or resolver is part of the chain.
     pub default: bool,
-    /// Protocol of all that is part of it.
+    /// Protocol of all parts of the chain.
     pub protocol: GoStr,
     /// Metadata of the service's `service-defaults`.
     pub service_meta: Map<GoStr>,
@@ -100,7 +100,7 @@ pub struct DiscoveryGraphNode {
     /// Kind of the node.
     #[wire("Type")]
     pub node_type: DiscoveryGraphNodeType,
-    /// Its name; not that of a service.
+    /// Name of this node in the chain, which is not a service name.
     pub name: GoStr,
     /// Of a router: its routes, of which the first that fits counts. The last one always does.
     pub routes: List<DiscoveryRoute>,
@@ -119,7 +119,7 @@ pub struct DiscoveryResolver {
     pub default: bool,
     /// Time limit for connecting.
     pub connect_timeout: GoDuration,
-    /// Time limit of a request. Zero: that of the proxy.
+    /// Time limit of a request. Zero: the proxy's default.
     pub request_timeout: GoDuration,
     /// Id of the target.
     pub target: GoStr,
@@ -166,7 +166,7 @@ pub struct DiscoveryTarget {
     pub id: GoStr,
     /// The service.
     pub service: GoStr,
-    /// A subset of it. Empty: all instances.
+    /// A subset of the service. Empty: all instances.
     pub service_subset: GoStr,
     /// Its namespace: `default`.
     pub namespace: GoStr,
@@ -176,7 +176,7 @@ pub struct DiscoveryTarget {
     pub datacenter: GoStr,
     /// Its peered cluster. Empty: our own.
     pub peer: GoStr,
-    /// Region and zone of its instances, if only those of one place are meant.
+    /// Region and zone of its instances, if only the instances in one place are meant.
     pub locality: Option<Locality>,
     /// Use of mesh gateways by traffic to it that leaves the datacenter.
     pub mesh_gateway: MeshGatewayConfig,
@@ -186,7 +186,7 @@ pub struct DiscoveryTarget {
     pub transparent_proxy: TransparentProxyConfig,
     /// Time limit for connecting.
     pub connect_timeout: GoDuration,
-    /// True if it is called by a server name of its own, outside the mesh.
+    /// True if it is called by a custom server name, outside the mesh.
     pub external: bool,
     /// Server name to call it by.
     #[wire("SNI")]

@@ -41,7 +41,7 @@ pub struct FederationState {
 /// `FederationState.Apply`: a change, in the primary datacenter. Also a raft entry and a snapshot record. The reply is true.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationStateRequest {
-    /// Datacenter that handles the request: the primary one, or that of the leader itself.
+    /// Datacenter that handles the request: the primary datacenter, or the leader's datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: FederationStateOp,

@@ -14,7 +14,7 @@ use crate::{
 /// `Health.ChecksInState`: checks by their status.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ChecksInStateRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Only checks on nodes with this metadata.
     pub node_meta_filters: Map<GoStr>,

@@ -239,7 +239,7 @@ pub struct IntentionMutation {
 /// `Intention.Apply`: a change in either form. Also a raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: IntentionOp,
@@ -255,9 +255,9 @@ pub struct IntentionRequest {
 /// `Intention.List`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionListRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Lists only those of the older form, to replicate them.
+    /// Lists only legacy intentions, to replicate them.
     pub legacy: bool,
     /// Common options.
     #[wire(embed)]

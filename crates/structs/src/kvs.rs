@@ -37,11 +37,11 @@ text_set! {
         Set = "set",
         /// Removes the key.
         Delete = "delete",
-        /// Removes the key if its modify index is still the one given.
+        /// Removes the key if its modify index still equals the given index.
         DeleteCas = "delete-cas",
         /// Removes every key that begins with this one.
         DeleteTree = "delete-tree",
-        /// Stores the entry if its modify index is still the one given; zero means: if there is no such key.
+        /// Stores the entry if its modify index still equals the given index; zero means: if there is no such key.
         Cas = "cas",
         /// Stores the entry and takes the lock for its session.
         Lock = "lock",
@@ -55,7 +55,7 @@ text_set! {
         GetTree = "get-tree",
         /// Transactions only: fails unless the session holds the lock.
         CheckSession = "check-session",
-        /// Transactions only: fails unless the modify index is the one given.
+        /// Transactions only: fails unless the modify index equals the given index.
         CheckIndex = "check-index",
         /// Transactions only: fails if the key exists.
         CheckNotExists = "check-not-exists",
@@ -65,7 +65,7 @@ text_set! {
 /// `KVS.Apply`: a change of one key, or of all below a prefix. Also a raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KvsRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: KvOp,
@@ -79,7 +79,7 @@ pub struct KvsRequest {
 /// `KVS.Get` (one key) and `KVS.List` (all keys that begin with it).
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The key, or the prefix.
     pub key: GoStr,
@@ -91,7 +91,7 @@ pub struct KeyRequest {
 /// `KVS.ListKeys`: names of keys below a prefix.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyListRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Only keys that begin with this.
     pub prefix: GoStr,

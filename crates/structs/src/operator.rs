@@ -45,7 +45,7 @@ pub struct RaftConfigurationResponse {
 /// `Operator.RaftRemovePeerByAddress` and `Operator.RaftRemovePeerByID`: takes a server out of consensus.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RaftRemovePeerRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Address of the server's port, for the first of them.
     pub address: GoStr,

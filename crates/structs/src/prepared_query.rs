@@ -16,9 +16,9 @@ text_set! {
     pub enum PreparedQueryOp {
         /// Makes a new one; the reply is its id.
         Create = "create",
-        /// Replaces the one with the same id.
+        /// Replaces the query with the same id.
         Update = "update",
-        /// Removes the one with the same id.
+        /// Removes the query with the same id.
         Delete = "delete",
     }
 }
@@ -44,8 +44,8 @@ pub struct PreparedQuery {
     pub name: GoStr,
     /// A session that it ends with. Empty: none.
     pub session: GoStr,
-    /// Token that answers it, in place of that of whoever asks. Empty: the asker's. Hidden as `<hidden>` in replies to those who
-    /// may not see it.
+    /// Token that the query executes with, in place of the caller's token. Empty: the caller's token. Hidden as `<hidden>` in replies to
+    /// those who may not see it.
     pub token: Token,
     /// Settings of a template, if it is one.
     pub template: QueryTemplateOptions,
@@ -89,7 +89,7 @@ pub struct ServiceQuery {
     /// Checks that do not count.
     #[wire("IgnoreCheckIDs")]
     pub ignore_check_ids: List<GoStr>,
-    /// The node that answers are to be near to; `_agent` is the asker's own, `_ip` the one of the asker's address.
+    /// The node that answers are to be near to; `_agent` is the caller's node, `_ip` the node with the caller's address.
     pub near: GoStr,
     /// Tags that instances must have; with `!` in front: must not have.
     pub tags: List<GoStr>,
@@ -118,7 +118,7 @@ pub struct QueryFailoverOptions {
     pub targets: List<QueryFailoverTarget>,
 }
 
-/// A cluster to ask: one of the two.
+/// A cluster to ask: either a peer or a datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryFailoverTarget {
     /// A peered cluster.
@@ -138,7 +138,7 @@ pub struct QueryDnsOptions {
 /// `PreparedQuery.Apply`: a change. Also a raft entry. The reply is the query's id.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: PreparedQueryOp,
@@ -152,7 +152,7 @@ pub struct PreparedQueryRequest {
 /// `PreparedQuery.Get`: one query.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQuerySpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The query's id.
     #[wire("QueryID")]
@@ -175,7 +175,7 @@ pub struct IndexedPreparedQueries {
 /// `PreparedQuery.Execute`: asks a query; and `PreparedQuery.Explain`: reads it with everything filled in.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExecuteRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The query's id or name.
     #[wire("QueryIDOrName")]
@@ -196,7 +196,7 @@ pub struct PreparedQueryExecuteRequest {
 /// `PreparedQuery.ExecuteRemote`: asks in another datacenter. Servers use it among themselves.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExecuteRemoteRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The query itself, with everything filled in: the other datacenter does not know it.
     pub query: PreparedQuery,

@@ -40,9 +40,9 @@ text_set! {
         Inherited = "",
         /// None.
         None = "none",
-        /// One of the own datacenter, then one of the other.
+        /// Through a gateway of the local datacenter, then a gateway of the remote datacenter.
         Local = "local",
-        /// One of the other datacenter.
+        /// Through a gateway of the remote datacenter.
         Remote = "remote",
     }
 }
@@ -82,7 +82,7 @@ pub struct ConnectProxyConfig {
     pub mode: ProxyMode,
     /// Settings that only proxies understand.
     pub config: Opaque,
-    /// Services that it makes reachable for its own.
+    /// Services that it makes reachable for the service that it stands for.
     pub upstreams: List<Upstream>,
     /// Use of mesh gateways by traffic to other datacenters.
     pub mesh_gateway: MeshGatewayConfig,
@@ -118,7 +118,7 @@ pub struct Upstream {
     pub local_bind_port: i64,
     /// Socket to listen on, in place of a port.
     pub local_bind_socket_path: GoStr,
-    /// Rights on that socket, octal.
+    /// Permissions on that socket, octal.
     #[wire(carrier)]
     pub local_bind_socket_mode: GoStr,
     /// Settings that only proxies understand.
@@ -127,7 +127,7 @@ pub struct Upstream {
     pub mesh_gateway: MeshGatewayConfig,
     /// For an ingress gateway: host names that lead to it.
     pub ingress_hosts: List<GoStr>,
-    /// True if it comes from central settings and has no listener of its own.
+    /// True if it comes from central settings and has no separate listener.
     pub centrally_configured: bool,
 }
 

@@ -91,7 +91,7 @@ pub struct QuerySource {
 /// A read about a datacenter as a whole.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DcSpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Only nodes with this metadata.
     pub node_meta_filters: Map<GoStr>,

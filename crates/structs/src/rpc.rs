@@ -7,9 +7,9 @@ use crate::{
     query::{QueryMeta, QueryOptions},
 };
 
-/// Facts about a request whatever its method: enough to forward it, to check rights, and to wait.
+/// Facts about a request whatever its method: enough to forward it, to check permissions, and to wait.
 pub trait RpcInfo {
-    /// Datacenter that handles the request; empty for that of the server asked.
+    /// Datacenter that handles the request; empty for the local datacenter.
     fn datacenter(&self) -> &GoStr;
 
     /// The caller's token; `None` where the request cannot carry one.
@@ -23,7 +23,7 @@ pub trait RpcInfo {
 
 /// A request with a datacenter and a caller's token, to fill in.
 pub trait HasCaller {
-    /// Datacenter that handles the request; empty for that of the server asked.
+    /// Datacenter that handles the request; empty for the local datacenter.
     fn datacenter_mut(&mut self) -> &mut GoStr;
 
     /// The caller's token.

@@ -6,7 +6,7 @@ use proconsul_msgpack::{GoStr, Wire};
 
 /// A private key, a password, or a structure that may hold one. On the wire it is what it wraps.
 ///
-/// `Debug` does not show it, and there is no `Display`: whoever needs it says so with [`Secret::reveal`]. For a caller's rights
+/// `Debug` does not show it, and there is no `Display`: whoever needs it says so with [`Secret::reveal`]. For a caller's permissions
 /// there is [`crate::Token`].
 #[derive(Wire, Clone, Default, PartialEq, Eq)]
 pub struct Secret<T = GoStr>(T);

@@ -71,11 +71,11 @@ pub struct NodeService {
     pub weights: Option<Weights>,
     /// Allows changes of tags in the catalog, which its agent does not change back.
     pub enable_tag_override: bool,
-    /// Region and zone. Nil: those of its node.
+    /// Region and zone. Nil: the locality of its node.
     pub locality: Option<Locality>,
     /// For a proxy or gateway: its settings.
     pub proxy: ConnectProxyConfig,
-    /// Its own ties to the mesh.
+    /// Service mesh settings of the instance.
     pub connect: ServiceConnect,
     /// True if its agent made it out of a nested definition.
     pub locally_registered_as_sidecar: bool,
@@ -217,6 +217,6 @@ pub struct ServiceDefinition {
     pub locality: Option<Locality>,
     /// For a proxy or gateway: its settings.
     pub proxy: Option<ConnectProxyConfig>,
-    /// Its own ties to the mesh.
+    /// Service mesh settings of the instance.
     pub connect: Option<ServiceConnect>,
 }

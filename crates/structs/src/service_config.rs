@@ -19,7 +19,7 @@ use crate::{
 pub struct ServiceConfigRequest {
     /// The service.
     pub name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Use of mesh gateways by traffic to other datacenters, as the proxy's own registration has it.
     pub mesh_gateway: MeshGatewayConfig,
@@ -73,7 +73,7 @@ pub struct ServiceConfig {
 pub struct OpaqueUpstreamConfig {
     /// The upstream.
     pub upstream: PeeredServiceName,
-    /// Its settings: those of [`crate::config_entry::UpstreamConfig`], with names like `connect_timeout_ms`.
+    /// Its settings: the fields of [`crate::config_entry::UpstreamConfig`], with names like `connect_timeout_ms`.
     pub config: Opaque,
 }
 

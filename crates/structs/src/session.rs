@@ -72,7 +72,7 @@ pub struct ServiceCheck {
 /// `Session.Apply`: makes or ends a session. Also a raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SessionRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: SessionOp,
@@ -86,7 +86,7 @@ pub struct SessionRequest {
 /// `Session.Get` and `Session.Renew`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SessionSpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The session's id.
     #[wire("SessionID")]

@@ -17,7 +17,7 @@ number_set! {
 /// Request of a client of byte 5.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SnapshotRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     pub token: Token,
@@ -52,7 +52,7 @@ impl HasCaller for SnapshotRequest {
 pub struct SnapshotResponse {
     /// Error text. Empty: it went well.
     pub error: GoStr,
-    /// Facts of the query; of them the index is that of the snapshot.
+    /// Metadata of the query. The index is the snapshot's index.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -46,7 +46,7 @@ pub struct IntentionDecisionSummary {
 pub struct IndexedServiceTopology {
     /// The neighbours; nil when the service does not exist.
     pub service_topology: Option<ServiceTopology>,
-    /// True if the token does not give the right to see all of them.
+    /// True if the token may not read all instances.
     #[wire("FilteredByACLs")]
     pub filtered_by_acls: bool,
     /// Facts of the query.

@@ -28,11 +28,11 @@ text_set! {
         Get = "get",
         /// Stores it.
         Set = "set",
-        /// Stores it if its modify index is still the one given.
+        /// Stores it if its modify index still equals the given index.
         Cas = "cas",
         /// Removes it.
         Delete = "delete",
-        /// Removes it if its modify index is still the one given.
+        /// Removes it if its modify index still equals the given index.
         DeleteCas = "delete-cas",
     }
 }
@@ -105,7 +105,7 @@ pub struct TxnSessionOp {
 /// A step on an intention of the older form: a whole request of its kind.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnIntentionOp {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: IntentionOp,
@@ -121,7 +121,7 @@ pub struct TxnIntentionOp {
 /// `Txn.Apply`: steps of which some write. Also a raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The steps, in order. Of more than [`OPS_MAX`], one more is read.
     #[wire(with = "ops")]
@@ -134,7 +134,7 @@ pub struct TxnRequest {
 /// `Txn.Read`: steps that only read.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnReadRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The steps, in order. Of more than [`OPS_MAX`], one more is read.
     #[wire(with = "ops")]
@@ -158,7 +158,7 @@ pub struct TxnResult {
     pub check: Option<Shared<HealthCheck>>,
 }
 
-/// Failure of a step, and with it of all of them.
+/// Failure of a step, which fails the whole transaction.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnError {
     /// Position of the step, from zero.

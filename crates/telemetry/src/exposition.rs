@@ -1,6 +1,6 @@
 //! Metrics in Prometheus's text format 0.0.4.
 //!
-//! Names and kinds are those of Consul's exposition (go-metrics with its Prometheus sink): the prefix `consul`, words joined by
+//! Names and kinds are the same as in Consul's exposition (go-metrics with its Prometheus sink): the prefix `consul`, words joined by
 //! `_`, samples as summaries with the quantiles 0.5, 0.9 and 0.99. Quantiles are of recent samples, and `NaN` without any.
 use std::{collections::BTreeMap, fmt::Write as _, time::Instant};
 

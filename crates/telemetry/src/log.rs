@@ -1,7 +1,7 @@
 //! The log of a process, which never blocks and never panics.
 //!
 //! Raft logs while it holds its state, so a write that waits or panics would stop elections. Each output therefore has a bounded queue
-//! and a thread of its own. A line is dropped if the queue is full (the reader has stalled) or the write fails (the reader is gone).
+//! and a dedicated thread. A line is dropped if the queue is full (the reader has stalled) or the write fails (the reader is gone).
 mod file; // log files and their rotation
 mod layer; // events of `tracing`, filtered and sent to the outputs
 mod line; // the forms of a line
@@ -160,7 +160,7 @@ impl Log {
     }
 
     /// Subscribes to proconsul's own events from `level` upwards, whatever `log_level` is. Each item is one line with its line end, in
-    /// hclog's text or JSON form. Events of libraries are left out: those of HTTP/2 show headers, and tokens with them.
+    /// hclog's text or JSON form. Events of libraries are left out: HTTP/2 events show headers, which include tokens.
     ///
     /// # Errors
     /// The log has [`MONITORS_MAX`] listeners.

@@ -1,8 +1,8 @@
 //! Counters, gauges and histograms, recorded from many threads at once.
 //!
-//! A counter or histogram is the sum of several stripes, each on a cache line of its own, and a thread always writes to the same one:
+//! A counter or histogram is the sum of several stripes, each on a separate cache line, and a thread always writes to the same one:
 //! every call of a server counts in the same series, and its threads must not contend for it. A sum that is read during writes may
-//! lack some of them.
+//! lack some of these writes.
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use metrics::{CounterFn, GaugeFn, HistogramFn};
@@ -296,7 +296,7 @@ impl Summary {
         self.buckets.iter().sum()
     }
 
-    /// Subtracts the earlier totals `then`. Minimum and maximum remain those of all samples.
+    /// Subtracts the earlier totals `then`. Minimum and maximum still cover all samples.
     pub(super) fn since(&self, then: &Self) -> Self {
         let mut since = *self;
         for (bucket, then) in since.buckets.iter_mut().zip(&then.buckets) {

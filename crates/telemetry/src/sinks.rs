@@ -1,7 +1,7 @@
 //! statsd, statsite and DogStatsD.
 //!
 //! Recording never touches a socket. Once a second, the changes of all series become one batch, which each sink gets through a short
-//! queue. A sink has a thread of its own, so one that is slow or unreachable loses its own batches and delays nothing else.
+//! queue. A sink has a dedicated thread, so one that is slow or unreachable loses its own batches and delays nothing else.
 mod dialect; // the lines of each protocol
 #[cfg(test)]
 mod tests;

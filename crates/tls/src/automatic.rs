@@ -3,12 +3,12 @@ use std::time::SystemTime;
 
 use crate::create::{self, CaRequest, CertRequest, CreateError, Kind, Pair};
 
-/// A certificate and CAs in addition to those of the files. A certificate of a file takes precedence over this one; CAs add up.
+/// A certificate and CAs in addition to the configured files. A certificate of a file takes precedence over this one; CAs add up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Automatic {
     /// Certificate chain and its key.
     pub pair: Option<Pair>,
-    /// CAs as PEM, trusted in addition to those of the files.
+    /// CAs as PEM, trusted in addition to the CAs in the files.
     pub cas: Vec<String>,
 }
 

@@ -165,7 +165,7 @@ pub fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Describes an I/O error, with [`in_words`] if it is one of TLS.
+/// Describes an I/O error, with [`in_words`] if it is a TLS error.
 pub fn io_in_words(error: &io::Error) -> String {
     tls_error(error).map_or_else(|| error.to_string(), in_words)
 }

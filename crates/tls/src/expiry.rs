@@ -10,7 +10,7 @@ use crate::{Place, peer::PeerCertificate};
 pub struct Expiry {
     /// Listener that uses the certificate.
     pub place: Place,
-    /// True for the automatic certificate, used because the listener has none of its own.
+    /// True for the automatic certificate, used because the listener has no configured certificate.
     pub automatic: bool,
     /// Subject alternative names, or the common name if there are none.
     pub names: Vec<String>,

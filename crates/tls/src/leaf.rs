@@ -29,7 +29,7 @@ struct Rewritten<'a> {
 }
 
 impl<'a> Leaf<'a> {
-    /// Wraps a leaf. One of version 1 becomes one of version 3 without extensions; any other stays as it is.
+    /// Wraps a leaf. A version 1 leaf becomes a version 3 leaf without extensions; any other leaf stays as it is.
     pub(crate) fn new(der: &'a CertificateDer<'_>) -> Self {
         let version_1 = |fields: &[u8]| (fields.first() == Some(&INTEGER)).then(|| [VERSION_3, fields].concat());
         rewrite(der, version_1).unwrap_or_else(|| Self { der: CertificateDer::from(&**der), rewritten: None })

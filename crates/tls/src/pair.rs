@@ -15,7 +15,7 @@ use crate::{
     provider::provider,
 };
 
-/// A certificate and a key that cannot be used together: the faulty one, and the reason. Texts begin with those of Go's
+/// A certificate and a key that cannot be used together: the faulty one, and the reason. Texts begin with the texts of Go's
 /// `tls.X509KeyPair`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPair {

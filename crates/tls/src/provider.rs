@@ -1,4 +1,4 @@
-//! Cryptographic provider and cipher suites. No provider is installed for the process: every configuration has its own.
+//! Cryptographic provider and cipher suites. No provider is installed for the process: every configuration has a separate provider.
 use std::sync::{Arc, LazyLock};
 
 use rustls::{
@@ -71,7 +71,7 @@ pub fn cipher_suites() -> Vec<&'static str> {
 }
 
 /// Returns the provider with only the named suites of TLS 1.2, or with all if none is named. They keep the provider's order of
-/// preference; Go has an order of its own, too. The suites of TLS 1.3 are always included.
+/// preference; Go has a fixed order too. The suites of TLS 1.3 are always included.
 ///
 /// # Errors
 /// Unknown names, all in one error; only names of TLS 1.3; any name if TLS 1.2 is off.

@@ -52,8 +52,8 @@ pub struct Policy {
     pub key_file: Option<PathBuf>,
     /// `tls_min_version`.
     pub min_version: MinVersion,
-    /// `tls_cipher_suites` of TLS 1.2, by their names in rustls, which are Go's; empty: all that the provider has. Those of TLS
-    /// 1.3 are always on. With [`MinVersion::Tls13`] it must be empty. So leave out a value that is inherited from `tls.defaults`
+    /// `tls_cipher_suites` of TLS 1.2, by their names in rustls, which are Go's; empty: all that the provider has. The suites of TLS 1.3
+    /// are always on. With [`MinVersion::Tls13`] it must be empty. So leave out a value that is inherited from `tls.defaults`
     /// then, as Consul does.
     pub cipher_suites: Vec<String>,
     /// `verify_incoming`: a client needs a certificate of a known CA.

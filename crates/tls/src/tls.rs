@@ -74,7 +74,7 @@ impl Tls {
         self.make(|configs| (settings, configs.source.automatic.clone())).map(|swapped| self.log_concerns(swapped))
     }
 
-    /// Replaces the automatic certificate and CAs, which are used in addition to those of the files.
+    /// Replaces the automatic certificate and CAs, which are used in addition to the configured files.
     ///
     /// # Errors
     /// Invalid PEM, a key of another certificate, or files that are broken by now; the old configurations stay in use then.

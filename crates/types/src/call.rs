@@ -13,7 +13,8 @@ pub struct CallInfo {
     pub method: &'static MethodRow,
     /// Position of that row in its table, for arrays with one entry per method (handlers, metric handles).
     pub method_index: u16,
-    /// Address of the caller. For a call that a proconsul server passed on, as that server tells it; any other server shows its own.
+    /// Address of the caller. For a call that a proconsul server forwarded, it is the original caller's address; for a call that any
+    /// other server forwarded, it is that server's address.
     pub peer: SocketAddr,
     /// Time at which the first byte of the request arrived.
     pub received: Instant,

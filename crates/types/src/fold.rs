@@ -1,4 +1,4 @@
-//! Letter case of names: those of nodes, services and checks that differ only in case are equal.
+//! Letter case of names: names of nodes, services and checks that differ only in case are equal.
 
 use std::borrow::Cow;
 

@@ -12,7 +12,7 @@ pub enum GrpcListener {
     Internal,
     /// The gRPC ports, 8502 and 8503 by default: data planes, peers, anybody with a token.
     External,
-    /// The server port, type byte 9 or ALPN `consul/raft-forwarding`: followers' resource storage to that of the leader.
+    /// The server port, type byte 9 or ALPN `consul/raft-forwarding`: followers' resource storage to the leader's storage.
     RaftForwarding,
 }
 
@@ -48,9 +48,9 @@ pub struct GrpcRow {
 
 /// A gRPC method with the messages it carries.
 pub trait GrpcMethod {
-    /// Request that a client sends; one of them, if it streams.
+    /// Request that a client sends; one message, if it streams.
     type Request;
-    /// Reply that it gets; one of them, if the server streams.
+    /// Reply that it gets; one message, if the server streams.
     type Reply;
     /// The method's row.
     const ROW: &'static GrpcRow;
@@ -100,17 +100,17 @@ impl GrpcDuty {
         Self { name, listeners, answered_by: AnsweredBy::AnyServer, forwarded_as: None, acl: &[] }
     }
 
-    /// Passed on to the leader, as an operation of this kind.
+    /// Forwarded to the leader, as an operation of this kind.
     pub const fn leader(self, forwarded_as: Operation) -> Self {
         Self { answered_by: AnsweredBy::Leader, forwarded_as: Some(forwarded_as), ..self }
     }
 
-    /// Passed on to any server of the datacenter that the request names.
+    /// Forwarded to any server of the datacenter that the request names.
     pub const fn datacenter(self) -> Self {
         Self { answered_by: AnsweredBy::Datacenter, forwarded_as: Some(Operation::Read), ..self }
     }
 
-    /// Answered by the leader only: another server refuses, and does not pass it on.
+    /// Answered by the leader only: another server refuses, and does not forward it.
     pub const fn leader_alone(self) -> Self {
         Self { answered_by: AnsweredBy::Leader, ..self }
     }

@@ -109,9 +109,9 @@ impl fmt::Display for Category {
 /// Common options that a request carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Options {
-    /// Those of a query: wait index and time, consistency, filter, token.
+    /// Options of a query: wait index and time, consistency, filter, token.
     Query,
-    /// Those of a write: a token.
+    /// Options of a write: a token.
     Write,
     /// None.
     None,
@@ -137,7 +137,7 @@ pub enum AnsweredBy {
     Datacenter,
     /// The leader of the datacenter named in the request; for a read that allows stale answers, any server there.
     Leader,
-    /// Servers of every datacenter, their answers gathered by the one that was asked.
+    /// Servers of every datacenter, their answers gathered by the server that received the request.
     Everyone,
 }
 
@@ -163,7 +163,7 @@ pub struct MethodRow {
     pub rate_mapped: bool,
     /// Common options that its request carries.
     pub options: Options,
-    /// True if it waits for news when the request carries an index.
+    /// True if it blocks when the request carries an index.
     pub blocking: bool,
     /// True if it honours a wish for an answer that may be stale.
     pub stale: bool,
@@ -171,8 +171,8 @@ pub struct MethodRow {
     pub consistent: bool,
     /// Servers that answer it.
     pub answered_by: AnsweredBy,
-    /// Operation that passing it on counts as. A read may be answered by a follower and asked again after a lost connection.
-    /// `None`: its request is never passed on by datacenter.
+    /// Operation that forwarding it counts as. A read may be answered by a follower and asked again after a lost connection.
+    /// `None`: its request is never forwarded by datacenter.
     pub forwarded_as: Option<Operation>,
     /// True if the request carries a token.
     pub carries_token: bool,

@@ -1,4 +1,4 @@
-//! The table of metrics: every metric that is emitted anywhere is here, and `docs/metrics.md` is made of it.
+//! The table of metrics: every metric that is emitted anywhere is here, and `docs/metrics.md` is generated from this table.
 //!
 //! Consul's names are an interface, since dashboards and alerts are built on them; they appear here without the prefix `consul.`.
 //! A crate that emits a metric takes the name from its row: `metrics::counter!(metric::RPC_REQUEST.name)`. No label holds bytes that
@@ -16,7 +16,7 @@ pub struct Metric {
     pub unit: Unit,
     /// Way in which its numbers add up.
     pub kind: Kind,
-    /// The labels that every one of its series has, in the order of the docs.
+    /// The labels that each of its series has, in the order of the docs.
     pub labels: &'static [&'static str],
     /// Its meaning for an operator.
     pub help: &'static str,
@@ -72,7 +72,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Declares the rows and the list of them, so that no row is left out of it.
+/// Declares the rows and their list, so that the list omits no row.
 macro_rules! metrics {
     ($($row:ident = $name:literal, $kind:ident, $unit:ident, [$($label:literal),*], $help:literal;)*) => {
         $(

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A text that gives rights to whoever knows it: an ACL token, a gossip key. `Debug` prints `<hidden>`, and there is no
+/// A text that gives permissions to whoever knows it: an ACL token, a gossip key. `Debug` prints `<hidden>`, and there is no
 /// `Display`; whoever needs the text says so with [`Secret::reveal`].
 #[derive(Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Secret(Box<str>);

@@ -4,7 +4,7 @@
 pub enum Stop {
     /// Not asked.
     No = 0,
-    /// Take no new calls, answer those in hand, then close.
+    /// Take no new calls, finish the calls in flight, then close.
     Drain = 1,
     /// Close at once.
     Now = 2,

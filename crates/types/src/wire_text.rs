@@ -61,7 +61,7 @@ wire_texts! {
         NO_SERVERS = "No known Consul servers" => TryLater;
         /// A new leader has not caught up yet, so that it cannot promise a consistent answer.
         NOT_READY_FOR_CONSISTENT_READS = "Not ready to serve consistent reads" => TryLater;
-        /// The leader was lost while a large write went out in pieces; none of it counts.
+        /// The leader was lost while a large write went out in pieces; no piece takes effect.
         PLEASE_RECHUNK = "please resubmit call for rechunking" => TryLater;
         /// This server has had enough; another may have room.
         RATE_LIMITED = "rate limit exceeded, try again later or against a different server" => AskAnother;
@@ -138,7 +138,7 @@ wire_texts! {
         /// A resource was changed since the version that its writer goes by.
         RESOURCE_CAS_FAILURE =
             "CAS operation failed because the given version doesn't match what is stored" => Report;
-        /// A resource has another unique id than the one written.
+        /// A resource has a different unique id than the write names.
         RESOURCE_WRONG_UID = "write failed because the given uid doesn't match what is stored" => Report;
 
         /// A subscription whose state was replaced, or whose subscriber was too far behind.
@@ -212,9 +212,9 @@ wire_texts! {
         unknown_method(name: &str) = "rpc: can't find method {name}" => Report;
         /// A method's name without a dot. The connection closes after it.
         ill_formed_method(name: &str) = "rpc: service/method request ill-formed: {name}" => Report;
-        /// Error that another server answered to a call that this one passed on.
+        /// Error that another server answered to a call that this server forwarded.
         error_making_call(answered: &WireText) = "rpc error making call: {answered}" => Report;
-        /// A call that could not be passed on to another server; `cause` is Go's own text.
+        /// A call that could not be forwarded to another server; `cause` is Go's own text.
         error_getting_client(cause: &str) = "rpc error getting client: {cause}" => Report;
         /// The state machine refused a write. Some methods say it like this, others pass the bare cause.
         raft_apply_failed(cause: &WireText) = "raft apply failed: {cause}" => Report;
@@ -310,9 +310,9 @@ wire_texts! {
 
         /// The state machine refused a session.
         apply_failed(cause: &WireText) = "apply failed: {cause}" => Report;
-        /// A virtual address to be given by hand that is none, or of version 6; empty reads as `<nil>`.
+        /// A virtual IP to be given by hand that is none, or of version 6; empty reads as `<nil>`.
         no_ipv4_address(address: GoQuoted<'_>) = "{address} is not a valid IPv4 address" => Report;
-        /// More virtual addresses for one service than it may be given by hand.
+        /// More virtual IPs for one service than it may be given by hand.
         too_many_manual_virtual_ips(most: usize) = "cannot associate more than {most} manual virtual IPs with the same service" => Report;
         /// Neither a session's making nor its end.
         invalid_session_operation(operation: GoQuoted<'_>) = "Invalid session operation {operation}" => Report;

@@ -2,7 +2,7 @@
 //!
 //! Not here: the state store, forwarding, ports and TLS.
 mod extensions; // the built-in Envoy extensions
-mod needs; // what a proxy needs, and the watching of it
+mod needs; // watches the data that a proxy needs
 pub mod stream; // the delta protocol, and its gRPC service
 mod translate; // from what a proxy needs to its resources
 

@@ -1,8 +1,8 @@
-//! What a proxy needs, and the watching of it.
+//! Watches the data that a proxy needs.
 //!
 //! A [`Snapshot`] is plain data. A gathering makes it from a [`Registration`] by asking a [`Reader`] for the values of queries. The
 //! reader takes them from one table, which runs each distinct query once, however many proxies need it. Proxies with the same
-//! registration and equal permissions form a group, which gathers and translates once for all of them. A stream follows its proxy
+//! registration and equal permissions form a group, which gathers and translates once for all its proxies. A stream follows its proxy
 //! through a [`ProxyWatch`].
 mod address; // the address at which an instance is dialled
 mod fetch; // the ways in which a query is made

@@ -48,7 +48,7 @@ pub enum ConnectionError {
     Io(#[from] io::Error),
 }
 
-/// A yamux connection over a byte stream. It has no methods of its own: [`new`](Self::new) returns its parts.
+/// A yamux connection over a byte stream. It has no other methods: [`new`](Self::new) returns its parts.
 #[derive(Debug)]
 pub struct Connection;
 

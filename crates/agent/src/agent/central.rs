@@ -71,7 +71,7 @@ impl Agent {
         }
     }
 
-    /// Returns the settings with their index. A service without a token of its own uses the agent token.
+    /// Returns the settings with their index. A service without a token uses the agent token.
     async fn read_central(
         &self,
         mut query: ServiceConfigRequest,

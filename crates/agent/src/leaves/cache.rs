@@ -15,7 +15,7 @@ pub(super) const LEAVES_MAX: usize = 4096;
 /// Time after which a leaf that nobody has requested is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(72 * 60 * 60);
 
-/// Identity of a cached leaf. The token is part of it, so that a private key goes only to the token for which it was signed.
+/// Identity of a cached leaf. The token is part of the key, so that a private key goes only to the token for which it was signed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub(super) token: Token,

@@ -11,7 +11,7 @@ const BEFORE_POINT: &[u8] =
 
 /// Returns a P-256 key as an `EC PRIVATE KEY` block (SEC 1). Clients that parse it as such cannot read PKCS #8.
 ///
-/// PKCS #8 wraps the same structure, but leaves the curve out of it, so it is assembled anew. All its parts have fixed sizes.
+/// PKCS #8 wraps the same structure, but omits the curve, so it is assembled anew. All its parts have fixed sizes.
 pub(super) fn sec1_pem(key: &PrivateKey) -> Result<String, Error> {
     let (pkcs8, public_info) = (key.reveal_pkcs8()?, key.public_info()?);
     let scalar =

@@ -22,7 +22,7 @@ pub(crate) enum Trigger {
     /// A token has changed, a server has joined, or a leader is awaited.
     Request,
     /// As `Request`, before the first comparison. An agent that has just started syncs at once, because the starts of agents are spread
-    /// already. An agent that has waited for its first server is one of many that did.
+    /// already. If an agent has waited for its first server, many other agents have waited too.
     FirstRequest,
 }
 

@@ -80,7 +80,7 @@ impl LocalState {
         }
     }
 
-    /// Returns the key of `acl.tokens` with which a service is written; `None`: it has a token of its own.
+    /// Returns the key of `acl.tokens` with which a service is written; `None`: the service was registered with a token.
     pub(crate) fn fallback_token(&self, id: &GoStr, tokens: &SyncTokens) -> Option<TokenKind> {
         let local = self.services.get(id).filter(|local| local.token.is_anonymous())?;
         let is_default = *tokens.for_registration(&local.token, local.source) == tokens.default;

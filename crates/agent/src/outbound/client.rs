@@ -1,4 +1,4 @@
-//! An HTTP request with its redirects, as Go's client sends it. Every request has a connection of its own.
+//! An HTTP request with its redirects, as Go's client sends it. Every request has a separate connection.
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{

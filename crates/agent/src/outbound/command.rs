@@ -1,4 +1,4 @@
-//! Runs a command in its own process group.
+//! Runs a command in a separate process group.
 use std::{
     ffi::OsStr,
     io,

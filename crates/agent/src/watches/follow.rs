@@ -173,7 +173,7 @@ impl std::fmt::Debug for Follower {
     }
 }
 
-/// Removes the events up to the one whose ID gave the index `last`.
+/// Removes the events up to the event whose ID gave the index `last`.
 fn drop_delivered_events(events: &mut Value, last: u64) {
     let Some(events) = events.as_array_mut() else { return };
     let index = |event: &Value| index_of_id(event.get("ID")?.as_str()?.as_bytes());

@@ -30,7 +30,7 @@ impl Watches {
     }
 
     /// Replaces all watches. As in Consul, each calls its handler again with the current data. A running handler is left to finish, as
-    /// it may be the one that has asked for the reload.
+    /// that handler may have requested the reload.
     pub fn reload(&self, watches: &[Watch]) {
         let mut running = self.running.lock();
         std::mem::take(&mut running.replaced).cancel();

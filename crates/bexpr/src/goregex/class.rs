@@ -136,7 +136,7 @@ fn posix(text: &[u8]) -> Result<Option<(NamedClass, &[u8])>, Error> {
     }
 }
 
-/// One character or a range of them, inside brackets; `None` if it has only surrogates.
+/// One character or a range of characters, inside brackets; `None` if it has only surrogates.
 fn range<'a>(text: &'a [u8], whole: &[u8]) -> Result<(Option<Range>, &'a [u8]), Error> {
     let (low, mut rest) = class_char(text, whole)?;
     let mut high = low;

@@ -121,7 +121,7 @@ impl Follower {
         (found, failed)
     }
 
-    /// Servers that the cluster's log is replicated to, as one of them tells. Lists that are sent need none.
+    /// Servers that the cluster's log is replicated to, as a server reports them. Lists that are sent need none.
     async fn listed(&self) -> Result<Vec<SocketAddr>, RouteError> {
         let question = Outgoing {
             method: Peers::ROW.name,

@@ -50,7 +50,7 @@ pub struct GrpcOptions {
     pub retries: bool,
     /// See [`CALLS_MAX`]; at least one.
     pub calls_max: usize,
-    /// Source of random numbers for the jitter of pauses; a test gives its own.
+    /// Source of random numbers for the jitter of pauses; tests replace it.
     pub random: fn() -> u64,
 }
 

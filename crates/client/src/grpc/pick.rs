@@ -33,7 +33,7 @@ impl Servers {
         self.known = known;
     }
 
-    /// Returns a server that was not tried since the last list: the one that was tried longest ago, or any of those that never were.
+    /// Returns a server that was not tried since the last list: the least recently tried server, or any server that was never tried.
     /// `None`: all were tried. `random` is any number.
     pub(super) fn next(&mut self, random: u64) -> Option<Arc<str>> {
         let fresh = || self.known.iter().enumerate().filter(|(_, known)| known.is_fresh);

@@ -1,4 +1,4 @@
-//! Channel to a cluster: to one of its servers, and to another when that one fails. The servers send the list of all servers.
+//! Channel to a cluster: it uses one server, and moves to another when that server fails. The servers send the list of all servers.
 //!
 //! Source of the behaviour: `consul-server-connection-manager`, which Consul's data planes use.
 use std::{
@@ -50,11 +50,11 @@ pub const NOBODY_WAIT_MAX: Duration = Duration::from_secs(10);
 pub struct ServerWatchOptions {
     /// Transport of the gRPC ports.
     pub port: GrpcPort,
-    /// Token of every call that has none of its own.
+    /// Token of every call that carries no token.
     pub token: Option<Token>,
     /// Features that a server must have: one that lacks any is passed over.
     pub needs: Vec<DataplaneFeatures>,
-    /// Uses the list of servers that the servers send. Off behind a load balancer, whose address is the one to use.
+    /// Uses the list of servers that the servers send. Off behind a load balancer, whose address must be used instead.
     pub follow: bool,
     /// See [`CHECK_EVERY`].
     pub check_every: Duration,
@@ -94,8 +94,8 @@ pub struct Current {
 
 /// Keeps a connection to one of the servers of a cluster, on their gRPC ports.
 ///
-/// It connects to one of the addresses. That server's list of servers (`WatchServers`) replaces the addresses, and when it fails the
-/// next is one of them: the one that was tried longest ago, or any of those that never were. When all were tried, the addresses
+/// It connects to one of the addresses. That server's list of servers (`WatchServers`) replaces the addresses, and when it fails the next
+/// server comes from that list: the least recently tried server, or any server that was never tried. When all were tried, the addresses
 /// that were given are looked up again. The watch ends with the last of its channels.
 ///
 /// A server has failed when it cannot be connected to, when its list ends for any reason, and when any call or stream on the watch's

@@ -19,7 +19,7 @@ use super::{
 pub struct ServiceNames {
     /// Peered cluster that the services were imported from. Empty: our own services.
     pub peer: GoStr,
-    /// Datacenter. Empty: that of the server.
+    /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
     /// Token of the subscription.
     pub token: Token,
@@ -32,7 +32,7 @@ pub struct Entries {
     pub topic: pbsubscribe::Topic,
     /// Name of the entry; `None`: all of the kind.
     pub name: Option<GoStr>,
-    /// Datacenter. Empty: that of the server.
+    /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
     /// Token of the subscription.
     pub token: Token,

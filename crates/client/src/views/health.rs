@@ -32,7 +32,7 @@ pub struct ServiceHealth {
     pub connect: bool,
     /// Peered cluster that it was imported from. Empty: none.
     pub peer: GoStr,
-    /// Datacenter. Empty: that of the server.
+    /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
     /// Token of the subscription.
     pub token: Token,

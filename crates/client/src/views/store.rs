@@ -17,7 +17,7 @@ use super::{
 pub const VIEWS_MAX: usize = 8192;
 
 /// Views that share a source, one for each topic. A view stays for [`IDLE_TTL`](super::IDLE_TTL) after its last reader, so that the
-/// next one need not wait for a snapshot. Clones are the same store; with the last of them, idle views end.
+/// next one need not wait for a snapshot. Clones are the same store; idle views stop when the last clone is dropped.
 pub struct Views<T: Topic>(Arc<Store<T>>);
 
 struct Store<T: Topic> {

@@ -74,7 +74,7 @@ pub struct Updates {
     pub index: u64,
     /// Size of the message that brought them.
     pub bytes: usize,
-    /// The updates, each with its own index, which should be the same.
+    /// The updates, each with an index. All indexes should be equal.
     pub updates: Vec<(u64, Update)>,
 }
 

@@ -56,7 +56,7 @@ pub struct ViewOptions {
     pub idle_ttl: Duration,
     /// Number of views of a store; see [`VIEWS_MAX`](super::VIEWS_MAX).
     pub views_max: usize,
-    /// Source of random numbers for the jitter of pauses; a test gives its own.
+    /// Source of random numbers for the jitter of pauses; tests replace it.
     pub random: fn() -> u64,
 }
 
@@ -86,7 +86,7 @@ pub(super) struct Shared<T: Topic> {
 }
 
 impl<T: Topic> View<T> {
-    /// Starts a view of its own. Must be called within a tokio runtime.
+    /// Starts a standalone view. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// The topic's filter expression is invalid.
@@ -120,7 +120,7 @@ impl<T: Topic> View<T> {
 
     /// Waits for a state with a higher index than `after`. With 0, any state will do. Dropping the future loses nothing.
     ///
-    /// Like that of a blocking query, the index may go backwards after a restore of the servers. Limit the wait, and take
+    /// As in a blocking query, the index may go backwards after a restore of the servers. Limit the wait, and take
     /// [`now`](Self::now) when it is over.
     ///
     /// # Errors

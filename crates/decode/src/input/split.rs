@@ -52,7 +52,7 @@ impl Default for MessageSplitter {
 #[derive(Debug, Default)]
 struct FrameSplitter {
     streams: HashMap<u32, MessageSplitter>,
-    /// The stream whose data follows, and the bytes left of it.
+    /// The stream whose data follows, and the number of its remaining bytes.
     data: Option<(u32, usize)>,
     pinged: Option<Direction>,
 }

@@ -19,7 +19,7 @@ pub(crate) struct Raft {
     broken: Broken,
     /// The call whose message follows.
     call: Option<RaftCall>,
-    /// An incomplete snapshot, and the bytes left of it.
+    /// An incomplete snapshot, and the number of its remaining bytes.
     snapshot: Option<(Archive, u64)>,
     /// Error of the reply whose message follows.
     error: Option<GoStr>,

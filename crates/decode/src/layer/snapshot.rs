@@ -22,7 +22,7 @@ pub(crate) struct Snapshot {
     asked: Option<Duration>,
 }
 
-/// Counter of an archive's bytes, with the first of them.
+/// Counter of an archive's bytes, which also holds the first bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Archive {
     bytes: u64,

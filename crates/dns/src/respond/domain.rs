@@ -115,7 +115,7 @@ impl<C: Catalog> Responder<'_, C> {
         place.datacenter.unwrap_or_else(|| self.settings.datacenter.clone())
     }
 
-    /// Returns the datacenter and the peer of a lookup, one of which is empty.
+    /// Returns the datacenter and the peer of a lookup. Either the datacenter or the peer is empty.
     fn datacenter_and_peer(&self, place: Place) -> (String, String) {
         match place.peer {
             Some(peer) => (String::new(), peer),

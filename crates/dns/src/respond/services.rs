@@ -152,7 +152,7 @@ impl<C: Catalog> Responder<'_, C> {
         }
     }
 
-    /// Returns the records of one instance: of its own address, or else of its node's.
+    /// Returns the records of one instance: for the instance's address, or else for its node's address.
     fn records_of_instance(&mut self, query: Query<'_>, one: &Instance<'_>, ttl: u32) -> Sections {
         let own = addresses::of_service(one.service, query.record_type);
         let nodes = addresses::of_node(one.node, query.record_type);
@@ -193,7 +193,7 @@ impl<C: Catalog> Responder<'_, C> {
         at(query, one, ttl, ip, name)
     }
 
-    /// Returns the records of an instance whose address is a name, and those of that name.
+    /// Returns the records of an instance whose address is a name, and the records of that name.
     fn at_name(&mut self, query: Query<'_>, one: &Instance<'_>, ttl: u32, name: &str) -> Sections {
         let target = name::whole(name);
         let is_of_use = |record: &Record| matches!(record.data, Data::Cname(_) | Data::A(_) | Data::Aaaa(_));

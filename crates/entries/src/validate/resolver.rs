@@ -51,7 +51,7 @@ pub(super) fn check(entry: &ServiceResolver) -> Verdict {
     entry.load_balancer.iter().try_for_each(load_balancer).within("Bad LoadBalancer ")
 }
 
-/// Counts the failover targets. Those of `*` count for the service and for each subset.
+/// Counts the failover targets. The targets under `*` count for the service and for each subset.
 fn standbys(entry: &ServiceResolver) -> usize {
     let subsets = entry.subsets.iter().flatten().count();
     let count = |(subset, to): (&GoStr, &ServiceResolverFailover)| {
@@ -85,7 +85,7 @@ fn has_subset(entry: &ServiceResolver, name: &GoStr) -> bool {
     entry.subsets.as_ref().is_some_and(|subsets| subsets.contains_key(name))
 }
 
-/// Checks a reference to a subset, if it is one of the resolver's own service. `shown` names that service in the fault.
+/// Checks a reference to a subset, if the subset belongs to the resolver's service. `shown` names that service in the fault.
 fn own_subset(entry: &ServiceResolver, (service, subset): (&GoStr, &GoStr), shown: &GoStr) -> Verdict {
     let is_own = service.is_empty() || *service == entry.name;
     require!(

@@ -96,7 +96,7 @@ pub(super) fn splitter(entry: &ServiceSplitter) -> Verdict {
     require!(!splits.is_empty(), "no splits configured");
     meta(&entry.meta)?;
     let mut seen = HashSet::new();
-    // Consul takes a split that changes headers for a destination of its own.
+    // Consul takes a split that changes headers for a distinct destination.
     for split in splits.iter().filter(|split| split.request_headers.is_none() && split.response_headers.is_none()) {
         let service = if split.service.is_empty() { &entry.name } else { &split.service };
         require!(

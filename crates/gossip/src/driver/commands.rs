@@ -147,7 +147,7 @@ impl Pool {
         &self.0.shared.counters
     }
 
-    /// Joins the pools of the members at these addresses, `[NODE/]HOST[:PORT]`, and returns the number of them that were reached.
+    /// Joins the pools of the members at these addresses, `[NODE/]HOST[:PORT]`, and returns how many members were reached.
     /// `ignore_old`: user events from before the join do not matter.
     ///
     /// # Errors

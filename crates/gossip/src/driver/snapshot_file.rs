@@ -1,4 +1,4 @@
-//! The snapshot file: read at the start, then appended to by a thread of its own, since a disk may be slow.
+//! The snapshot file: read at the start, then appended to by a dedicated thread, since a disk may be slow.
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},

@@ -18,7 +18,7 @@ const EMPTY: u32 = u32::MAX;
 /// Entries up to which they are removed one by one.
 const FEW: usize = 1 << 9;
 
-/// Compresses texts. Its dictionary is empty between two of them.
+/// Compresses texts. Its dictionary is empty between two texts.
 pub(super) struct Encoder {
     /// Entries: the code of a string and the byte behind it in the upper bits, the code of both together in the lower ones.
     slots: Box<[u32; SLOTS]>,

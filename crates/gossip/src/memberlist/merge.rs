@@ -75,7 +75,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Checks that all members, here and there, speak versions that all of them understand.
+    /// Checks that all members, here and there, speak versions that every member understands.
     fn check_versions(&self, remote: &[PushNode<'_>]) -> Result<(), Refusal> {
         let theirs = remote.iter().map(|node| {
             let is_alive = State::of(node.state) == Some(State::Alive);

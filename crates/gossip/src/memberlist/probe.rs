@@ -83,7 +83,7 @@ impl<D: Delegate> Memberlist<D> {
         if state == State::Alive {
             self.send(node.socket(), Some(node.name()), ping);
         } else {
-            // A suspected member learns of it with the probe, so that it can refute at once.
+            // A suspected member learns of the suspicion with the probe, so that it can refute at once.
             let suspect = Suspect { incarnation, node: node.name().into(), from: (&*self.identity.name).into() };
             let messages = [Bytes::from(ping), Bytes::from(encode(Kind::Suspect, &suspect))];
             self.send_packet(&node, compound(&messages));

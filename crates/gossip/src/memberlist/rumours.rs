@@ -1,4 +1,4 @@
-//! Messages about members. The incarnation decides which is the latest: only the member itself raises its own.
+//! Messages about members. The incarnation decides which is the latest: only the member itself raises its incarnation.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use super::{Member, Memberlist, Timer};
@@ -104,7 +104,7 @@ impl<D: Delegate> Memberlist<D> {
             }
             Some(member) => {
                 let updated = member.node.meta() != node.meta();
-                // An equal announcement stays the one that serf shares.
+                // An equal announcement is not replaced, because serf shares the stored announcement.
                 if member.node != node {
                     member.node = node.clone();
                 }
@@ -127,7 +127,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Answers an announcement of this member by somebody else, unless it is its own that comes back.
+    /// Answers an announcement of this member by somebody else, unless it is an echo of this member's announcement.
     fn refute_alive(&mut self, node: &SharedNode, incarnation: u32) {
         let Some(member) = self.table.get(node.name()) else { return };
         let is_same = node.meta() == member.node.meta() && node.versions() == member.node.versions();

@@ -124,7 +124,7 @@ impl Roster {
         self.members.get_mut(name.as_bytes())
     }
 
-    /// Stores an announcement with a state, in place of an earlier one of this name.
+    /// Stores an announcement with a state, in place of an earlier announcement with this name.
     pub(super) fn put(&mut self, node: SharedNode, known: Known) {
         self.members.remove(node.name_bytes()); // an insertion alone would keep the earlier announcement
         self.members.insert(ByName(node), known);

@@ -95,7 +95,7 @@ impl Snapshot {
     }
 }
 
-/// Returns whether the file tells of a member with this name. One with a line feed would write lines of its own.
+/// Returns whether the file tells of a member with this name. A name with a line feed would inject lines.
 fn has_line(name: &str) -> bool {
     !name.contains('\n')
 }

@@ -59,7 +59,7 @@ impl std::fmt::Debug for PeeringDuty {
     }
 }
 
-/// Time of leadership. Its end is that of the accepted streams, and of what is known about streams.
+/// Time of leadership. When it ends, the accepted streams are closed and their status is forgotten.
 struct Term(Arc<Peers>);
 
 impl Drop for Term {

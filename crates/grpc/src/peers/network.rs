@@ -29,7 +29,7 @@ pub trait PeerNetwork: Send + Sync + 'static {
     fn connect(&self, address: &str, server_name: &str, roots: &[String]) -> BoxFuture<Box<dyn Handler>, Status>;
 }
 
-/// Client of a peer, with a connection of its own.
+/// Client of a peer, with a separate connection.
 pub(crate) type Client = PeerStreamServiceClient<Connection>;
 
 /// See [`Client`].

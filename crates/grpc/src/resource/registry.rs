@@ -1,4 +1,4 @@
-//! Registered types. Consul registers all of them on every server, those for demonstration included.
+//! Registered types. Consul registers all types on every server, including the demo types.
 use proconsul_proto_public::pbresource::{Resource, Type};
 use tonic::Status;
 

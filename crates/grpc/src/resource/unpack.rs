@@ -12,7 +12,7 @@ pub(super) fn is_of(data: &Any, name: &str) -> bool {
 /// Decodes the message in `data`.
 ///
 /// # Errors
-/// There is none, it is another, or it is malformed. The text is that of Go's protobuf library.
+/// There is none, it is another, or it is malformed. The text comes from Go's protobuf library.
 pub(super) fn unpack<M: Message + Default>(data: Option<&Any>, name: &str) -> Result<M, String> {
     let data = data.ok_or_else(|| "proto:\u{a0}invalid nil source message".to_owned())?;
     if !is_of(data, name) {
@@ -20,7 +20,7 @@ pub(super) fn unpack<M: Message + Default>(data: Option<&Any>, name: &str) -> Re
         return Err(format!("proto:\u{a0}mismatched message type: got {got}, want {want}"));
     }
     M::decode(&*data.value).map_err(|cause| {
-        // Go's library has a text of its own for this error.
+        // Go's library has a special text for this error.
         if cause.to_string().contains("UTF-8") { "string field contains invalid UTF-8" } else { UNREADABLE }.to_owned()
     })
 }

@@ -313,7 +313,8 @@ impl AsyncWrite for WatchedStream {
         let Self { stream, exchange } = &mut *self;
         ready!(Pin::new(&mut *stream).poll_flush(cx))?;
         let progress = &mut *exchange.progress.lock();
-        // One guard is the connection task's own. Each request has another, which its response body drops when hyper has taken all of it.
+        // One guard is the connection task's own. Each request has another, which its response body drops when hyper has taken the whole
+        // body.
         let is_responding = exchange.connection.in_flight() > 1 && progress.parked.is_none();
         progress.is_settled = progress.has_request && !is_responding;
         if is_responding && progress.is_streaming && stream.poll_client_gone(cx).is_ready() {

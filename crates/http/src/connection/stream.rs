@@ -50,7 +50,7 @@ impl Stream {
         &self.input
     }
 
-    /// Replaces the first `count` bytes of the input. With a `count` of zero, `bytes` are put back in front of it.
+    /// Replaces the first `count` bytes of the input. With a `count` of zero, `bytes` are put back in front of the input.
     pub(super) fn replace_input(&mut self, count: usize, bytes: &[u8]) {
         let rest = self.input.get(count..).unwrap_or_default();
         let mut input = BytesMut::with_capacity(bytes.len() + rest.len());

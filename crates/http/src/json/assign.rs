@@ -265,7 +265,7 @@ fn slot<'v>(fields: &'v mut Vec<(GoStr, Value)>, key: &'static str) -> &'v mut V
     &mut fields[at].1
 }
 
-/// Gives a field the value of its alias, unless it has a value of its own. A structure is filled field by field.
+/// Gives a field the value of its alias, unless the field is already set. A structure is filled field by field.
 fn fill_if_zero(plan: &Plan, own: &mut Value, mut aliased: Value) {
     match (plan, &*own) {
         (Plan::Struct(structure), Value::Map(_)) => {

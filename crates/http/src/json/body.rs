@@ -17,7 +17,7 @@ use super::{
 /// so one long key above many values would otherwise cost the product of both.
 const PATH_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The Go decoder that Consul uses for a route. All of them match keys without regard to case, and ignore what follows the first value.
+/// The Go decoder that Consul uses for a route. All decoders match keys without regard to case, and ignore what follows the first value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {

@@ -3,8 +3,8 @@
 //! An encoding is found by the content of its msgpack, which the server has filtered by the caller's permissions already. A request
 //! therefore only ever receives the JSON of bytes that it holds itself.
 //!
-//! The end of a value inside a reply is not known without reading all of it. But no msgpack value is a prefix of another, so if the rest
-//! of the reply starts with the bytes of a cached value, it is that value. A hit costs one `memcmp`, or only a comparison of addresses
+//! The end of a value inside a reply is not known without reading the whole value. But no msgpack value is a prefix of another, so if the
+//! rest of the reply starts with the bytes of a cached value, it is that value. A hit costs one `memcmp`, or only a comparison of addresses
 //! for blocking queries that were woken with the same buffer.
 use std::{
     collections::HashMap,

@@ -95,7 +95,7 @@ impl<'a> Transcoder<'a> {
             Plan::Text(_) | Plan::Bytes => self.literal("\"\""),
             Plan::Time => self.time(Time::ZERO),
             Plan::List(_) => self.literal("[]"),
-            // The only map by structures has an encoder of its own in Go, which never writes null.
+            // The only map by structures has a custom encoder in Go, which never writes null.
             Plan::Map(_) | Plan::Pairs(_) | Plan::Optional(Plan::Pairs(_)) => self.literal("{}"),
             Plan::Struct(structure) => self.structure(structure, 0, &mut Tokens(&[]))?,
             Plan::Nested(inner) => self.zero(inner)?,
@@ -296,7 +296,7 @@ fn arm(of: &OneOf, kind: Option<&[u8]>, mut entry: Tokens<'_>) -> Option<&'stati
     if let Some(kind) = kind.or_else(own_kind) {
         return of.arms.iter().find(|arm| arm.word.as_bytes() == kind).map(|arm| Plan::of(arm.shape));
     }
-    // Three kinds have no field for their kind. Each of them has a field that the other two lack.
+    // Three kinds have no field for their kind. Each of these kinds has a field that the other two lack.
     of.arms.iter().map(|arm| Plan::of(arm.shape)).find(|plan| match plan {
         Plan::Struct(structure) if structure.kind.is_some() => {
             structure.fields.iter().all(|field| matches!(entry.find(field.key), Ok(Some(_))))

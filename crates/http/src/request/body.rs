@@ -19,7 +19,7 @@ use crate::{
     response::ByteStream,
 };
 
-/// Largest body of a route that has no limit of its own.
+/// Largest body of a route that has no specific limit.
 const BODY_BYTES_MAX: u64 = 16 << 20;
 
 /// Largest body that is read only to keep its HTTP/1 connection open. It is Go's limit.

@@ -182,7 +182,7 @@ impl Request {
     }
 }
 
-/// Decodes a method's reply, or the part of it that `T` has.
+/// Decodes a method's reply, or the part of the reply that `T` has.
 pub(crate) fn decode_reply<T: DeserializeOwned>(reply: &Bytes) -> Result<T> {
     proconsul_msgpack::from_bytes(reply).map_err(|error| Error::other(error.to_string()))
 }

@@ -82,7 +82,8 @@ impl Request {
         Ok(())
     }
 
-    /// Reads `?stale`, `?consistent`, `?leader`, `?cached` and `?max_stale`, and applies `discovery_max_stale` if there is none of them.
+    /// Reads `?stale`, `?consistent`, `?leader`, `?cached` and `?max_stale`, and applies `discovery_max_stale` if the request has none of
+    /// these parameters.
     pub(crate) fn parse_consistency(&self, options: &mut QueryOptions) -> Result<()> {
         let settings = self.settings();
         options.allow_stale |= self.has("stale");

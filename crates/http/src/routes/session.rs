@@ -77,7 +77,8 @@ async fn create(request: &Request) -> Result<Response> {
     Ok(Response::plain(&serde_json::json!({ "ID": id.to_str_lossy() })))
 }
 
-/// Both `NodeChecks` and the older `Checks` default to the node's gossip check. A client that sets one of them means it to count alone.
+/// Both `NodeChecks` and the older `Checks` default to the node's gossip check. A client that sets either list expects only that list to
+/// count.
 fn reconcile_checks(session: &mut Session) {
     match session.checks.as_deref().unwrap_or_default() {
         [] => session.node_checks = Some(Vec::new()),

@@ -37,7 +37,7 @@ pub(super) fn add_details(principal: &mut Principal, kind: &str, xml: &str) -> R
     Ok(())
 }
 
-/// Converts the ARN of a user, a role or a role's session to that of the entity without its path, and the entity's name.
+/// Converts the ARN of a user, a role or a role's session to the ARN of the entity without its path, and the entity's name.
 fn pathless(arn: &str) -> Result<(String, String), String> {
     let unrecognized = || Err(format!("unrecognized arn: {}", GoQuoted(arn)));
     let ["arn", partition, "iam" | "sts", _, account, resource] = arn.split(':').collect::<Vec<_>>()[..] else {

@@ -15,7 +15,7 @@ use crate::gotext;
 
 const SERVER_ID: &str = "X-Consul-IAM-ServerID";
 
-/// Prefix of the headers that carry the request to IAM inside the one to STS.
+/// Prefix of the headers that carry the request to IAM inside the request to STS.
 const GET_ENTITY: &str = "X-Consul-IAM-GetEntity-";
 
 /// Headers of AWS's signatures, after `x-amz-`. Others with that prefix can change what a request means.
@@ -136,7 +136,7 @@ impl Signed {
         Ok(Self { url, headers, body })
     }
 
-    /// Directs the request to the configured endpoint. Without one, its own URL must be that of AWS's service.
+    /// Directs the request to the configured endpoint. Without an endpoint, the request's URL must point to AWS's service.
     fn aim(&mut self, service: &str, endpoint: &str) -> Result<(), String> {
         let name = service.to_ascii_uppercase();
         if endpoint.is_empty() && !is_of_aws(&self.url, service) {
@@ -154,7 +154,7 @@ impl Signed {
         Ok(())
     }
 
-    /// Reads the body: one of `actions`, and those of `arguments` that it has.
+    /// Reads the body: one of `actions`, and any of the `arguments`.
     fn form(&self, actions: &[&str], arguments: &[&str]) -> Result<(String, Vec<String>), String> {
         if self.body.contains(';') {
             return Err("invalid semicolon separator in query".into());

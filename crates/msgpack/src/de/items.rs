@@ -7,7 +7,7 @@ use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
-/// Size in bytes up to which an element of stored data does not count towards [`EXPANSION_BYTES_MAX`]: that of strings and untyped
+/// Size in bytes up to which an element of stored data does not count towards [`EXPANSION_BYTES_MAX`]: the size of strings and untyped
 /// values, which Go may write in one byte. It writes a structure with all its fields.
 const STORED_FREE_BYTES: usize = 64;
 

@@ -24,7 +24,7 @@ const NAME_X: u32 = 140;
 const ARROW_X: u32 = 372;
 const BOX_X: u32 = 512;
 
-/// Colours for light and dark schemes. The class names are unlikely to clash with those of a page around the picture.
+/// Colours for light and dark schemes. The class names are unlikely to clash with the classes of a page around the picture.
 const STYLE: &str = "\
 .rt{--rt-ink:#1f2328;--rt-dim:#59636e;--rt-line:#8c959f;--rt-fill:#f6f8fa;--rt-tls:#ddf4ff;--rt-server:#fff8c5;--rt-live:#1a7f37}
 @media(prefers-color-scheme:dark){.rt{--rt-ink:#e6edf3;--rt-dim:#9198a1;--rt-line:#656c76;--rt-fill:#161b22;--rt-tls:#0c2d4d;\
@@ -94,7 +94,7 @@ fn gates(out: &mut String) -> fmt::Result {
             text(out, "rt-dim", x + 10, GATE_TOP + 61 + 16 * line as u32, &words)?;
         }
         writeln!(out, "</g>")?;
-        // Bytes lead to the byte column, names to that of the names; byte 7 has one row.
+        // Bytes lead to the byte column, and names to the name column; byte 7 has one row.
         let (to, below) = match id {
             "native" => (NAME_X + 90, ROWS_TOP - 36),
             "insecure" => continue,

@@ -31,7 +31,7 @@ impl HandshakeQueue {
         let waited = arrived.elapsed();
         let result = work();
         // One yield lets the thread's own queue run. In a flood, ready tasks overflow into the runtime's shared queue, from which a busy
-        // thread takes only one task for every two of its own. The places share the yields that let those tasks through.
+        // thread takes only one task for every two local tasks. The places share the yields that let those tasks through.
         let overflow = Handle::current().metrics().global_queue_depth();
         for _ in 0..=2 * overflow / self.places_total {
             yield_now().await;

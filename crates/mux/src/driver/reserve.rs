@@ -8,8 +8,8 @@ pub const RESERVED_CONNECTIONS_PER_SERVER: usize = 16;
 
 /// Accepts, connections and file descriptors that are kept for the servers of a cluster.
 ///
-/// With a reserve in its [`Registry`](super::Registry), [`serve`](super::serve) of the server port is meant to run on a runtime of
-/// its own. It detects the routes of servers there, and leaves all else to the runtime of calls.
+/// With a reserve in its [`Registry`](super::Registry), [`serve`](super::serve) of the server port is meant to run on a dedicated
+/// runtime. It detects the routes of servers there, and leaves all else to the runtime of calls.
 pub struct Reserve {
     pub(super) calls: Handle,
     descriptors_max: u64,

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 pub(super) const READ_BYTES: usize = 64 * 1024;
 
 /// Capacity up to which a buffer is kept after the turn; a larger one is shrunk or freed. Large answers come again, and
-/// allocating for each of them costs more than keeping the memory.
+/// allocating for each answer costs more than keeping the memory.
 const KEEP_BYTES: usize = 2 * 1024 * 1024;
 
 /// Number of buffers that a thread keeps for connections whose peers read slowly.
@@ -45,7 +45,7 @@ pub(super) fn spare(bytes: usize) -> Vec<u8> {
     found.unwrap_or_else(|| Vec::with_capacity(bytes))
 }
 
-/// Returns true if a buffer of this capacity may be held for so few bytes: at least about half of it is used.
+/// Returns true if a buffer of this capacity may be held for so few bytes: at least about half of the buffer is used.
 pub(super) fn fits(capacity: usize, bytes: usize) -> bool {
     capacity / 2 <= bytes
 }

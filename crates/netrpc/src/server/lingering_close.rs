@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{End, timer::Timer};
 
-/// Time that a peer has to close its side after the server has closed its own.
+/// Time that a peer has to close its side after the server has closed the server's side.
 pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
 /// Former name of [`LINGERING_CLOSE_MAX`].

@@ -13,7 +13,7 @@ pub struct StreamReset {
     pub cause: ResetCause,
     /// Bytes that the stream held, of an answer or of a request.
     pub bytes: usize,
-    /// Time since the peer last took or sent any of them.
+    /// Time since the peer last took or sent any of these bytes.
     pub idle: Duration,
 }
 

@@ -330,7 +330,7 @@ where
         }
     }
 
-    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees none of it
+    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees no part of the frame
     /// earlier either. The stream's window limits the buffered bytes.
     fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
         let last_data_ms = self.millis(now);

@@ -1,4 +1,4 @@
-//! One stream on a connection of its own: type byte 0.
+//! One stream that has a whole connection: type byte 0.
 use std::{
     future::Future,
     pin::Pin,
@@ -25,7 +25,7 @@ use crate::{Answer, Fault};
 /// Bytes of requests held behind a pending call at which nothing further is read.
 const PIPELINED_BYTES_MAX: usize = 64 * 1024;
 
-/// Number of reads in one turn before other connections have theirs.
+/// Number of reads in one turn before other connections get their turns.
 const READS_PER_TURN: usize = 16;
 
 /// A connection that carries one net/rpc stream: a future that ends when it does.

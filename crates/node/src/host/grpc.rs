@@ -18,7 +18,7 @@ const INTERNAL: &str = "/hashicorp.consul.internal.";
 const UNKNOWN: u8 = 2;
 const UNAVAILABLE: u8 = 14;
 
-/// Makes one call on a connection of its own. Both ends run in this future, so dropping it closes the connection.
+/// Makes one call on a separate connection. Both ends run in this future, so dropping it closes the connection.
 pub(super) async fn call(
     server: &LocalServer,
     peer: SocketAddr,

@@ -12,7 +12,8 @@ impl Node {
     /// Applies the keys of `config` that may change at run time. Returns the changed keys that need a restart, and logs them.
     ///
     /// # Errors
-    /// A part of the node rejects its new settings, such as a config entry that conflicts with a stored one. The other parts take theirs.
+    /// A part of the node rejects its new settings, such as a config entry that conflicts with a stored one. The other parts take their
+    /// new settings.
     pub async fn reload(&mut self, mut config: Loaded) -> Result<Vec<String>, ReloadError> {
         // If HTTPS is gone from the files, or its keys are invalid, the listener stays open until a restart and keeps its policy.
         if !config.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {

@@ -33,8 +33,8 @@ impl Node {
         settle_node_id(&mut config);
         let prepared = Box::pin(Prepared::load(&mut config)).await?;
         // A port that was asked for fails the start before the data directory is opened. A default port is bound after the server's
-        // ports, so that it gives way if the configuration has its number for one of them. So is a unix socket: binding replaces its file,
-        // and a second process, which fails on the server port, must not take the socket from the first.
+        // ports, so that it gives way if the configuration has its number for a server port. So is a unix socket: binding replaces its
+        // file, and a second process, which fails on the server port, must not take the socket from the first.
         let asked_http =
             config.http.endpoints.iter().all(|at| !at.is_optional && matches!(at.address, Address::Tcp(_)));
         let http_ports = asked_http.then(|| bind_http(&config)).transpose()?;

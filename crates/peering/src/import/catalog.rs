@@ -67,7 +67,7 @@ pub fn removal(tables: &Tables, peering: &Peering, datacenter: &GoStr) -> Vec<En
         return Vec::new();
     }
     let (name, watches) = (peering.name.as_bytes(), &mut WatchSet::off());
-    // `PeeringWrite` takes any name, also the one that stands for this cluster.
+    // `PeeringWrite` takes any name, also the name that stands for this cluster.
     let nodes = if Peer::named(name).is_local() { Vec::new() } else { tables.nodes(Peer::named(name), watches).1 };
     let longest = nodes.iter().map(|node| node.node.len()).fold(1, usize::max);
     let batches = nodes.chunks((REMOVED_NAMES_BYTES / longest).clamp(1, REMOVED_NODES_MAX)).map(|nodes| {

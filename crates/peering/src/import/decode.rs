@@ -77,7 +77,7 @@ fn check(instance: &pbservice::CheckServiceNode, name: &str) -> Result<(), &'sta
     }
 }
 
-/// Registration of an instance under the peer's local name. It keeps none of the settings that no exporter sends: those of proxies
+/// Registration of an instance under the peer's local name. It keeps none of the settings that no exporter sends: the settings of proxies
 /// and sidecars, and the definitions of checks.
 pub(super) fn registration(
     instance: pbservice::CheckServiceNode,

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// [Weight](weight) of one peer's nodes, instances and checks.
 const CATALOG_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Weight of a virtual address, without its names.
+/// Weight of a virtual IP, without its names.
 const ADDRESS_BYTES: usize = 256;
 
 /// Account of one peer. It counts every registration as growth, and weighs the catalog only when that estimate reaches the bound.
@@ -34,7 +34,7 @@ impl Quota {
     }
 }
 
-/// Weight of a peer's catalog. Virtual addresses count too, as Consul's rules let them outlive their services.
+/// Weight of a peer's catalog. Virtual IPs count too, as Consul's rules let them outlive their services.
 fn used(tables: &Tables, peer: Peer<'_>) -> usize {
     let (_, nodes) = tables.nodes_with_all(peer, &mut WatchSet::off());
     let (_, addressed) = tables.imported_upstreams(&mut WatchSet::off());

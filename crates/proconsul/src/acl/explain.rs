@@ -1,5 +1,5 @@
 //! `acl explain`: the rule that allows or denies an access. It reads a token's policies as an agent does, so that it works on
-//! Consul's servers too, and needs no right of its own.
+//! Consul's servers too, and needs no permission.
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};

@@ -96,7 +96,7 @@ pub(super) struct IdOrName {
 }
 
 impl IdOrName {
-    /// Whole id and name for a request. One of them is empty.
+    /// Whole id and name for a request. Either the id or the name is empty.
     pub(super) async fn resolve(&self, whole_id: impl AsyncFn(&GoStr) -> Result<GoStr>) -> Result<(GoStr, GoStr)> {
         match &self.id {
             Some(start) => Ok((whole_id(start).await?, GoStr::EMPTY)),

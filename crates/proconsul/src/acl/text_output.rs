@@ -39,7 +39,7 @@ impl TextOutput {
         }
     }
 
-    /// Adds text, each line of it indented.
+    /// Adds text, with each line indented.
     pub(super) fn line(&mut self, text: impl Display) {
         for line in text.to_string().split('\n') {
             self.verbatim(format!("{}{line}\n", self.step.repeat(self.depth)));

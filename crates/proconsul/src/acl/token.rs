@@ -81,7 +81,7 @@ async fn update(flags @ Update { one: One { accessor_id, common }, .. }: &Update
     output(common, &new)
 }
 
-/// Empties the lists that an update replaces. As in Consul, those of identities are replaced even if no flag names one.
+/// Empties the lists that an update replaces. As in Consul, the lists of identities are replaced even if no flag names one.
 fn without_replaced(mut token: AclToken, flags: &Update) -> AclToken {
     let Fields { grants, role_id, role_name, .. } = &flags.fields;
     token.policies.take_if(|_| !flags.merge_policies && grants.policy_id.len() + grants.policy_name.len() > 0);

@@ -46,7 +46,7 @@ const REDIRECTS_MAX: usize = 3;
 trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
-/// Client of one agent. Requests may run concurrently, each on a connection of its own.
+/// Client of one agent. Requests may run concurrently, each on a separate connection.
 pub(crate) struct Client {
     settings: Settings,
     tls: Option<(TlsConnector, ServerName<'static>)>,

@@ -1,4 +1,4 @@
-//! Blocking queries, and writes that wake all or none of them.
+//! Blocking queries, and writes that wake all or none of the queries.
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};

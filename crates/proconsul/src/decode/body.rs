@@ -58,7 +58,7 @@ impl Bodies {
         let known = ours.or_else(|| proconsul_decode::raft_shape(body.type_name));
         match reader.from_wire(known.unwrap_or(Shape::Any), &body.bytes) {
             Ok(mut json) => {
-                // Each entry is an event of its own, so only their number is shown.
+                // Each entry is a separate event, so only their number is shown.
                 if body.type_name == APPEND_ENTRIES
                     && let Some(entries) = json.get_mut("Entries")
                 {

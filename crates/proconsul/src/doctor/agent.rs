@@ -97,7 +97,7 @@ fn of_servers(agent: &AgentView, error: &SyncError) -> Problem {
     Problem { cause, text, remedy: remedy.to_owned() }
 }
 
-/// Without servers, a service that waits or has failed has no problem of its own.
+/// Without servers, a service that waits or has failed is not reported separately.
 fn of_service(service: &RecordView, has_servers: bool) -> Option<Problem> {
     let subject = format!("service {:?}", service.id);
     if let Some(ago) = service.reaped_ms_ago {

@@ -238,7 +238,7 @@ async fn has_acls(remote: &Remote, address: &str) -> Option<bool> {
 }
 
 /// Reads a snapshot as it arrives, and returns it with whether the datacenter is a secondary one. It holds the cluster's secrets, so
-/// none of it goes to a disk.
+/// it is never written to disk.
 fn download(runtime: &Runtime, arguments: &Arguments) -> Result<(Snapshot, bool)> {
     let remote = &arguments.remote;
     let datacenter = runtime.block_on(datacenter(remote))?;

@@ -146,7 +146,7 @@ pub(super) struct GossipFacts {
     pub(super) port: u16,
     /// The port was given by a flag, so it must answer.
     pub(super) given: bool,
-    /// A key was given by a flag or the environment, so it must be right. That of a configuration file may be outdated.
+    /// A key was given by a flag or the environment, so it must be right. A key from a configuration file may be outdated.
     pub(super) key_given: bool,
     /// Answer to a ping over TCP.
     pub(super) tcp: Heard,

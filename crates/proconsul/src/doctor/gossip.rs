@@ -1,4 +1,4 @@
-//! Questions to the gossip ports. They are those of other members: a ping over TCP, then one over UDP.
+//! Probes of the gossip ports. They are the same as a member's probes: a ping over TCP, then one over UDP.
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -22,7 +22,7 @@ use super::{
     facts::{GossipFacts, Heard, Pool, Unconnected},
 };
 
-/// Pings over UDP, since single packets get lost. `--timeout` covers all of them.
+/// Pings over UDP, since single packets get lost. `--timeout` covers all pings.
 const PACKETS: u32 = 3;
 
 /// Largest UDP packet.

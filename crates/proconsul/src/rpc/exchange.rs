@@ -1,4 +1,4 @@
-//! A connection to a server, and calls on one stream of it.
+//! A connection to a server, and calls on one of its streams.
 use std::{io, time::Duration};
 
 use anyhow::Result;

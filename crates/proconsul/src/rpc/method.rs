@@ -22,7 +22,7 @@ pub(super) fn all() -> impl Iterator<Item = MethodInfo> {
     netrpc.chain(grpc.map(|grpc| MethodInfo { row: &grpc.row, meaning: grpc.meaning, grpc: Some(grpc) }))
 }
 
-/// Finds the method with this name; one of gRPC also by its path.
+/// Finds the method with this name; a gRPC method also by its path.
 ///
 /// # Errors
 /// Consul has no such method. The error names the nearest one, if it is near enough to be meant.

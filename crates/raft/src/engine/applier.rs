@@ -32,7 +32,7 @@ pub(crate) fn snapshot_of(meta: Option<SnapshotMeta>, image: Option<Arc<dyn Imag
     SnapshotOf::<Types, Saved> { meta: described, snapshot: Saved { meta, image } }
 }
 
-/// The configuration in effect at `at`. Go's snapshots do not tell the term of its own entry.
+/// The configuration in effect at `at`. Go's snapshots do not record the term of the configuration's entry.
 fn stored(at: Position, configuration: &Configuration) -> StoredMembershipOf<Types> {
     StoredMembershipOf::<Types>::new((at.index > 0).then(|| log_id(at)), membership(configuration))
 }

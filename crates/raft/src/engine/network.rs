@@ -31,8 +31,8 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// Pause of a follower that the quorum does not need, during a flood of writes.
 ///
 /// A request costs both servers about the same CPU whether it has one entry or ten. So a follower whose acknowledgement comes when its
-/// entries are committed already gets the next ones later, and more at once. The followers that made the commit never pause. If one
-/// of them slows down, the paused follower acknowledges first and takes its place.
+/// entries are committed already gets the next ones later, and more at once. The followers that made the commit never pause. If such a
+/// follower slows down, the paused follower acknowledges first and takes its place.
 const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
 
 /// Longest average time between two entries of a flood.

@@ -24,7 +24,7 @@
 //! |---|---|
 //! | 0.5 s | A's lease expires |
 //! | 0.75 s | B and C are free to vote for another server |
-//! | 1 s | A steps down. Its own pre-votes fail from now on, so its term stays at 8 |
+//! | 1 s | A steps down. Its pre-votes fail from now on, so its term stays at 8 |
 //! | 1.1 s | B's timer fires first. C grants the pre-vote and then its vote, and B leads term 8 |
 //!
 //! If A's process exits instead, B and C see their connections close and A's port refuse new ones. B then campaigns
@@ -50,7 +50,7 @@ use crate::{
 /// Placeholder for the candidate when this server enters a term without voting for anybody. No server has this id.
 pub(super) const NOBODY: &str = "";
 
-/// Most dials by which a follower checks whether its leader has exited. The pause between two of them doubles, from none and 1 ms on.
+/// Most dials by which a follower checks whether its leader has exited. The pause between two dials doubles, from none and 1 ms on.
 const PROBES_MAX: u32 = 8;
 
 /// Next action of the election timer.

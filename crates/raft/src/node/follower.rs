@@ -121,7 +121,8 @@ impl Node {
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
         let commit = self.state().commit_of(&request);
-        // A commit index at the end of the entries may have been cut to them. A new leader's is complete once it is of its own term.
+        // A commit index at the end of the entries may have been cut to them. A new leader's is complete once it refers to an entry of
+        // that leader's term.
         let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
         let (is_repetition, covered) = (self.state().is_repetition(&request, commit), request.covered());

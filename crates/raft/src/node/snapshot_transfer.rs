@@ -152,7 +152,7 @@ impl Node {
             return offload(&*self.disk, move || drop(file)).await;
         }
         // Entries of a later term than the snapshot's are not the leader's, and would make a start take the snapshot for an orphan.
-        // A request that conflicts with the first of them truncates them.
+        // A request that conflicts with the first such entry truncates them.
         let stale = self.state().tail.first_after_term(last.term);
         if let Some(stale) = stale {
             self.store(AppendEntriesRequest { prev_log_entry: stale.index, ..probe }).await?;

@@ -183,7 +183,7 @@ impl Node {
             batch.retain(|entry| entry.index <= committed);
             self.apply_unawaited(batch).await?;
         }
-        // No other server can be elected without the only voter's entries, so all of them are as good as committed.
+        // No other server can be elected without the only voter's entries, so all these entries are as good as committed.
         if self.state().is_sole_voter() {
             let mut rest = self.update(|state| state.applied.index + 1..state.tail.last().index + 1);
             while let Some(batch) = self.next_batch(&mut rest).await? {

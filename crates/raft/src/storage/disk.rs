@@ -1,4 +1,4 @@
-//! File operations, and durable changes that are made of them.
+//! File operations, and durable changes that are built from these operations.
 use std::{
     any::Any,
     fs,
@@ -53,7 +53,7 @@ pub trait File: Send + Sync {
     /// Fills the whole buffer from `offset` on.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all bytes from `offset` on. An error may leave some of them written.
+    /// Writes all bytes from `offset` on. An error may leave some bytes written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Makes content and length durable. After an error, earlier writes may stay readable and yet never reach the disk.

@@ -23,7 +23,7 @@ impl Floor {
         Self { term, index, voters }
     }
 
-    /// Position that a log must reach to get this server's vote, and that its own must reach before it campaigns.
+    /// Position that a log must reach to get this server's vote, and that this server's log must reach before it campaigns.
     pub(crate) fn position(&self) -> Position {
         Position { term: self.term, index: self.index }
     }

@@ -134,7 +134,7 @@ impl Snapshots {
 
 #[cfg(feature = "engine")]
 impl Snapshots {
-    /// Sets aside the snapshots whose position is `abandoned`, because the cluster did not take them. The newest of them stays on
+    /// Sets aside the snapshots whose position is `abandoned`, because the cluster did not take them. The newest such snapshot stays on
     /// disk for an operator, in place of any earlier one. A snapshot that cannot be renamed is judged again by the next start.
     pub(crate) fn abandon(&self, abandoned: impl Fn(Position) -> bool) -> Result<(), StorageError> {
         let Store { disk, directory, finished, newest, .. } = &*self.0;
@@ -289,7 +289,7 @@ impl SnapshotReader {
         Self(BufReader::with_capacity(meta.size.min(BUFFER_BYTES as u64) as usize, verified))
     }
 
-    /// Runs a parser on the state, and verifies all of it.
+    /// Runs a parser on the state, and verifies the whole state.
     ///
     /// # Errors
     /// The file's damage if it has any, as a parser that stumbles over it cannot name it. Otherwise the parser's error.

@@ -87,7 +87,7 @@ impl<'a> Follower<'a> {
                 self.subscribe(topic).await?;
             }
             // The first query does not block. The server may be another one now, or have lost its state, and would then hold a query
-            // with the old index for the whole wait. For the same reason the router must not repeat a blocking query on its own.
+            // with the old index for the whole wait. For the same reason the router must not repeat a blocking query by itself.
             let began = Instant::now();
             let mut index = self.query(0).await?;
             while topic.is_none() || began.elapsed() < RESUBSCRIBE_AFTER {

@@ -22,7 +22,7 @@ pub struct ServerView {
     pub position: usize,
     /// Smoothed latency; zero: not measured.
     pub latency: Duration,
-    /// Calls in flight, but for those that wait for news.
+    /// Calls in flight, except blocking queries.
     pub in_flight: u32,
     /// Failures since the last answer.
     pub failures: u32,

@@ -46,6 +46,6 @@ pub struct Call<'a> {
     /// The call changes nothing, and may be made again elsewhere. It fails with [`Cause::Frozen`] once the server is given up,
     /// while other calls wait on.
     pub repeatable: bool,
-    /// Address of the program that made the call, if it is passed on for another. A server of this program logs it.
+    /// Address of the program that made the call, if it is forwarded for another. A server of this program logs it.
     pub caller: Option<SocketAddr>,
 }

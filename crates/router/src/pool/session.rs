@@ -180,7 +180,7 @@ impl RpcSession {
     }
 }
 
-/// Makes one call on a connection of its own, without yamux, as the route for callers without a certificate has none.
+/// Makes one call on a separate connection, without yamux, as the route for callers without a certificate has none.
 ///
 /// # Errors
 /// [`Cause`].

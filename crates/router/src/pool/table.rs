@@ -17,7 +17,7 @@ use tokio::{
 use super::{PoolOptions, connect::Session};
 use crate::{Cause, Peer};
 
-/// A session of the pool. It closes when the pool and all its calls have let go of it.
+/// A session of the pool. It closes when the pool and all its calls have dropped it.
 pub(super) struct Pooled {
     pub(super) session: Arc<dyn Session>,
     /// A call was made since [`Table::reap`] looked last.
@@ -119,11 +119,11 @@ impl Table {
 
     /// Returns the dial of a server that is in progress.
     pub(super) fn dial(&self, of: &Peer) -> Option<Dial> {
-        // A result that is there although the dial is, too, is that of a task that has died.
+        // If a dial is still listed although it has a result, its task has died.
         self.slots.get(of)?.dial.clone().filter(|dial| dial.peek().is_none())
     }
 
-    /// Takes a place among a datacenter's connections, if need be that of an idle session.
+    /// Takes a place among a datacenter's connections, if necessary from an idle session.
     pub(super) fn connection(
         &mut self,
         datacenter: &Arc<str>,
@@ -167,7 +167,7 @@ impl Table {
         dialled
     }
 
-    /// Takes this session out of use, if it is the one in use. Calls on it go on.
+    /// Takes this session out of use, if it is the current session. Calls on it go on.
     pub(super) fn forget(&mut self, to: &Peer, session: &Arc<Pooled>) -> Option<Arc<Pooled>> {
         let slot = self.slots.get_mut(to)?;
         let is_used = slot.session.as_ref().is_some_and(|used| Arc::ptr_eq(used, session));

@@ -10,7 +10,7 @@ const JITTER_PART: u32 = 16;
 /// Time limits of calls. Consul's connection pool has the same rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeLimits {
-    /// Of a call that does not wait for news; zero: none. Consul's `limits.rpc_client_timeout`.
+    /// Of a call that does not block; zero: none. Consul's `limits.rpc_client_timeout`.
     pub call_timeout: Duration,
     /// On top of a query's wait, for a change of leader. Consul's `rpc_hold_timeout`.
     pub hold: Duration,
@@ -44,13 +44,13 @@ fn wait_options(body: &[u8]) -> WaitOptions {
     proconsul_msgpack::from_slice(body).unwrap_or_default()
 }
 
-/// Returns whether a call of `row` with this body waits for news: it names the index of an earlier answer.
+/// Returns whether a call of `row` with this body is a blocking query: it names the index of an earlier answer.
 pub fn waits_for_news(row: &MethodRow, body: &[u8]) -> bool {
     row.blocking && wait_options(body).min_query_index > 0
 }
 
 impl TimeLimits {
-    /// Returns the time limit of a call of `row` with this body; `None`: no limit. A query that waits for news gets its wait, the
+    /// Returns the time limit of a call of `row` with this body; `None`: no limit. A blocking query gets its wait, the
     /// server's jitter, and the hold time.
     pub fn of(&self, row: &MethodRow, body: &[u8]) -> Option<Duration> {
         let waits = row.blocking.then(|| wait_options(body));

@@ -25,7 +25,7 @@ pub(super) struct Attempts {
 pub(super) struct Rules {
     /// The call may be made again although a server may have received it.
     pub(super) is_repeatable: bool,
-    /// The call waits for news.
+    /// The call is a blocking query.
     pub(super) waits: bool,
     pub(super) hold: Duration,
     pub(super) backoff: Backoff,

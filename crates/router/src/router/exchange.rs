@@ -14,7 +14,7 @@ use crate::{Call, Cause, Opened, Peer, Pool};
 /// Target of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination<'a> {
-    /// A server of this datacenter, the one that suits best.
+    /// The best server of this datacenter.
     Datacenter(&'a str),
     /// This server, for example the leader. It is called once.
     Server {
@@ -34,11 +34,11 @@ pub struct Outgoing<'a> {
     pub body: &'a [u8],
     /// The call changes nothing: any server may answer it, and it may be made again after a failure.
     pub repeatable: bool,
-    /// The call is answered when there is news, so that its time tells nothing about the server.
+    /// The call is answered when its result changes, so that its time tells nothing about the server.
     pub waits: bool,
-    /// Time limit of all attempts together; a call that waits for news has it anew at each. `None`: no limit.
+    /// Time limit of all attempts together; a blocking query has it anew at each. `None`: no limit.
     pub timeout: Option<Duration>,
-    /// Address of the program that made the call, if it is passed on for another. Servers of this program log it.
+    /// Address of the program that made the call, if it is forwarded for another. Servers of this program log it.
     pub caller: Option<SocketAddr>,
 }
 

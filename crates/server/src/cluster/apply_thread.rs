@@ -1,4 +1,4 @@
-//! A thread of its own for the state machine, so that a costly entry delays no heartbeat, vote or commit.
+//! A dedicated thread for the state machine, so that a costly entry delays no heartbeat, vote or commit.
 use std::{
     io,
     sync::{

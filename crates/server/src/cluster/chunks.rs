@@ -23,7 +23,7 @@ struct ChunkInfo {
     num_chunks: u32,
 }
 
-/// Splits a command into the data and extensions of its entries. `op_num` tells them from those of other commands.
+/// Splits a command into the data and extensions of its entries. `op_num` distinguishes them from the entries of other commands.
 pub(super) fn split(command: &Bytes, op_num: u64) -> impl Iterator<Item = (Bytes, Bytes)> {
     let num_chunks = command.len().div_ceil(CHUNK_BYTES) as u32;
     (0..).zip(command.chunks(CHUNK_BYTES)).map(move |(sequence_num, piece)| {

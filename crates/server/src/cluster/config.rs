@@ -42,7 +42,7 @@ pub struct ClusterConfig {
 pub enum Bootstrap {
     /// It bootstraps a cluster of one.
     Alone,
-    /// It founds a cluster when it knows this many servers, itself included, unless one of them has a cluster.
+    /// It bootstraps a cluster when it knows this many servers, itself included, unless any such server has a cluster.
     Expect(u32),
     /// It waits until a leader adds it.
     Join,

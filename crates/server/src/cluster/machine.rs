@@ -28,7 +28,7 @@ pub(super) struct StoreMachine {
     pub(super) checkpoints: Checkpoints,
 }
 
-/// Tables of one moment. Their bytes are those of Consul's snapshots.
+/// Tables of one moment. They are encoded in Consul's snapshot format.
 pub(super) struct StoreImage(pub(super) Snapshot);
 
 impl StoreMachine {

@@ -1,4 +1,4 @@
-//! Membership of the cluster: its founding, and servers that come and go. The decisions are those of [`Autopilot`].
+//! Membership of the cluster: bootstrapping, and servers that join and leave. [`Autopilot`] makes the decisions.
 mod bootstrap; // `bootstrap_expect`
 mod consensus; // answers for operators
 mod lead; // the leader's changes of the configuration

@@ -38,8 +38,8 @@ pub(crate) fn canonical_id(id: &str) -> String {
 }
 
 impl NodeIdentity {
-    /// Returns the identity of the server whose data is in `data_dir`: the configured id, that of the file `node-id`, or a new one. The
-    /// id of a new server is on disk before any other server hears of it.
+    /// Returns the identity of the server whose data is in `data_dir`: the configured id, the id in the file `node-id`, or a new one. The
+    /// id of a new server is on disk before any other server learns it.
     pub(crate) fn load(
         disk: &dyn Disk,
         data_dir: &Path,

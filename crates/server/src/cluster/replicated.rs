@@ -1,4 +1,4 @@
-//! Raft on threads of its own, and its share of the server port.
+//! Raft on dedicated threads, and its share of the server port.
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_mux::{

@@ -19,7 +19,7 @@ pub(super) fn record_saturation(metric: &Metric, busy: Duration, elapsed: Durati
     metrics::histogram!(metric.name).record(busy.div_duration_f64(elapsed).min(1.0));
 }
 
-/// A runtime with one thread of its own. Its tasks end when this is dropped.
+/// A runtime with one dedicated thread. Its tasks end when this is dropped.
 pub(super) struct DedicatedRuntime {
     pub(super) handle: Handle,
     _alive: oneshot::Sender<()>,

@@ -22,7 +22,7 @@ pub(super) struct ChecksumRequest {
 struct StatsHandler(Arc<Cluster>);
 
 impl Cluster {
-    /// Registers the handler in place of that of a server without peers.
+    /// Registers the handler in place of the handler for a server without peers.
     pub(crate) fn register_stats(self: &Arc<Self>, handlers: &mut Methods) {
         handlers.add_untyped(methods::status::RaftStats::INDEX, StatsHandler(Arc::clone(self)));
     }

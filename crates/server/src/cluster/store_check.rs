@@ -64,7 +64,7 @@ fn checksum(snapshot: &Snapshot) -> Option<u32> {
     write_contents(snapshot, &mut sum).ok().map(|()| sum.crc().sum())
 }
 
-/// Servers whose checksum is not that of a majority. Without a majority, that is all of them.
+/// Servers whose checksum differs from the majority. Without a majority, all servers are listed.
 fn differing(sums: &[(String, u32)]) -> Vec<&str> {
     let is_rare = |sum: u32| 2 * sums.iter().filter(|(_, other)| *other == sum).count() <= sums.len();
     sums.iter().filter(|(_, sum)| is_rare(*sum)).map(|(name, _)| name.as_str()).collect()

@@ -170,7 +170,7 @@ impl AskedPools {
     }
 }
 
-/// Leaves the cluster and the pools in a task of its own, then notifies `left`.
+/// Leaves the cluster and the pools in a separate task, then notifies `left`.
 pub(crate) fn leave_and_stop(
     pools: Option<Arc<Pools>>,
     cluster: Option<Arc<Cluster>>,

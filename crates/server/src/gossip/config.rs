@@ -43,7 +43,7 @@ pub struct GossipConfig {
 /// Way through mesh gateways to other datacenters. It needs the certificates of `tls.internal_rpc`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshGateways {
-    /// `primary_datacenter`: the one that the others join.
+    /// `primary_datacenter`: the datacenter that the others join.
     pub primary_datacenter: String,
     /// `primary_gateways`: gateways of that datacenter, `HOST:PORT`, for a datacenter that has no gateway yet.
     pub primary_gateways: Vec<String>,
@@ -82,7 +82,7 @@ pub struct PoolConfig {
     pub retry_join: RetryJoin,
 }
 
-/// Members that a server joins when it starts, until one of them answers.
+/// Members that a server joins when it starts, until a member responds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetryJoin {
     /// `retry_join` or `retry_join_wan`: host names or addresses, each with a port if it is not the pool's default. An entry

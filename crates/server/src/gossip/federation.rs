@@ -33,7 +33,7 @@ pub(super) fn any_server(datacenter: &str) -> String {
     format!("*.{datacenter}")
 }
 
-/// Way to the servers of other datacenters. Those of this one are reached directly.
+/// Way to the servers of other datacenters. Servers of the local datacenter are reached directly.
 pub(crate) struct GatewayTransport {
     dialler: Arc<Dialler>,
     /// Queues of packets, each with a task that has a connection.

@@ -7,7 +7,7 @@ use tokio::{sync::Notify, task::JoinHandle, time::sleep};
 use super::{RetryJoin, discover};
 use crate::supervisor::Supervisor;
 
-/// Joins in a task of its own. `gave_up` is notified when all attempts have failed.
+/// Joins in a separate task. `gave_up` is notified when all attempts have failed.
 pub(super) fn spawn(
     supervisor: &Supervisor,
     pool: Pool,

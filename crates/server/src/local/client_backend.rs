@@ -1,6 +1,6 @@
 //! The typed entry behind the limits and metrics of a client's call.
 //!
-//! Consul's agent calls its own server through the same net/rpc interceptors as a remote client, after a limiter of its own
+//! Consul's agent calls its own server through the same net/rpc interceptors as a remote client, after a separate limiter
 //! (`limits.rpc_rate`). HTTP callers therefore share the buckets of `limits.request_limits` with all other clients.
 use std::{
     sync::{

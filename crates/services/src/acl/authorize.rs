@@ -4,8 +4,9 @@
 //! names in a request are not enough: the caller also needs write access to the owner of each record that the entry replaces or
 //! removes. `Catalog.Register`, `Catalog.Deregister` and the steps of a transaction are all reduced to the same [`Write`]s.
 //!
-//! The check must come before the log, yet the entry is applied to a later state than the one that is checked. [`GuardedLog`] closes
-//! that gap: it knows the entries in between, and the caller needs access to every owner that a record has now or may get from them.
+//! The check must come before the log, yet the entry is applied to a later state than the checked state. [`GuardedLog`] closes
+//! that gap: it knows the entries in between, and the caller needs access to every owner that a record has now or may get from these
+//! entries.
 //! Earlier steps of the same transaction need no such care, because they only give a record an owner that the caller may write.
 //!
 //! See [docs/write-authorization.md](../../../../docs/write-authorization.md).

@@ -17,7 +17,7 @@ use crate::{View, methods::go_list::nil_if_empty};
 /// End of the id of a synthetic policy, behind its rules in hexadecimal: FNV-1a (128 bits) of no bytes.
 const SYNTHETIC_ID_END: &str = "6c62272e07bb014262b821756295c58d";
 
-/// Lists stored policies first, then those of identities, then templated ones.
+/// Lists stored policies first, then the policies of identities, then templated policies.
 pub(super) fn expand(
     View { at, context, .. }: View<'_>,
     settings: &AclSettings,

@@ -19,14 +19,14 @@ pub struct Identity {
     pub token: Arc<AclToken>,
     /// Its roles.
     pub roles: Vec<Arc<AclRole>>,
-    /// Its policies and those of its roles, as far as they hold in the datacenter, by id.
+    /// Its policies and the policies of its roles, as far as they hold in the datacenter, by id.
     pub policies: Vec<Arc<AclPolicy>>,
 }
 
 /// Origin of rules.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// A policy. Versions of it are told apart by their addresses.
+    /// A policy. Its versions are told apart by their addresses.
     Stored(Arc<AclPolicy>),
     /// A templated policy, service identity or node identity, with its name.
     Templated(&'static Template, GoStr),

@@ -39,7 +39,7 @@ pub(crate) fn register(methods: &mut Methods) {
     }
 }
 
-/// True if this datacenter keeps tokens of its own, without which it has no auth methods.
+/// True if this datacenter keeps local tokens, without which it has no auth methods.
 pub fn is_available(services: &Services) -> bool {
     gate::local_tokens_enabled(services)
 }

@@ -13,7 +13,7 @@ use proconsul_types::WireText;
 
 use crate::Failure;
 
-/// Access that a caller needs. Names are those of the resource, as stored.
+/// Access that a caller needs. Names are the stored names of the resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Access<'a> {
     /// Reads a key.

@@ -113,7 +113,7 @@ pub(super) struct List;
 impl Query for List {
     type Method = RoleList;
 
-    /// Orders all roles by name, and those of one policy by id.
+    /// Orders all roles by name, and the roles of one policy by id.
     fn evaluate(
         &self,
         View { at, rights, .. }: View<'_>,

@@ -1,7 +1,7 @@
 //! Cache of encoded answers.
 //!
-//! Agents repeat the same large queries, and mostly nothing has changed. An answer is cached as bytes, with its watches; a change
-//! of any of them evicts it. As in Consul, an index may move although the answer stays the same. So the index is computed for
+//! Agents repeat the same large queries, and mostly nothing has changed. An answer is cached as bytes, with its watches; a change of
+//! anything that it watches evicts it. As in Consul, an index may move although the answer stays the same. So the index is computed for
 //! each call, which costs a few look-ups, and a cached answer with another index is not used.
 use std::{
     collections::VecDeque,

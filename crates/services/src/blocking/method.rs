@@ -255,7 +255,7 @@ impl<Q: Query> BoundQuery<Q> {
         Ok(Reply::Encoded(encoded))
     }
 
-    /// Permissions of a query that may wait. A change of them has it evaluated again.
+    /// Permissions of a query that may wait. When they change, the query is evaluated again.
     fn watch_rights(&self, request: &RequestOf<Q>, at: &Snapshot, watches: &mut WatchSet) -> Result<Rights, Fault> {
         if self.query.needs_rights(request) {
             self.context.authorizers.watching(request.token(), at, watches)

@@ -38,7 +38,7 @@ impl QueryTimes {
         wait + Duration::from_nanos(if most == 0 { 0 } else { random % most })
     }
 
-    /// Like [`wait`](Self::wait), with a random number of its own.
+    /// Like [`wait`](Self::wait), but draws the random number itself.
     pub fn wait_for(&self, asked: GoDuration) -> Duration {
         self.wait(asked, random())
     }

@@ -54,7 +54,7 @@ pub(super) fn admit(
 ) -> Result<Admission, Failure> {
     let context = &*services.context;
     if let Some(rewritten) = rewritten.filter(|_| !context.is_own_datacenter(datacenter)) {
-        // The caller could forward only the original request, so the new one is a call of its own.
+        // The caller could forward only the original request, so the new request is a separate call.
         let info = call_info(plan.row, plan.index, Origin::local());
         let reply = services.calls.forward_rewritten(info, rewritten.clone());
         return Ok(Admission::Forwarded(reply.map(|reply| reply.map(Response::Wire))));

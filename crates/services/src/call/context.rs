@@ -178,7 +178,7 @@ impl Context {
         Self { node, ..self }
     }
 
-    /// Sets the session clock. It must be the one that the log reports to.
+    /// Sets the session clock. It must be the clock that the log reports to.
     #[must_use]
     pub fn with_session_clock(self, session_clock: Arc<SessionClock>) -> Self {
         Self { session_clock, ..self }
@@ -249,7 +249,7 @@ impl Context {
 #[deprecated(note = "use `ForwardTarget`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elsewhere {
-    /// One of the datacenter that the request names.
+    /// A server of the datacenter that the request names.
     Datacenter,
     /// The leader of this datacenter.
     Leader,

@@ -3,7 +3,7 @@ use proconsul_structs::config_entry::ConfigEntry;
 
 use crate::acl::AclSettings;
 
-/// Settings of the services beyond keys and catalog. The default is that of Consul's `-dev`.
+/// Settings of the services beyond keys and catalog. The default matches Consul's `-dev`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Features {

@@ -10,7 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Attempt, Failure, ForwardTarget, Forwarding, Methods, backend};
 
-/// Handlers of a server's methods with forwarding in front of them, for a program that assembles a server from a net/rpc registry.
+/// Handlers of a server's methods with forwarding in front, for a program that assembles a server from a net/rpc registry.
 pub type Entrance = dyn Fn(Call<'_>) -> HandlerFuture + Send + Sync;
 
 /// Link from the services back to the typed entry. It is weak, because the handlers own the services. Clones share the link.

@@ -1,7 +1,7 @@
 //! Reads that wait for a change in the store.
 //!
-//! A read that waits has read the store and knows what its answer depends on. It registers with that and is woken by the first change
-//! of it. A change between read and registration wakes nobody, so the caller compares snapshots after it has registered.
+//! A read that waits has read the store and knows what its answer depends on. It registers with that and is woken when any of that data
+//! changes. A change between read and registration wakes nobody, so the caller compares snapshots after it has registered.
 use std::{
     fmt,
     sync::{

@@ -57,7 +57,7 @@ impl Reads<'_> {
     /// Answers as `Health.ServiceNodes` does.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     pub fn healthy_instances(&self, request: &ServiceSpecificRequest) -> Result<Vec<CheckServiceNode>, Fault> {
         Ok(self.ask(&self.reader.healthy_instances, request)?.nodes.unwrap_or_default())
     }
@@ -65,7 +65,7 @@ impl Reads<'_> {
     /// Finds the node that `Catalog.NodeServices` answers with.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     pub fn node(&self, request: &NodeSpecificRequest) -> Result<Option<Shared<Node>>, Fault> {
         Ok(self.ask(&catalog::node::Services, request)?.node_services.and_then(|found| found.node))
     }
@@ -73,7 +73,7 @@ impl Reads<'_> {
     /// Answers as `Catalog.ListNodes` does.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     pub fn nodes(&self, request: &DcSpecificRequest) -> Result<Vec<Shared<Node>>, Fault> {
         Ok(self.ask(&catalog::nodes::Nodes, request)?.nodes.unwrap_or_default())
     }
@@ -81,7 +81,7 @@ impl Reads<'_> {
     /// Answers as `Catalog.ServiceNodes` does.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     pub fn instances(&self, request: &ServiceSpecificRequest) -> Result<Vec<Shared<ServiceNode>>, Fault> {
         Ok(self.ask(&self.reader.instances, request)?.service_nodes.unwrap_or_default())
     }
@@ -89,7 +89,7 @@ impl Reads<'_> {
     /// Answers as `Catalog.VirtualIPForService` does.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     pub fn virtual_address(&self, service: &GoStr, peer: &GoStr) -> Result<Option<Ipv4Addr>, Fault> {
         visible::demand_service(self.rights()?, peer, service)?;
         Ok(self.at.virtual_ip(Peer::named(peer), service))

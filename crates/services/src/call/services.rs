@@ -54,7 +54,7 @@ impl Services {
         let waiters = Arc::new(ReadWaiters::default());
         context.store.follow(&waiters);
         Arc::new(Self {
-            // The shared parts, then those of one service each.
+            // The shared parts, then the parts that belong to one service each.
             context: Arc::new(context),
             primary,
             calls,

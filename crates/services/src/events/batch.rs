@@ -31,7 +31,7 @@ pub struct EventBatch {
     events: Box<[Event]>,
     /// The events in full. They are built only for a subscriber within the server.
     payloads: OnceLock<Box<[Payload]>>,
-    /// True if each event is a message of its own.
+    /// True if each event is a separate message.
     is_apart: bool,
     encoded: OnceLock<Result<Messages, Unencodable>>,
 }
@@ -47,7 +47,7 @@ impl EventBatch {
         (!events.is_empty()).then_some(Self { index, events, payloads, is_apart: false, encoded })
     }
 
-    /// Creates a part of a snapshot in which each event is a message of its own. `None` without events.
+    /// Creates a part of a snapshot in which each event is a separate message. `None` without events.
     pub(super) fn apart(index: u64, events: Vec<Event>) -> Option<Self> {
         Some(Self { is_apart: true, ..Self::of(index, events)? })
     }
@@ -74,7 +74,7 @@ impl EventBatch {
     }
 
     /// Returns the message with the events that a caller may read; `None` if there are none. Several events stay a batch when only one
-    /// of them is left, as in Consul.
+    /// event is left, as in Consul.
     ///
     /// # Errors
     /// An event has no protobuf form.

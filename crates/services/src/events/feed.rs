@@ -199,7 +199,7 @@ impl Feed {
     }
 
     /// Publishes the changes up to a snapshot, which it returns. The caller calls [`Pending::finish`] when it no longer needs that
-    /// snapshot to be the one published last.
+    /// snapshot to be the latest published snapshot.
     fn publish(&self, state: &mut State, wakes: &mut Wakes) -> Arc<Snapshot> {
         let work = self.pending.lock().take();
         if work.replaced {

@@ -75,7 +75,7 @@ impl Messages {
     }
 }
 
-/// Number of the first events that fit into one message, at least one, and the length of a batch of them.
+/// Number of the first events that fit into one message, at least one, and the length of their batch.
 fn fitting(events: &[impl AsRef<[u8]>], bytes_max: usize) -> (usize, usize) {
     let mut length = 0;
     for (at, event) in events.iter().map(AsRef::as_ref).enumerate() {

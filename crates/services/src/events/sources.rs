@@ -28,7 +28,7 @@ pub(super) trait Source: Sync {
     /// Adds everything that the state depends on.
     fn watch(&self, tables: &Tables, of: &Selection, watches: &mut WatchSet);
 
-    /// True if each event of a snapshot is a message of its own, as in Consul.
+    /// True if each event of a snapshot is a separate message, as in Consul.
     fn sends_one_by_one(&self) -> bool {
         false
     }

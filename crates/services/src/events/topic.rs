@@ -5,7 +5,7 @@ use super::sources::{
     CaRoots, Checks, ConfigEntries, Endpoints, Health, Keys, Nodes, ReadyServers, ServiceNames, Sessions, Source,
 };
 
-/// Numbers of topics that Consul does not have. Its own are below, and new ones are unlikely to come this far.
+/// Numbers of topics that Consul does not have. Consul's numbers are lower, and new ones are unlikely to come this far.
 pub const PRIVATE_TOPICS: RangeFrom<i32> = 1000..;
 
 /// Subjects of a topic that a subscriber can ask for.
@@ -24,7 +24,7 @@ pub(super) enum Subjects {
 pub(super) enum Names {
     /// Letter case does not count. Peers have names of their own.
     OfPeers,
-    /// Letter case does not count. Names are those of this cluster.
+    /// Letter case does not count. Names refer to this cluster.
     Folded,
     /// Any text, taken as it is.
     Exact,

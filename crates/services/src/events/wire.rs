@@ -1,4 +1,4 @@
-//! Events as protobuf messages: those of `subscribe`, and of `pbevents` for private topics.
+//! Events as protobuf messages: messages of `subscribe`, and of `pbevents` for private topics.
 use proconsul_convert::{ConvertError, Mirror, add_ports};
 use proconsul_proto::{
     pbevents, pbservice,

@@ -19,7 +19,7 @@ use crate::{Services, Task, methods::config_entry::log_entry};
 /// Time after which failed writes are tried again, if no entry changes before.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Shortest time between two rounds. A burst of changes takes few of them.
+/// Shortest time between two rounds. A burst of changes takes few rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) fn duty(services: &Arc<Services>) -> Option<Task> {
@@ -41,7 +41,7 @@ async fn run(services: Arc<Services>) {
 async fn next_state(services: &Services, planned: Option<u64>) -> (u64, Arc<Snapshot>) {
     loop {
         let (at, mut watches) = (services.context.store.snapshot(), WatchSet::new());
-        // The index and the watch are those of all kinds.
+        // The index and the watch cover all kinds.
         let (index, _) = at.config_entries_of_kind(&GoStr::from(&ConfigEntryKind::ApiGateway), &mut watches);
         if planned != Some(index) && at.record::<CaConfiguration>(&[], &mut watches).1.is_some() {
             return (index, at);

@@ -1,7 +1,7 @@
 //! ConnectCA: the certificate authority of the service mesh, with Consul's built-in provider.
 //!
 //! The store holds all of the authority: configuration, roots, keys and the last serial number. A new leader, or one with a restored
-//! snapshot, has nothing to take over. Records and their ids are those of Consul 1.21.4, so that either server can lead.
+//! snapshot, has nothing to take over. Records and their ids are the same as in Consul 1.21.4, so that either server can lead.
 mod authority; // the store's authority, parsed for signing
 mod duty; // the leader's upkeep
 mod expiry; // gauges and warnings about expiry

@@ -26,7 +26,7 @@ pub(crate) fn register(methods: &mut Methods) {
     methods.add::<Apply>(write(prepare_apply, finish_apply).timed(&metric::KVS_APPLY));
 }
 
-/// Makes the checks that come before the log. The log refuses the rest, with texts of its own.
+/// Makes the checks that come before the log. The log refuses the rest, with other error texts.
 fn prepare_apply(caller: Caller<'_>, request: KvsRequest) -> Result<Entry, Refused<bool>> {
     if vet(caller, &request.op, &request.dir_ent.key).map_err(Err)? {
         Ok(Entry::Kvs(Box::new(request)))

@@ -46,7 +46,7 @@ impl<'a> NodeCoordinates<'a> {
     }
 
     /// Distance within the segment of a node that is in only one, else within the default segment. Only servers are in several
-    /// segments, and they are in all of them.
+    /// segments, and they are in all segments.
     fn distance_to(&self, other: &Self) -> f64 {
         let only = |place: &Self| match place.0[..] {
             [only] => Some(&only.segment),

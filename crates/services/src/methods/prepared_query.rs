@@ -53,10 +53,10 @@ fn resolve(context: &Context, request: &PreparedQueryExecuteRequest) -> Result<A
 }
 
 impl Services {
-    /// Answers as `PreparedQuery.Execute` does: here if this server may, else through the one that may.
+    /// Answers as `PreparedQuery.Execute` does: here if this server may, else through a server that may.
     ///
     /// # Errors
-    /// Those of the method.
+    /// The method's errors.
     #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
     pub async fn execute_query(
         self: &Arc<Self>,

@@ -1,6 +1,6 @@
 //! Hashes by which replication compares records: BLAKE2b-256 of the fields that can change, without separators.
 //!
-//! Unknown fields count too, so that a change of them is replicated.
+//! Unknown fields count too, so that a change of such a field is replicated.
 
 use std::iter::once;
 

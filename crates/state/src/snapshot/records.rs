@@ -152,7 +152,7 @@ impl Records {
     /// As [`next_item`](Self::next_item), with the records of newer Consul.
     ///
     /// # Errors
-    /// As [`next_item`](Self::next_item). A newer record that is malformed or too large counts as one of an unknown type.
+    /// As [`next_item`](Self::next_item). A newer record that is malformed or too large counts as a record of an unknown type.
     pub fn next_any(&mut self) -> Result<Option<AnyItem<'_>>, RecordsError> {
         let Some((byte, name)) = self.newer_type() else { return Ok(self.next_item()?.map(AnyItem::Known)) };
         let begin = self.start + 1;
@@ -166,7 +166,7 @@ impl Records {
         Ok(Some(AnyItem::Newer { byte, name, value: self.bytes.get(begin..end).unwrap_or_default() }))
     }
 
-    /// Returns the type byte of the current record and its name, if the type is one of newer Consul.
+    /// Returns the type byte of the current record and its name, if the type belongs to a newer Consul.
     fn newer_type(&self) -> Option<(u8, &'static str)> {
         let byte = *self.bytes.get(self.start).filter(|_| self.past_header)?;
         Some((byte, newer::type_name(byte)?))

@@ -169,7 +169,7 @@ fn restore(tables: &mut Tables, kind: MessageType, value: &[u8]) -> Result<(), R
             Ok(())
         }
         MessageType::Session => tables.restore_session(decode(kind, value)?).map_err(text),
-        // Every type that snapshots have is above; a test restores one of each.
+        // Every type that snapshots have is above; a test restores a record of each type.
         other => Err(RecordsError::NotSaved(other).into()),
     }
 }

@@ -57,7 +57,7 @@ pub fn write_contents(tables: &Tables, to: impl Write) -> Result<(), SaveError> 
     Ok(out.to.write_all(&out.piece)?)
 }
 
-/// Number of bytes that [`write_snapshot`] writes. An archive states it in front of them.
+/// Number of bytes that [`write_snapshot`] writes. An archive states it before the data.
 ///
 /// # Errors
 /// A record exceeds what MessagePack can express.

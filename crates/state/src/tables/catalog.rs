@@ -23,7 +23,7 @@ impl Transaction<'_> {
         if let Some(service) = &request.service {
             let imported = imported_service(service, &request.peer_name);
             let service = imported.as_ref().unwrap_or(service);
-            // A repeated registration assigns no virtual IP, even if the one that it shows was freed.
+            // A repeated registration assigns no virtual IP, even if the address that it carries was freed.
             let stored = self.tables.services.get(peer, &request.node, &service.id);
             if !stored.is_some_and(|stored| same::service(&stored.service(), service)) {
                 self.ensure_service(&request.node, service)

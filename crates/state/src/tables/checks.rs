@@ -86,7 +86,7 @@ impl CheckTable {
         self.by_instance.rows_from(&of_peer(peer, [node]), &probe).take_while(move |check| probe(check).is_eq())
     }
 
-    /// The checks that count for an instance: first the checks of its node, then its own.
+    /// The checks that count for an instance: first the checks of its node, then the instance's checks.
     pub(super) fn counting_for<'a>(
         &'a self,
         instance: &'a StoredInstance,
@@ -112,7 +112,7 @@ impl CheckTable {
         self.of_instance(peer, node, service_id).map(|check| check.id().into()).collect()
     }
 
-    /// Stores a check. Returns the row that it has replaced, and its own row.
+    /// Stores a check. Returns the row that it has replaced, and the new row.
     pub(super) fn insert(&mut self, check: HealthCheck) -> (Option<Arc<StoredCheck>>, Arc<StoredCheck>) {
         let new = Arc::new(StoredCheck::new(check));
         let old = self.get(new.peer(), new.node_name(), new.id()).cloned();
@@ -173,7 +173,7 @@ impl Tables {
         (own, shared(checks.into_iter()))
     }
 
-    /// The checks in one state, letter case aside, in order of folded nodes and ids; all of them if it is [`ANY`]. Watches
+    /// The checks in one state, letter case aside, in order of folded nodes and ids; all checks if it is [`ANY`]. Watches
     /// them. The index is the index of the checks table.
     pub fn checks_in_state(
         &self,
@@ -227,7 +227,7 @@ impl Tables {
         own.checks.max(own.nodes)
     }
 
-    /// Every check, in order of folded nodes and ids. Watches all of them. The index is the index of the checks table.
+    /// Every check, in order of folded nodes and ids. Watches all checks. The index is the index of the checks table.
     pub fn checks(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<Shared<HealthCheck>>) {
         watches.add(|| Watch::checks(peer));
         (self.indexes.of(peer).checks, shared(self.stored_checks(peer)))
@@ -370,7 +370,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Touches the services that a check counts for: its own, or every service on its node.
+    /// Touches the services that a check counts for: the check's service, or every service on its node.
     fn touch_affected_services(&mut self, check: &StoredCheck) {
         if check.service_id().is_empty() {
             self.touch_services_on(check.peer(), check.node_name());

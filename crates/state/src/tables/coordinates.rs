@@ -30,7 +30,7 @@ impl CoordinateTable {
 }
 
 impl Tables {
-    /// Every coordinate, in order of folded nodes and segments. Watches all of them.
+    /// Every coordinate, in order of folded nodes and segments. Watches all coordinates.
     pub fn coordinates(&self, watches: &mut WatchSet) -> (u64, Vec<Arc<Coordinate>>) {
         watches.add(|| Watch::Coordinates);
         (self.indexes.coordinates, self.coordinates.by_node.values().cloned().collect())

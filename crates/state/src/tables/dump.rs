@@ -31,7 +31,7 @@ impl Tables {
         (self.catalog_index(peer), self.nodes.by_name(peer, name).map(|node| self.with_all(peer, node)))
     }
 
-    /// Every node with its services and checks, in order of folded names. Watches all of them; the index is the highest index of
+    /// Every node with its services and checks, in order of folded names. Watches all three tables; the index is the highest index of
     /// the three tables.
     pub fn nodes_with_all(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<NodeWithAll>) {
         watches.add(|| Watch::nodes(peer));

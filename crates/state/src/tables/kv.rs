@@ -268,7 +268,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Deletes every key that begins with `prefix`. One tombstone stands for all of them; older ones below the prefix stay.
+    /// Deletes every key that begins with `prefix`. One tombstone stands for all these keys; older tombstones below the prefix stay.
     fn delete_tree(&mut self, prefix: &GoStr) {
         let named = zero_terminated_key(prefix).and_then(|key| self.tables.kv.remove(key));
         let removed = self.tables.kv.remove_below(prefix.as_bytes());

@@ -50,7 +50,7 @@ pub(crate) const ACL_BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";
 /// Consul's name for the counter of certificates that the built-in authority signed.
 pub(crate) const CA_SERIAL_INDEX: &str = "connect-ca-builtin-serial";
 
-/// Type of record that has a table of its own.
+/// Type of record that has a separate table.
 pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static + sealed::Sealed {
     /// Table of the type, for watches.
     const TABLE: RecordTable;

@@ -53,7 +53,7 @@ pub struct ResourceQuery {
 }
 
 impl ResourceQuery {
-    /// Creates a query. A partition or namespace of `*` matches all of them.
+    /// Creates a query. A partition or namespace of `*` matches any value.
     pub fn new(kind: &Type, tenancy: &Tenancy, name_prefix: &str) -> Self {
         ResourceQuery {
             group: kind.group.clone(),
@@ -180,7 +180,7 @@ impl Tables {
         self.resources.by_key.values_below(&query.key_prefix()).filter(|resource| query.matches(resource))
     }
 
-    /// Like [`list_resources`](Self::list_resources), but starts after one of them, and watches nothing. A reader that goes
+    /// Like [`list_resources`](Self::list_resources), but starts after a given resource, and watches nothing. A reader that goes
     /// through a snapshot in turns resumes here.
     pub fn resources_behind<'a>(
         &'a self,
@@ -278,7 +278,7 @@ fn uid(resource: &Resource) -> &str {
     resource.id.as_ref().map_or("", |id| &id.uid)
 }
 
-/// True for types that Consul no longer stores. Writes of them succeed and are discarded.
+/// True for types that Consul no longer stores. Writes of these types succeed and are discarded.
 fn is_retired(id: &Id) -> bool {
     let Some(kind) = &id.r#type else { return false };
     match &*kind.group_version {

@@ -15,7 +15,7 @@ impl Tables {
         self.nodes.all()
     }
 
-    /// Every service instance, in order of peers, folded nodes and ids: as a row of its own, and as on its node.
+    /// Every service instance, in order of peers, folded nodes and ids: as a standalone record, and as on its node.
     ///
     /// Both forms then stay in memory until the instance changes, and take ten times its size. [`services`](Self::services) keeps nothing.
     pub fn all_services(&self) -> impl Iterator<Item = (&Arc<ServiceNode>, &Arc<NodeService>)> {

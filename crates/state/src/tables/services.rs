@@ -219,7 +219,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Touches every service on a node, after a change that counts for all of them but is in no row.
+    /// Touches every service on a node, after a change that counts for all these services but is in no row.
     pub(super) fn touch_services_on(&mut self, peer: Peer<'_>, node: &[u8]) {
         if self.is_visited(peer, node, false) {
             return;

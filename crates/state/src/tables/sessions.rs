@@ -95,7 +95,7 @@ impl Tables {
         (self.indexes.sessions, self.sessions.on(node).cloned().map(Shared).collect())
     }
 
-    /// Every session, in order of folded ids. Watches all of them.
+    /// Every session, in order of folded ids. Watches all sessions.
     pub fn sessions(&self, watches: &mut WatchSet) -> (u64, Vec<Shared<Session>>) {
         watches.add(|| Watch::Sessions);
         (self.indexes.sessions, self.sessions.all().cloned().map(Shared).collect())

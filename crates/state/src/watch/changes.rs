@@ -7,7 +7,7 @@ use proconsul_msgpack::GoStr;
 /// One change that an apply made. Node and service names are folded as in [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Change {
-    /// This key was set or deleted. Affects the key and every prefix of it.
+    /// This key was set or deleted. Affects the key and all its prefixes.
     Key(GoStr),
     /// An instance of this service, a proxy for it, or the record of a node that carries one changed.
     Service(PeeredName),

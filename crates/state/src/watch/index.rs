@@ -13,7 +13,7 @@ use std::hash::Hash;
 /// A watch is kept as a 64-bit hash, not as its text: a few dozen bytes each, however long the key. If two hashes collide (see
 /// the note on the hash in the source: less than one pair in 2^50 for keys of a kilobyte), a waiter may be found once too often,
 /// which costs an evaluation that finds no change. An affected waiter is always found, except for one that waits for two things
-/// whose hashes collide and has given up one of them.
+/// whose hashes collide and has stopped waiting for either.
 ///
 /// A changed key finds the watches on each of its prefixes with one lookup per distinct length of the watched
 /// prefixes that is not longer than the key.

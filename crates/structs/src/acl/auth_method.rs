@@ -54,7 +54,7 @@ pub struct AclAuthMethod {
     pub max_token_ttl: GoDuration,
     /// Scope of its tokens.
     pub token_locality: TokenLocality,
-    /// Settings for its kind. Hidden, since credentials are part of it.
+    /// Settings for its kind. Hidden, since they include credentials.
     pub config: Secret<Map<Value>>,
     /// Raft indexes of its creation and its last change.
     #[wire(embed)]
@@ -103,7 +103,7 @@ impl From<&AclAuthMethod> for AclAuthMethodListStub {
 pub struct AclAuthMethodSetRequest {
     /// The auth method.
     pub auth_method: AclAuthMethod,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -115,7 +115,7 @@ pub struct AclAuthMethodSetRequest {
 pub struct AclAuthMethodDeleteRequest {
     /// Its name.
     pub auth_method_name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -127,7 +127,7 @@ pub struct AclAuthMethodDeleteRequest {
 pub struct AclAuthMethodGetRequest {
     /// Its name.
     pub auth_method_name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -137,7 +137,7 @@ pub struct AclAuthMethodGetRequest {
 /// `ACL.AuthMethodList`: all auth methods.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodListRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]

@@ -1,4 +1,4 @@
-//! Checks of a token's rights by a server.
+//! Checks of a token's permissions by a server.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -57,12 +57,12 @@ pub struct AclAuthorizationResponse {
     pub allow: bool,
 }
 
-/// `ACL.Authorize`: checks rights of the token that asks. The reply has the answers in the same order.
+/// `ACL.Authorize`: checks permissions of the token that asks. The reply has the answers in the same order.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RemoteAclAuthorizationRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// The rights to check.
+    /// The permissions to check.
     pub requests: List<AclAuthorizationRequest>,
     /// Common options.
     #[wire(embed)]

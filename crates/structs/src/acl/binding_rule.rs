@@ -18,9 +18,9 @@ text_set! {
         Service = "service",
         /// The identity of a node.
         Node = "node",
-        /// A role, if there is one of that name.
+        /// A role, if there is a role with that name.
         Role = "role",
-        /// A policy, if there is one of that name.
+        /// A policy, if there is a policy with that name.
         Policy = "policy",
         /// A template that is built in.
         TemplatedPolicy = "templated-policy",
@@ -56,7 +56,7 @@ pub struct AclBindingRule {
 pub struct AclBindingRuleSetRequest {
     /// The rule; with an id, it must exist.
     pub binding_rule: AclBindingRule,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -69,7 +69,7 @@ pub struct AclBindingRuleDeleteRequest {
     /// The rule's id.
     #[wire("BindingRuleID")]
     pub binding_rule_id: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -82,19 +82,19 @@ pub struct AclBindingRuleGetRequest {
     /// The rule's id.
     #[wire("BindingRuleID")]
     pub binding_rule_id: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `ACL.BindingRuleList`: all binding rules, or those of an auth method.
+/// `ACL.BindingRuleList`: all binding rules, or the rules of one auth method.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleListRequest {
     /// Only rules of this auth method. Empty: all.
     pub auth_method: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]

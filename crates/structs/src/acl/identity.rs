@@ -1,4 +1,4 @@
-//! Links to policies and roles, and rights of services and nodes.
+//! Links to policies and roles, and permissions of services and nodes.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -14,17 +14,17 @@ pub struct AclLink {
     pub name: GoStr,
 }
 
-/// The rights that a service needs to register itself and its proxy, and to find others.
+/// The permissions that a service needs to register itself and its proxy, and to find others.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclServiceIdentity {
     /// The service.
     #[wire(carrier)]
     pub service_name: GoStr,
-    /// Datacenters in which they hold. Nil or empty: all; for a local token: its own.
+    /// Datacenters in which they hold. Nil or empty: all; for a local token: the token's datacenter.
     pub datacenters: List<GoStr>,
 }
 
-/// The rights that a node's agent needs to register the node, and to find services.
+/// The permissions that a node's agent needs to register the node, and to find services.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclNodeIdentity {
     /// The node.
@@ -34,7 +34,7 @@ pub struct AclNodeIdentity {
     pub datacenter: GoStr,
 }
 
-/// Rights made from one of the policies that are built in, with something filled in.
+/// Permissions from a built-in policy template, with its variables filled in.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclTemplatedPolicy {
     /// The template's id. Empty in a request: by name.

@@ -20,7 +20,7 @@ pub struct AclLoginParams {
 pub struct AclLoginRequest {
     /// The proof. Nil is an error.
     pub auth: Option<AclLoginParams>,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Must be anonymous: whoever logs in has no token yet.
     #[wire(embed)]
@@ -30,7 +30,7 @@ pub struct AclLoginRequest {
 /// `ACL.Logout`: removes the token that asks, which a login must have made. The reply is true.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclLogoutRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token to remove.
     #[wire(embed)]

@@ -77,7 +77,7 @@ pub struct AclPolicyDeleteRequest {
     /// The policy's id.
     #[wire("PolicyID")]
     pub policy_id: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -92,7 +92,7 @@ pub struct AclPolicyGetRequest {
     pub policy_id: GoStr,
     /// The policy's name; counts when the id is empty.
     pub policy_name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -102,7 +102,7 @@ pub struct AclPolicyGetRequest {
 /// `ACL.PolicyList`: all policies.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyListRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -125,7 +125,7 @@ pub struct AclPolicyBatchGetRequest {
     /// The policies' ids.
     #[wire("PolicyIDs")]
     pub policy_ids: List<GoStr>,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options. `ACL.PolicyResolve` gives the token those policies that it is linked to.
     #[wire(embed)]

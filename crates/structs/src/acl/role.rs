@@ -22,13 +22,13 @@ pub struct AclRole {
     /// Description for people.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Policies whose rights it gives.
+    /// Policies whose permissions it gives.
     pub policies: List<AclLink>,
-    /// Services whose rights it gives.
+    /// Services whose permissions it gives.
     pub service_identities: List<AclServiceIdentity>,
-    /// Nodes whose rights it gives.
+    /// Nodes whose permissions it gives.
     pub node_identities: List<AclNodeIdentity>,
-    /// Rights it gives that are made from templates.
+    /// Permissions it gives that are made from templates.
     pub templated_policies: List<AclTemplatedPolicy>,
     /// A digest of its content, to replicate by. The server makes it.
     pub hash: Option<Bytes>,
@@ -55,7 +55,7 @@ pub struct AclRoleDeleteRequest {
     /// The role's id.
     #[wire("RoleID")]
     pub role_id: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -70,7 +70,7 @@ pub struct AclRoleGetRequest {
     pub role_id: GoStr,
     /// The role's name; counts when the id is empty.
     pub role_name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -82,7 +82,7 @@ pub struct AclRoleGetRequest {
 pub struct AclRoleListRequest {
     /// Only roles linked to the policy with this id. Empty: all.
     pub policy: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -105,7 +105,7 @@ pub struct AclRoleBatchGetRequest {
     /// The roles' ids.
     #[wire("RoleIDs")]
     pub role_ids: List<GoStr>,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options. `ACL.RoleResolve` gives the token those roles that it is linked to.
     #[wire(embed)]

@@ -22,10 +22,10 @@ text_set! {
     }
 }
 
-/// A token: rights for whoever shows its secret id.
+/// A token: permissions for whoever shows its secret id.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclToken {
-    /// Accessor id, by which it is referred to: a UUID that gives no rights.
+    /// Accessor id, by which it is referred to: a UUID that gives no permissions.
     #[wire("AccessorID")]
     pub accessor_id: GoStr,
     /// Secret id, which its owner shows: a UUID.
@@ -34,15 +34,15 @@ pub struct AclToken {
     /// Description for people.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Policies whose rights it has.
+    /// Policies whose permissions it has.
     pub policies: List<AclLink>,
-    /// Roles whose rights it has.
+    /// Roles whose permissions it has.
     pub roles: List<AclLink>,
-    /// Services whose rights it has.
+    /// Services whose permissions it has.
     pub service_identities: List<AclServiceIdentity>,
-    /// Nodes whose rights it has.
+    /// Nodes whose permissions it has.
     pub node_identities: List<AclNodeIdentity>,
-    /// Rights it has that are made from templates.
+    /// Permissions it has that are made from templates.
     pub templated_policies: List<AclTemplatedPolicy>,
     /// True if it holds only in the datacenter that made it, and is not replicated.
     pub local: bool,
@@ -154,7 +154,7 @@ pub struct AclTokenDeleteRequest {
     /// The token's accessor id.
     #[wire("TokenID")]
     pub token_id: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller.
     #[wire(embed)]
@@ -172,7 +172,7 @@ pub struct AclTokenGetRequest {
     pub token_id_type: AclTokenIdType,
     /// Adds the policies and roles, with their content.
     pub expanded: bool,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options. By its secret id, anybody may read the token that is shown.
     #[wire(embed)]
@@ -194,7 +194,7 @@ pub struct AclTokenListRequest {
     pub auth_method: GoStr,
     /// Only those with an identity of this service.
     pub service_name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -217,7 +217,7 @@ pub struct AclTokenBatchGetRequest {
     /// Their accessor ids.
     #[wire("AccessorIDs")]
     pub accessor_ids: List<GoStr>,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -255,7 +255,7 @@ pub struct AclTokenResponse {
     pub query_meta: QueryMeta,
 }
 
-/// Policies and roles of a token, its own and those of its roles, with what an agent adds when it tells the user.
+/// Policies and roles of a token, including the policies of its roles, with what an agent adds when it tells the user.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ExpandedTokenInfo {
     /// Policies.
@@ -283,12 +283,12 @@ pub struct ExpandedTokenInfo {
 pub struct AclTokenBatchSetRequest {
     /// The tokens.
     pub tokens: List<Shared<AclToken>>,
-    /// Stores each only if its modify index is still the one given; zero means: if there is no such token.
+    /// Stores each only if its modify index still equals the given index; zero means: if there is no such token.
     #[wire("CAS")]
     pub cas: bool,
     /// Allows links to what does not exist; for replication, which may get tokens first.
     pub allow_missing_links: bool,
-    /// Refuses a token without any rights; for logins.
+    /// Refuses a token without any permissions; for logins.
     pub prohibit_unprivileged: bool,
     /// True if they come from another datacenter, whose tokens do not count as made here.
     pub from_replication: bool,

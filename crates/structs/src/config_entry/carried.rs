@@ -18,13 +18,13 @@ text_set! {
     pub enum ConfigEntryOp {
         /// Stores it.
         Upsert = "upsert",
-        /// Stores it if its modify index is still the one given; zero means: if there is no such entry.
+        /// Stores it if its modify index still equals the given index; zero means: if there is no such entry.
         UpsertCas = "upsert-cas",
         /// As [`Self::UpsertCas`], and with its status, which only servers write.
         UpsertWithStatusCas = "upsert-with-status-cas",
         /// Removes it.
         Delete = "delete",
-        /// Removes it if its modify index is still the one given.
+        /// Removes it if its modify index still equals the given index.
         DeleteCas = "delete-cas",
     }
 }
@@ -36,7 +36,7 @@ text_set! {
 pub struct ConfigEntryRequest {
     /// Operation to carry out.
     pub op: ConfigEntryOp,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The entry; to remove it, its kind and name are enough.
     pub entry: ConfigEntry,
@@ -51,7 +51,7 @@ pub struct ConfigEntryQuery {
     pub kind: ConfigEntryKind,
     /// The entry's name.
     pub name: GoStr,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -63,7 +63,7 @@ pub struct ConfigEntryQuery {
 pub struct ConfigEntryListAllRequest {
     /// The kinds. Empty, from old servers: those that they know, which are the first seven of [`ConfigEntryKind::KNOWN`].
     pub kinds: List<ConfigEntryKind>,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]

@@ -67,9 +67,9 @@ pub struct ServiceDefaults {
 /// A service outside the mesh, by address.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct DestinationConfig {
-    /// Host names or IP addresses, none of them with `*`. At least one in an entry.
+    /// Host names or IP addresses, without `*`. At least one in an entry.
     pub addresses: List<GoStr>,
-    /// Port at all of them.
+    /// Port at all these addresses.
     pub port: i64,
     /// Fields of a newer peer that this program does not know.
     #[wire(rest)]

@@ -12,7 +12,7 @@ pub struct HttpRoute {
     pub kind: ConfigEntryKind,
     /// Its name.
     pub name: GoStr,
-    /// The gateways, or listeners of them, that it belongs to.
+    /// The gateways, or gateway listeners, that it belongs to.
     pub parents: List<ResourceReference>,
     /// Its rules, of which the most exact that fits counts.
     pub rules: List<HttpRouteRule>,
@@ -183,7 +183,7 @@ pub struct HttpFilters {
     pub url_rewrite: Option<UrlRewrite>,
     /// Retries of requests. Nil: none.
     pub retry_filter: Option<RetryFilter>,
-    /// Timeouts of requests. Nil: those of the proxy.
+    /// Timeouts of requests. Nil: the proxy's defaults.
     pub timeout_filter: Option<TimeoutFilter>,
     /// Demands on the caller's web token.
     #[wire("JWT")]
@@ -246,9 +246,9 @@ pub struct RetryFilter {
 /// Timeouts of requests.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimeoutFilter {
-    /// Timeout of a whole request, retries included. Zero: that of the proxy.
+    /// Timeout of a whole request, retries included. Zero: the proxy's default.
     pub request_timeout: GoDuration,
-    /// Timeout of a request without any data. Zero: that of the proxy.
+    /// Timeout of a request without any data. Zero: the proxy's default.
     pub idle_timeout: GoDuration,
     /// Fields of a newer peer that this program does not know.
     #[wire(rest)]
@@ -270,9 +270,9 @@ pub struct HttpService {
     pub name: GoStr,
     /// Its share, in proportion to the others' weights. Zero or less: 1.
     pub weight: i64,
-    /// Filters of requests, after those of the rule.
+    /// Filters of requests, after the rule's filters.
     pub filters: HttpFilters,
-    /// Filters of answers, after those of the rule.
+    /// Filters of answers, after the rule's filters.
     pub response_filters: HttpResponseFilters,
     /// Fields of a newer peer that this program does not know.
     #[wire(rest)]

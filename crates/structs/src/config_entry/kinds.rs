@@ -1,4 +1,4 @@
-//! The kinds of entries, and an entry of any of them. All that depends on the kind follows from one table.
+//! The kinds of entries, and an entry of any kind. All that depends on the kind follows from one table.
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ text_set! {
         Random = "random",
         /// Each in turn.
         RoundRobin = "round_robin",
-        /// The one with the fewest requests under way, of some chosen by chance.
+        /// The instance with the fewest requests under way, of some chosen by chance.
         LeastRequest = "least_request",
         /// Choice by a hash of the request, on a table of fixed size.
         Maglev = "maglev",

@@ -52,12 +52,12 @@ pub struct ServiceResolverSubset {
     pub rest: Rest,
 }
 
-/// Redirect from a service's name to another service. Something of it is set.
+/// Redirect from a service's name to another service. At least one field is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceResolverRedirect {
     /// The service. Empty: the same.
     pub service: GoStr,
-    /// A subset of it. Empty: its default one.
+    /// A subset of the service. Empty: its default subset.
     pub service_subset: GoStr,
     /// Its namespace. Empty here always.
     pub namespace: GoStr,
@@ -79,7 +79,7 @@ pub struct ServiceResolverRedirect {
 pub struct ServiceResolverFailover {
     /// The service. Empty: the same.
     pub service: GoStr,
-    /// A subset of it. Empty: its default one.
+    /// A subset of the service. Empty: its default subset.
     pub service_subset: GoStr,
     /// Its namespace. Empty here always.
     pub namespace: GoStr,
@@ -96,12 +96,12 @@ pub struct ServiceResolverFailover {
     pub rest: Rest,
 }
 
-/// One target of a failover. Something of it is set.
+/// One target of a failover. At least one field is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceResolverFailoverTarget {
     /// The service. Empty: the same.
     pub service: GoStr,
-    /// A subset of it. Empty: its default one.
+    /// A subset of the service. Empty: its default subset.
     pub service_subset: GoStr,
     /// Its partition. Empty here always.
     pub partition: GoStr,
@@ -147,7 +147,7 @@ text_set! {
         Unset = "",
         /// None.
         None = "none",
-        /// Near instances first; others take over when none of them is healthy.
+        /// Near instances first; others take over when no near instance is healthy.
         Failover = "failover",
     }
 }

@@ -59,7 +59,7 @@ pub struct ServiceRouteHttpMatch {
     pub path_prefix: GoStr,
     /// A regular expression for the path.
     pub path_regex: GoStr,
-    /// Compares paths without regard to case; not those of a regular expression.
+    /// Compares paths without regard to case; does not apply to a regular expression.
     pub case_insensitive: bool,
     /// Header fields.
     pub header: List<ServiceRouteHttpMatchHeader>,
@@ -115,7 +115,7 @@ pub struct ServiceRouteHttpMatchQueryParam {
 pub struct ServiceRouteDestination {
     /// The service. Empty: the router's own.
     pub service: GoStr,
-    /// A subset of it. Empty: its default one.
+    /// A subset of the service. Empty: its default subset.
     pub service_subset: GoStr,
     /// Its namespace. Empty here always.
     pub namespace: GoStr,
@@ -123,9 +123,9 @@ pub struct ServiceRouteDestination {
     pub partition: GoStr,
     /// Replacement for the matched beginning of the path, or for the matched path. Empty: it stays.
     pub prefix_rewrite: GoStr,
-    /// Time limit of a request, retries included. Zero: that of the proxy.
+    /// Time limit of a request, retries included. Zero: the proxy's default.
     pub request_timeout: GoDuration,
-    /// Maximum idle time of a request. Zero: that of the proxy.
+    /// Maximum idle time of a request. Zero: the proxy's default.
     pub idle_timeout: GoDuration,
     /// Number of retries when a request fails in one of the ways below.
     pub num_retries: u32,

@@ -33,7 +33,7 @@ pub struct ServiceSplit {
     pub weight: f32,
     /// The service. Empty: the splitter's own.
     pub service: GoStr,
-    /// A subset of it. Empty: its default one.
+    /// A subset of the service. Empty: its default subset.
     pub service_subset: GoStr,
     /// Its namespace. Empty here always.
     pub namespace: GoStr,

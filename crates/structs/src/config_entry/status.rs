@@ -55,7 +55,7 @@ pub struct ResourceReference {
     pub kind: ConfigEntryKind,
     /// Its name.
     pub name: GoStr,
-    /// Part of it: of a gateway, the listener. Empty: all of it.
+    /// Part of the resource: for a gateway, a listener. Empty: the whole resource.
     pub section_name: GoStr,
     /// Fields of a newer peer that this program does not know.
     #[wire(rest)]

@@ -12,7 +12,7 @@ pub struct TcpRoute {
     pub kind: ConfigEntryKind,
     /// Its name.
     pub name: GoStr,
-    /// The gateways, or listeners of them, that it belongs to.
+    /// The gateways, or gateway listeners, that it belongs to.
     pub parents: List<ResourceReference>,
     /// Services that connections go to: one at most.
     pub services: List<TcpService>,

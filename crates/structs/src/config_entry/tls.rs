@@ -17,7 +17,7 @@ text_set! {
         Tls1_2 = "TLSv1_2",
         /// 1.3.
         Tls1_3 = "TLSv1_3",
-        /// None of them; never valid in an entry.
+        /// No version; never valid in an entry.
         Invalid = "TLS_INVALID",
     }
 }

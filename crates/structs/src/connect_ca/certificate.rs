@@ -56,7 +56,7 @@ pub struct IssuedCert {
     pub raft_index: RaftIndex,
 }
 
-/// Answer of `AutoEncrypt.Sign`: a certificate with all that an agent without a configuration of its own needs beside it.
+/// Answer of `AutoEncrypt.Sign`: a certificate with all that an agent without a configuration needs beside it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SignedResponse {
     /// The certificate.

@@ -31,7 +31,7 @@ pub struct CaRoot {
     pub not_after: Time,
     /// The certificate, PEM.
     pub root_cert: GoStr,
-    /// Certificates that stand between it and those of services, PEM.
+    /// Certificates that stand between it and the certificates of services, PEM.
     pub intermediate_certs: List<GoStr>,
     /// The certificate that signs, PEM. Of the oldest form; not used.
     #[wire(carrier)]
@@ -59,7 +59,7 @@ pub struct IndexedCaRoots {
     pub active_root_id: GoStr,
     /// The cluster's own trust domain: `<cluster id>.consul`.
     pub trust_domain: GoStr,
-    /// All roots that are trusted, those of former times among them; without keys.
+    /// All roots that are trusted, including former roots; without keys.
     pub roots: List<Shared<CaRoot>>,
     /// Facts of the query.
     #[wire(embed)]
@@ -76,7 +76,7 @@ pub struct CaConfiguration {
     /// Provider that signs: `consul`, `vault` or `aws-pca`.
     #[wire(carrier)]
     pub provider: GoStr,
-    /// Settings of the provider. Hidden, since keys and tokens are part of them.
+    /// Settings of the provider. Hidden, since they include keys and tokens.
     pub config: Secret<Map<Value>>,
     /// State that the provider keeps for itself. Clients leave it nil.
     pub state: Secret<Map<GoStr>>,
@@ -127,7 +127,7 @@ text_set! {
 pub struct CaRequest {
     /// Operation to carry out. Clients leave it empty.
     pub op: CaOp,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Modify index that the roots must still have. Clients leave it zero.
     pub index: u64,
@@ -155,7 +155,7 @@ text_set! {
 pub struct CaLeafRequest {
     /// Operation to carry out.
     pub op: CaLeafOp,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Token of the caller. Empty, since the leader itself asks.
     #[wire(embed)]

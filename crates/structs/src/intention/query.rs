@@ -15,10 +15,10 @@ text_set! {
     }
 }
 
-/// `Intention.Get`, `Intention.Match`, `Intention.Check`: of its parts the one that the method needs.
+/// `Intention.Get`, `Intention.Match`, `Intention.Check`: only the part that the method needs is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionQueryRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// `Intention.Get`: the intention's id, of the older form.
     #[wire("IntentionID")]

@@ -16,7 +16,7 @@ use crate::{
 /// `Internal.ServiceDump`: all instances; and `Internal.ExportedServicesForPeer`: services that a peered cluster may see.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceDumpRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Kind of the services to list, if `use_service_kind` is set.
     pub service_kind: ServiceKind,
@@ -36,7 +36,7 @@ pub struct ServiceDumpRequest {
 /// `Internal.PeeredUpstreams`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PartitionSpecificRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Common options.
     #[wire(embed)]
@@ -133,13 +133,13 @@ pub struct CatalogSummary {
 pub struct HealthSummary {
     /// Name of the service or check. Empty for nodes.
     pub name: GoStr,
-    /// All of them.
+    /// Total number.
     pub total: i64,
     /// Those whose checks all pass.
     pub passing: i64,
-    /// Those of which some warn, and none is critical.
+    /// Number with a warning check and no critical check.
     pub warning: i64,
-    /// Those of which some are critical.
+    /// Number with a critical check.
     pub critical: i64,
 }
 

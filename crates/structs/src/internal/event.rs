@@ -11,7 +11,7 @@ use crate::{
 /// `Internal.EventFire`: sends an event by gossip. Any server does it, so it has the options of a query.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct EventFireRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The event's name.
     pub name: GoStr,

@@ -30,9 +30,9 @@ pub struct KeyringRequest {
     pub operation: KeyringOp,
     /// The key, base64. Empty to list.
     pub key: Secret,
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// True if it has been passed on to other datacenters already. Clients leave it false.
+    /// True if it has been forwarded to other datacenters already. Clients leave it false.
     pub forwarded: bool,
     /// Number of others by which each answer within a pool is relayed. At most 5.
     pub relay_factor: u8,

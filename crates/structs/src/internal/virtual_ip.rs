@@ -12,7 +12,7 @@ use crate::{List, exported::PeeredServiceName, query::DcSpecificRequest, raft::R
 pub struct IpBytes(pub Option<Bytes>);
 
 impl IpBytes {
-    /// The address; `None` for any other number of bytes. 16 bytes may stand for one of version 4.
+    /// The address; `None` for any other number of bytes. 16 bytes may stand for an IPv4 address.
     pub fn addr(&self) -> Option<IpAddr> {
         let bytes: &[u8] = self.0.as_ref()?;
         match *bytes {
@@ -31,12 +31,12 @@ impl From<IpAddr> for IpBytes {
     }
 }
 
-/// Snapshot record: the virtual address of a service. As a raft entry: addresses that it is given by hand.
+/// Snapshot record: the virtual IP of a service. As a raft entry: addresses that it is given by hand.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceVirtualIp {
     /// The service.
     pub service: PeeredServiceName,
-    /// Its address, counted from the beginning of the range: not yet the one that clients see.
+    /// Its address, counted from the beginning of the range: not yet the address that clients see.
     #[wire("IP")]
     pub ip: IpBytes,
     /// Addresses that it was given by hand.
@@ -47,7 +47,7 @@ pub struct ServiceVirtualIp {
     pub raft_index: RaftIndex,
 }
 
-/// Snapshot record: a virtual address that is free again, or the last that was given out.
+/// Snapshot record: a virtual IP that is free again, or the last that was given out.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FreeVirtualIp {
     /// The address.
@@ -73,7 +73,7 @@ pub struct AssignServiceManualVipsRequest {
 /// Answer of `Internal.AssignManualServiceVIPs`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AssignServiceManualVipsResponse {
-    /// True if the service has a virtual address; otherwise nothing was done.
+    /// True if the service has a virtual IP; otherwise nothing was done.
     pub found: bool,
     /// Services that had some of the addresses before.
     pub unassigned_from: List<PeeredServiceName>,

@@ -45,7 +45,7 @@ fn float(number: f64) -> Value {
     }
 }
 
-/// True if the keys are UTF-8 and differ, and it does not look like one of our markers.
+/// True if the keys are UTF-8 and differ, and it does not look like a marker.
 fn fits_an_object(pairs: &[(GoStr, Any)]) -> bool {
     let keys: BTreeSet<_> = pairs.iter().map(|(key, _)| key).collect();
     let marker = matches!(pairs, [(key, _)] if [BYTES, FLOAT, MAP].iter().any(|marker| key == marker));

@@ -14,7 +14,7 @@ pub struct Described {
     pub doc: String,
     /// The words it may be, each with its meaning; for numbers, `0 (Name)`.
     pub words: Vec<(String, String)>,
-    /// Its fields in order of names, or those of what it holds. None below a structure that has been described further up.
+    /// Its fields in order of names, or the fields of its elements. None below a structure that has been described further up.
     pub fields: Vec<Field>,
     /// The structures it may be, each with its word.
     pub arms: Vec<(String, Described)>,

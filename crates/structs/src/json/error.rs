@@ -75,7 +75,7 @@ pub enum Problem {
         what: &'static str,
         /// The word.
         word: String,
-        /// The one that was probably meant.
+        /// The name that was probably meant.
         nearest: Option<String>,
     },
     /// Something without which the rest has no meaning.

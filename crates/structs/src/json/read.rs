@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
             Shape::Sequence(layout, of) => match value {
                 Value::Object(object) => {
                     let of = of();
-                    // Every name is checked before anything is made of them.
+                    // Every name is checked before anything is converted.
                     self.check_names(&of, object, &[])?;
                     sequence::to_wire(self, layout, &of, object).map(Node::Raw)
                 }
@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
         if bits == 64 {
             return Ok(Node::F64(number));
         }
-        #[allow(clippy::cast_possible_truncation)] // the nearest one of 32 bits is what Go makes of it too
+        #[allow(clippy::cast_possible_truncation)] // Go also rounds to the nearest 32-bit float
         let short = number as f32;
         if short.is_infinite() && number.is_finite() {
             return Err(self.error(Problem::WrongKind { wanted: "a number of 32 bits", found: "a greater one" }));
@@ -331,7 +331,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Finds the field that is meant by a name: Go's, or the one shown.
+    /// Finds the field that is meant by a name: Go's name, or the displayed name.
     fn field<'s>(&self, of: &'s StructShape, name: &str) -> Option<&'s FieldShape> {
         of.get(name).or_else(|| of.fields.iter().find(|field| shown(self.json.form, of, field.key) == name))
     }

@@ -66,7 +66,7 @@ fn entry(
     }
 }
 
-/// The fields beside the one that has been read already.
+/// The fields besides the field that has been read already.
 fn remaining_fields(
     seed: Seed<'_>,
     of: &StructShape,

@@ -41,7 +41,7 @@ impl<'a> Seed<'a> {
         Decoder::new(&bytes).decode_seed(Self { shape, word: None, ..self }).unwrap_or_default()
     }
 
-    /// JSON of a raw's content, which is an encoding of its own.
+    /// JSON of a raw's content, which is a nested encoding.
     fn inside<E: Error>(self, shape: fn() -> Shape, bytes: &[u8]) -> Result<Value, E> {
         Decoder::new(bytes).decode_seed(self.with(shape)).map_err(|error| E::custom(error.wire_text()))
     }
@@ -69,7 +69,7 @@ impl<'a> Seed<'a> {
         known.unwrap_or_else(|| bytes_to_json(bytes))
     }
 
-    /// One of several structures; of one that is not known, whatever is there.
+    /// One of several structures; an unknown structure is written generically.
     fn one_of<'de, D: Deserializer<'de>>(self, of: &'static OneOf, from: D) -> Result<Value, D::Error> {
         let arm_of = |word: &[u8]| std::str::from_utf8(word).ok().and_then(|word| of.arm(word));
         if let Some((word, arm)) = self.word.and_then(|word| Some((word, arm_of(word)?))) {

@@ -1,4 +1,4 @@
-//! Tokens and their rights.
+//! Tokens and their permissions.
 
 use proconsul_msgpack::GoStr;
 
@@ -54,7 +54,7 @@ methods! { "ACL" {
     RoleDelete(AclRoleDeleteRequest) -> GoStr;
     /// Reads one binding rule.
     BindingRuleRead(AclBindingRuleGetRequest) -> AclBindingRuleResponse;
-    /// Lists binding rules, all or those of an auth method.
+    /// Lists binding rules of all auth methods or of one auth method.
     BindingRuleList(AclBindingRuleListRequest) -> AclBindingRuleListResponse;
     /// Stores a binding rule.
     BindingRuleSet(AclBindingRuleSetRequest) -> AclBindingRule;

@@ -41,7 +41,7 @@ pub(super) const fn plain(name: &'static str, category: Category, arg: &'static 
 }
 
 impl Draft {
-    /// Waits for news, honours both consistency wishes, and says so in its reply.
+    /// Supports blocking, honours both consistency modes, and says so in its reply.
     pub(super) const fn blocking(self) -> Self {
         let draft = self.stale_or_consistent().with_meta();
         Self(MethodRow { blocking: true, ..draft.0 })
@@ -72,18 +72,18 @@ impl Draft {
         Self(MethodRow { rate_mapped: false, ..self.0 })
     }
 
-    /// Passed on to the leader of the request's datacenter, as an operation of this kind.
+    /// Forwarded to the leader of the request's datacenter, as an operation of this kind.
     pub(super) const fn forwarded_as(self, operation: Operation) -> Self {
         let answered_by = AnsweredBy::Leader;
         Self(MethodRow { forwarded_as: Some(operation), answered_by, carries_token: true, ..self.0 })
     }
 
-    /// Passed on, but not to the leader.
+    /// Forwarded, but not to the leader.
     pub(super) const fn answered_by(self, answered_by: AnsweredBy) -> Self {
         Self(MethodRow { answered_by, ..self.0 })
     }
 
-    /// Never passed on, although it has options.
+    /// Never forwarded, although it has options.
     pub(super) const fn never_forwarded(self) -> Self {
         let answered_by = AnsweredBy::AnyServer;
         Self(MethodRow { forwarded_as: None, answered_by, carries_token: false, ..self.0 })

@@ -23,7 +23,7 @@ pub struct AutopilotConfig {
     /// Metadata key of servers' zones. Enterprise only.
     #[wire(carrier)]
     pub redundancy_zone_tag: GoStr,
-    /// Gives votes to servers of a newer version without waiting for enough of them. Enterprise only.
+    /// Gives votes to servers of a newer version without waiting for enough such servers. Enterprise only.
     pub disable_upgrade_migration: bool,
     /// Metadata key of servers' versions. Empty: Consul's own version. Enterprise only.
     pub upgrade_version_tag: GoStr,
@@ -35,11 +35,11 @@ pub struct AutopilotConfig {
 /// `Operator.AutopilotSetConfiguration`. Also a raft entry. The reply tells whether it took place.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotSetConfigRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The configuration.
     pub config: AutopilotConfig,
-    /// Stores it only if its modify index is still the one given.
+    /// Stores it only if its modify index still equals the given index.
     #[wire("CAS")]
     pub cas: bool,
     /// Token of the caller.
@@ -50,7 +50,7 @@ pub struct AutopilotSetConfigRequest {
 number_set! {
     /// Status of a server in gossip.
     pub struct SerfStatus(i64) {
-        /// Gossip says nothing of it.
+        /// Gossip does not know the server.
         NONE = 0 "none",
         /// It is alive.
         ALIVE = 1 "alive",
@@ -124,7 +124,7 @@ pub struct AutopilotState {
 /// A server as the autopilot knows it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotServerState {
-    /// The server as gossip tells of it.
+    /// The server as gossip reports it.
     pub server: AutopilotServer,
     /// Its part in consensus.
     pub state: RaftRole,
@@ -153,7 +153,7 @@ text_set! {
 text_set! {
     /// Status of a node in gossip.
     pub enum NodeStatus {
-        /// Gossip says nothing of it.
+        /// Gossip does not know the server.
         NotKnown = "unknown",
         /// It is alive.
         Alive = "alive",
@@ -172,7 +172,7 @@ text_set! {
     }
 }
 
-/// A server, as gossip tells of it.
+/// A server, as gossip reports it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotServer {
     /// Its id in consensus.

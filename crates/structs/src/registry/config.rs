@@ -1,4 +1,4 @@
-//! Config entries, and the requests and replies that carry them or are made of them.
+//! Config entries, and the requests and replies that carry them or are derived from config entries.
 
 use super::{TypeRow, row};
 use crate::{

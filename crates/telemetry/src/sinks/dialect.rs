@@ -5,7 +5,7 @@ use super::{Change, Update};
 pub(super) enum Dialect {
     /// statsd and statsite: the values of labels are appended to the name.
     Statsd,
-    /// Labels are tags, after those of `dogstatsd_tags`. The name has no host name: Datadog's agent adds the host.
+    /// Labels are tags, after the tags from `dogstatsd_tags`. The name has no host name: Datadog's agent adds the host.
     DogStatsd { tags: Vec<String> },
 }
 

@@ -49,7 +49,7 @@ impl Transport {
         address.map(Some).ok_or_else(|| io::Error::other("the name has no address"))
     }
 
-    /// Sends lines. After an error, any of them may be lost.
+    /// Sends lines. After an error, any line may be lost.
     pub(super) fn send(&mut self, lines: &[String]) -> io::Result<()> {
         let mut socket = match self.socket.take() {
             Some(Socket::Datagrams { opened, .. }) if opened.elapsed() >= RESOLVE_INTERVAL => self.open()?,

@@ -37,7 +37,7 @@ pub fn structure(row: &TypeRow, body: &[u8]) {
         if mentions_nan(&value) {
             return;
         }
-        // The type name before an entry may differ from the one in it, and JSON holds only one of them.
+        // The type name before an entry may differ from the name inside the entry, and JSON holds only one name.
         if matches!(shape(), Shape::Sequence(..)) {
             if let Ok(bytes) = json.to_wire(shape(), &value) {
                 assert!(recode(&bytes).is_ok(), "{name}\n{value}");

@@ -37,7 +37,7 @@ pub(crate) fn sec1_of_p256(pkcs8: &[u8], public_info: &[u8]) -> Option<Vec<u8>> 
     Some(value(SEQUENCE, &parts.concat()))
 }
 
-/// Converts any key of a PEM file to PKCS #8. A SEC 1 key without a curve is taken for one of P-256.
+/// Converts any key of a PEM file to PKCS #8. A SEC 1 key without a curve is taken for a P-256 key.
 pub(crate) fn pkcs8(key: &PrivateKeyDer<'_>) -> Option<PrivatePkcs8KeyDer<'static>> {
     let wrapped = |algorithm: &[u8], key: &[u8]| {
         value(SEQUENCE, &[value(INTEGER, &[0]), value(SEQUENCE, algorithm), value(OCTETS, key)].concat())

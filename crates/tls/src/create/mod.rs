@@ -157,7 +157,7 @@ pub enum CreateError {
     /// The CA's key cannot be read.
     #[error("failed to parse the CA's key: {0}")]
     CaKey(String),
-    /// The CA's key is not that of its certificate.
+    /// The CA's key does not match its certificate.
     #[error("x509: provided PrivateKey doesn't match parent's PublicKey; give the key that was saved beside this CA")]
     NotTheCasKey,
     /// The name is not valid in a certificate.

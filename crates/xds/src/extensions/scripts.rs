@@ -42,7 +42,7 @@ pub(super) fn lua(scope: &Scope<'_>, arguments: &Lua, messages: &mut Messages) -
     Ok(())
 }
 
-/// Inserts the plugin if its protocol is the one that the service's entries set. Unless the extension is `required`, traffic passes
+/// Inserts the plugin if its protocol is the protocol that the service's entries set. Unless the extension is `required`, traffic passes
 /// when the plugin fails.
 pub(super) fn wasm(scope: &Scope<'_>, arguments: &Wasm, required: bool, messages: &mut Messages) -> Result<(), Faults> {
     if arguments.protocol != scope.protocol_name {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 /// Operators, each before its prefixes. No operator means `=`.
 const OPERATORS: [&str; 8] = ["~>", ">=", "<=", "!=", ">", "<", "=", ""];
 
-/// Returns whether a released version meets all of the constraints; `None`: one of them is malformed.
+/// Returns whether a released version meets all of the constraints; `None`: a constraint is malformed.
 pub(super) fn allows(constraints: &str, version: [u32; 3]) -> Option<bool> {
     let version = version.map(u64::from);
     constraints.split(',').try_fold(true, |all, one| Some(meets(one.trim(), &version)? && all))

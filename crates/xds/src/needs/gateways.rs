@@ -1,4 +1,4 @@
-//! What the four kinds of gateways need, and the gathering of it.
+//! Gathers the data that the four kinds of gateways need.
 mod api; // listeners with their bound routes and certificates
 mod ingress; // listeners with their services
 mod mesh; // local services, other datacenters, peers and servers

@@ -191,7 +191,7 @@ impl GroupState {
     }
 
     /// Waits until another gathering can get further. The first answers of the queries that one gathering has started are awaited
-    /// together, so that a proxy with many upstreams is not gathered once for each of them.
+    /// together, so that a proxy with many upstreams is not gathered once for each upstream.
     async fn until_outdated(&self) {
         loop {
             self.listener.notified().await;

@@ -1,8 +1,8 @@
 //! Chooses the token with which a shared query runs.
 //!
 //! On Kubernetes every pod logs in, so the proxies of a service have equal permissions and different tokens. Their queries run with the
-//! token of any one of them. That token may be deleted, or gain permissions, while a query waits. So it is resolved before the query
-//! and again after the reply, and a reply counts only if the token still has the permissions for which it was chosen.
+//! token of any one of these proxies. That token may be deleted, or gain permissions, while a query waits. So it is resolved before the
+//! query and again after the reply, and a reply counts only if the token still has the permissions for which it was chosen.
 use std::{
     collections::HashMap,
     sync::{

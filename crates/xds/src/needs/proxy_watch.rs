@@ -1,6 +1,6 @@
 //! Follows one proxy for its stream: its registration, its token's permissions, and the configuration of its group.
 //!
-//! A proxy has no task of its own. The stream's task does this work whenever the proxy's one listener is notified.
+//! A proxy has no separate task. The stream's task does this work whenever the proxy's one listener is notified.
 use std::sync::Arc;
 
 use parking_lot::Mutex;

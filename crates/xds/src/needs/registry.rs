@@ -1,4 +1,4 @@
-//! Values that all users of a key share, for as long as one of them holds the value.
+//! Values that all users of a key share, for as long as any user holds the value.
 use std::{
     collections::HashMap,
     hash::Hash,

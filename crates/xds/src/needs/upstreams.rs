@@ -119,7 +119,7 @@ pub(crate) fn chain_id(chain: &CompiledDiscoveryChain) -> GoStr {
     [&*chain.service_name, &*chain.namespace, &*chain.partition, &*chain.datacenter].join(&b'.').into()
 }
 
-/// Returns true if the upstream has a listener of its own, on a port or a unix socket.
+/// Returns true if the upstream has a separate listener, on a port or a unix socket.
 pub(crate) fn is_explicit(upstream: &Upstream) -> bool {
     upstream.local_bind_port != 0 || !upstream.local_bind_socket_path.is_empty()
 }
@@ -130,7 +130,7 @@ impl Upstreams {
         self.config.get(id).or_else(|| self.config.get(&UpstreamId::wildcard()))
     }
 
-    /// Returns true if a sidecar gets resources for the upstream: it has a listener of its own, or it is implicit.
+    /// Returns true if a sidecar gets resources for the upstream: it has a separate listener, or it is implicit.
     pub(crate) fn is_dialled(&self, id: &UpstreamId) -> bool {
         self.implicit.contains(id) || self.config_of(id).is_some_and(is_explicit)
     }

@@ -301,7 +301,7 @@ impl<'a> Chain<'a> {
         Ok(self.cluster_name(self.target(&resolver.target)?))
     }
 
-    /// The name of a target's cluster. A chain that an upstream's settings have changed gets clusters of its own, with a hash in front.
+    /// The name of a target's cluster. A chain that an upstream's settings have changed gets separate clusters, with a hash in front.
     fn cluster_name(&self, target: &DiscoveryTarget) -> Option<String> {
         let name = if target.peer.is_empty() {
             target.name.to_string()

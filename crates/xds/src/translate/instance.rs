@@ -38,7 +38,7 @@ pub(super) fn use_registered_port(listener: &mut Listener) {
     }
 }
 
-/// Returns whether a listener has a placeholder. An extension may have replaced some of them.
+/// Returns whether a listener has a placeholder. An extension may have replaced some listeners.
 pub(super) fn is_unbound(listener: &Listener) -> bool {
     let in_address = socket_mut(&mut listener.address.clone()).is_some_and(|socket| {
         socket.address == REGISTERED_HOST || socket.port_specifier == Some(PortSpecifier::PortValue(REGISTERED_PORT))

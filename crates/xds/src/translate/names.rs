@@ -1,6 +1,6 @@
 //! Names of clusters, server names (SNI) and SPIFFE IDs.
 //!
-//! Users depend on every name here: Envoy's metrics are made of them, and gateways route by SNI. There is only the namespace
+//! Users depend on every name here: Envoy's metrics are named after them, and gateways route by SNI. There is only the namespace
 //! `default` and the partition `default`.
 use std::fmt::{Display, Write};
 

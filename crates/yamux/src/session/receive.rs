@@ -24,7 +24,7 @@ pub enum Event<'i> {
         /// More of the same frame will follow. In HashiCorp's implementation, readers see a frame only once it is complete.
         more: bool,
     },
-    /// The stream can be written to again: its backlog is empty and its window is open, after one of them blocked it.
+    /// The stream can be written to again: its backlog is empty and its window is open, after either had blocked it.
     Writable(StreamKey),
     /// The peer will send nothing more on this stream. If this side has finished too, the key is valid until the next call of
     /// [`Session::receive`], which frees the stream.
@@ -42,7 +42,7 @@ pub enum Event<'i> {
     },
 }
 
-/// Flags that change a known stream's state. Most frames have none of them.
+/// Flags that change a known stream's state. Most frames have none of these flags.
 const STATE_FLAGS: Flags = Flags(Flags::ACK.0 | Flags::FIN.0 | Flags::RST.0);
 
 /// The data frame that is being received.

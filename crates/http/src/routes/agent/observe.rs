@@ -27,7 +27,7 @@ pub(super) async fn metrics(request: &Request) -> Result<Response> {
     Ok(Response::bytes(PROMETHEUS_TEXT, text))
 }
 
-/// True if an `Accept` header names a format of Prometheus. The version `0.4.0`, for `0.0.4`, is the one that Consul looks for.
+/// True if an `Accept` header names a format of Prometheus. The version `0.4.0`, for `0.0.4`, is what Consul looks for.
 fn accepts_prometheus(accept: &[u8]) -> bool {
     accept.split(|&byte| byte == b',').any(|media| {
         let mut parts = media.split(|&byte| byte == b';').map(<[u8]>::trim_ascii);

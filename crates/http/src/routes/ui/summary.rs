@@ -35,7 +35,7 @@ pub(super) struct ServiceSummary {
     checks_warning: u64,
     checks_critical: u64,
     gateway_config: GatewaySummary,
-    /// True if the service has proxies, and all of them are transparent.
+    /// True if the service has proxies, and all its proxies are transparent.
     transparent_proxy: bool,
     connect_native: bool,
     #[wire(omit_empty)]
@@ -112,7 +112,7 @@ fn named(name: GoStr, datacenter: &GoStr) -> ServiceSummary {
     ServiceSummary { name, datacenter: datacenter.clone(), ..Default::default() }
 }
 
-/// Summarizes the services behind a gateway. A service without hosts of its own has a name in each of the DNS domains.
+/// Summarizes the services behind a gateway. A service without configured hosts has a name in each of the DNS domains.
 pub(super) fn behind_gateway(dump: &IndexedServiceDump, datacenter: &GoStr, domains: &[String]) -> Vec<ServiceSummary> {
     let mut tallies = Tallies::default();
     for row in dump.dump.iter().flatten() {

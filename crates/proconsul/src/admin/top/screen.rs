@@ -122,7 +122,7 @@ async fn answered(pending: &mut Option<PendingRequest<'_>>) -> Answer {
     }
 }
 
-/// Events of the terminal. Reading them blocks, so a thread of its own does it, which ends when the receiver is dropped.
+/// Events of the terminal. Reading them blocks, so a dedicated thread reads them, and exits when the receiver is dropped.
 fn events() -> mpsc::Receiver<Event> {
     let (sender, receiver) = mpsc::channel(KEYS_WAITING_MAX);
     thread::spawn(move || {

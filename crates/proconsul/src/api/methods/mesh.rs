@@ -50,7 +50,7 @@ pub(super) fn translate(method: &str, arguments: &Value) -> Option<Translation> 
     })
 }
 
-/// Path of a config entry. The entry of the kind `mesh` has no name of its own.
+/// Path of a config entry. The entry of the kind `mesh` has no name field.
 fn entry_path(entry: &Value) -> String {
     let kind = entry["Kind"].text();
     let name = entry["Name"].as_str().or((kind == "mesh").then_some(kind)).unwrap_or_default();

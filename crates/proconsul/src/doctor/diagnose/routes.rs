@@ -19,7 +19,7 @@ pub(super) fn findings(view: &View<'_>) -> Vec<Finding> {
             .server()
             .filter(|(probe, _)| probe.certificate == certificate && kind(probe.way) == way && always_served(probe))
             .collect();
-        // A transport on which no route answers has a finding of its own, not one for each route.
+        // A transport on which no route answers gets a single finding, not one for each route.
         if group.iter().any(|(_, reading)| matches!(reading, Reading::Reached(_))) {
             group.iter().for_each(|(probe, reading)| outliers.note(way, probe, reading));
         }
@@ -54,7 +54,7 @@ fn between_servers(probe: &Probe) -> bool {
     ROUTES.iter().any(|row| row.label == probe.route && row.needs == Needs::ServerCertificate)
 }
 
-/// Is refused for another reason than an unknown ALPN name, which has a finding of its own.
+/// Is refused for another reason than an unknown ALPN name, which has a separate finding.
 fn turned_away(reading: &Reading) -> bool {
     reading.is_refused() && *reading != Reading::RefusedWith(AlertDescription::NoApplicationProtocol)
 }

@@ -36,7 +36,7 @@ pub(super) struct Backend {
 }
 
 impl Backend {
-    /// Builds the handlers. From here on the server can make calls of its own.
+    /// Builds the handlers. From here on the server can call its methods.
     pub(super) async fn assemble(
         basis: &Basis,
         setup: &Setup,

@@ -62,7 +62,7 @@ pub(super) async fn start_leading(
 }
 
 /// Starts the tasks that every server runs, and returns them together with the leader's. It comes after the last step that can fail,
-/// so that a failed start leaves none of them behind.
+/// so that a failed start leaves no task behind.
 pub(super) fn start_background(basis: &Basis, backend: &Backend, leading: Leading) -> Vec<JoinHandle<()>> {
     let (supervisor, context, write_pool) = (&basis.supervisor, &backend.services.context, backend.write_pool.clone());
     vec![

@@ -57,8 +57,8 @@ pub(super) enum Write<'a> {
 /// Kind of entry that removes an instance, a check or a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Removal {
-    /// An entry of its own. For a deregistration, write access to the node is enough: an agent no longer has the token of a service
-    /// that it deregisters.
+    /// A write outside a transaction. For a deregistration, write access to the node is enough: an agent no longer has the token of a
+    /// service that it deregisters.
     Alone,
     Transaction,
 }
@@ -197,7 +197,7 @@ fn by_verb<'a>(
     names.into_iter().chain([write]).collect()
 }
 
-/// Services that an instance stands for: its own, and a proxy's destination.
+/// Services that an instance stands for: its service, and a proxy's destination.
 fn service_names(service: &NodeService) -> impl Iterator<Item = Write<'_>> {
     let destination = (service.kind == ServiceKind::ConnectProxy).then_some(&service.proxy.destination_service_name);
     [&service.service].into_iter().chain(destination).map(|name| Write::Named(Access::ServiceWrite(name)))

@@ -20,7 +20,7 @@ use crate::acl::{grants, names};
 
 /// Length of a new rule's `BindName`, and of its variable, in bytes, at most. The names that they make have at most 256.
 const BIND_NAME_BYTES_MAX: usize = 4096;
-/// Size of all binding rules of one auth method in bytes, at most. Each login parses all of them.
+/// Size of all binding rules of one auth method in bytes, at most. Each login parses all these rules.
 const METHOD_RULES_BYTES_MAX: usize = 2 << 20;
 /// Bytes that count for a rule besides its texts.
 const RULE_BYTES: usize = 64;

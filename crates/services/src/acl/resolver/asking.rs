@@ -155,7 +155,8 @@ impl Resolver {
         shorter.into_iter().flatten().fold(self.settings.token_ttl, Duration::min)
     }
 
-    /// Fetches a token, and those of its roles and policies that the store lacks: one that replication has yet to bring may deny.
+    /// Fetches a token, and any of its roles and policies that the state store lacks, because a record that is not replicated yet may
+    /// deny access.
     async fn fetch_whole(&self, secret: SecretRef<'_>) -> Result<Fetched, Fault> {
         let token = self.read(secret, &self.primary).await?;
         if token.local && !self.is_client() {

@@ -18,7 +18,7 @@ const TTL_MIN: Duration = Duration::from_millis(250);
 #[derive(PartialEq)]
 pub(super) struct Fetched {
     pub(super) token: Arc<AclToken>,
-    /// Those of its roles and policies that this datacenter lacked.
+    /// The token's roles and policies that this datacenter lacked.
     pub(super) roles: Vec<Arc<AclRole>>,
     pub(super) policies: Vec<Arc<AclPolicy>>,
 }

@@ -44,7 +44,7 @@ impl Drop for CountedBytes {
     }
 }
 
-/// Compiler that makes each policy, and each set of them, once.
+/// Compiler that makes each policy, and each set of policies, once.
 #[derive(Default)]
 pub(super) struct Compiler {
     policies: InUse<Source, Policy>,

@@ -141,7 +141,7 @@ impl Source for Nodes {
     }
 }
 
-/// Health checks, all or those of a node.
+/// Health checks of all nodes or of one node.
 pub(in crate::events) struct Checks;
 
 impl Source for Checks {

@@ -98,7 +98,7 @@ impl Source for Keys {
     }
 }
 
-/// Sessions, all or those of a node.
+/// Sessions of all nodes or of one node.
 pub(in crate::events) struct Sessions;
 
 impl Source for Sessions {

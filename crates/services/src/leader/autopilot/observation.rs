@@ -7,7 +7,7 @@ use proconsul_structs::{
     operator::{AutopilotConfig, ServerStats},
 };
 
-/// The servers at one moment, as one of them sees them.
+/// The servers at one moment, as one server sees them.
 #[derive(Clone, Debug)]
 pub struct Observation {
     /// The moment, for durations.

@@ -34,7 +34,7 @@ pub(super) fn prepare(
     Ok(Entry::Register(Box::new(request)))
 }
 
-/// A request's own unknown fields may be those of its node, or options of the call. From a caller that may not write the node they
+/// A request's own unknown fields may belong to its node, or be options of the call. From a caller that may not write the node they
 /// are taken for options, so that a service's token is not denied and the node stays as it is.
 fn keep_unknown_node_fields(tables: &Tables, rights: &Rights, request: &mut RegisterRequest) {
     if let (_, Some(stored)) = tables.node(Peer::LOCAL, &request.node, &mut WatchSet::off())
@@ -111,7 +111,7 @@ fn check_node(request: &RegisterRequest) -> Result<(), WireText> {
     Ok(())
 }
 
-/// Checks a UUID. The error texts are those of `go-uuid` and of Go's `encoding/hex`.
+/// Checks a UUID. The error texts are the same as in `go-uuid` and Go's `encoding/hex`.
 pub(crate) fn check_uuid(id: &[u8]) -> Result<(), String> {
     if id.len() != UUID_BYTES {
         return Err("uuid string is wrong length".into());

@@ -59,7 +59,7 @@ impl ConnectSettings {
     /// Makes the configuration of a new cluster. Its id is empty unless the settings name one.
     ///
     /// # Errors
-    /// This server could not sign with it. It is not stored then, so that mended settings count after a restart.
+    /// This server could not sign with it. It is not stored then, so that corrected settings count after a restart.
     pub fn first_configuration(&self) -> Result<CaConfiguration, Fault> {
         let config = self.as_stored()?;
         Provider::usable(&config).map(|_| config)

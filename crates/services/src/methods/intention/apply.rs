@@ -167,7 +167,7 @@ fn entry_of(view: View<'_>, destination: &GoStr) -> Option<Arc<ConfigEntry>> {
     view.at.record(&[b"service-intentions", destination], &mut WatchSet::off()).1
 }
 
-/// Keeps single changes from growing an entry beyond the size that a write of it may have.
+/// Keeps single changes from growing an entry beyond the size that a write of the whole entry may have.
 fn check_growth(view: View<'_>, destination: &GoStr, source: &SourceIntention) -> Result<(), Fault> {
     let entry = entry_of(view, destination);
     if let Some(ConfigEntry::ServiceIntentions(entry)) = entry.as_deref() {

@@ -1,4 +1,4 @@
-//! Reads of intentions. A caller sees those of which it may read the destination or the local source.
+//! Reads of intentions. A caller sees an intention if it may read the destination or the local source.
 use std::collections::HashSet;
 
 use proconsul_entries::intentions::{self, DEFAULT, Decisions, Listed, Target, legacy};

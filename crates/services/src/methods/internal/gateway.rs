@@ -18,7 +18,7 @@ use crate::{
     methods::catalog::{filtered, list},
 };
 
-/// Lists the instances behind a gateway with their checks. A service without instances has a row of its own.
+/// Lists the instances behind a gateway with their checks. A service without instances gets a row too.
 pub(super) struct BehindGateway;
 
 impl Query for BehindGateway {

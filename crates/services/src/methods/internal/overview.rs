@@ -65,7 +65,7 @@ impl Health {
     }
 }
 
-/// Counts nodes, instances and checks by their health, which is that of their worst check.
+/// Counts nodes, instances and checks by their health, which is the status of their worst check.
 fn overview(at: &Snapshot) -> CatalogSummary {
     let off = &mut WatchSet::off();
     let mut checks: BTreeMap<GoStr, HealthSummary> = BTreeMap::new();

@@ -26,6 +26,6 @@ pub trait Consensus: Send + Sync {
     /// Removes a server of the configuration. Only the leader can.
     fn remove(&self, id: &str) -> ConsensusFuture<Result<(), Fault>>;
 
-    /// Makes another voter the leader; `None`: the one with the longest log. Only the leader can.
+    /// Makes another voter the leader; `None`: the voter with the longest log. Only the leader can.
     fn transfer(&self, to: Option<&str>) -> ConsensusFuture<Result<(), Fault>>;
 }

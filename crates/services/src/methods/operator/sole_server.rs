@@ -25,7 +25,7 @@ use crate::{
 /// Version of the Raft protocol that the server reports.
 const RAFT_VERSION: i64 = 3;
 
-/// Index of the default configuration of autopilot: that of a leader's first entry, which is before every write.
+/// Index of the default configuration of autopilot: the index of a leader's first entry, which is before every write.
 const CONFIG_INDEX: u64 = 2;
 
 /// [`Consensus`] of a server without Raft, as in `--dev`: it is the only voter, and leads.

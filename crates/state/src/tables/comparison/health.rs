@@ -19,7 +19,7 @@ use crate::tables::{StoredHealth, Tables};
 /// Folded nodes and ids of one peer's instances, in the order in which responses list them.
 type Keys = BTreeSet<[GoStr; 2]>;
 
-/// Instances with a changed check, their own or one of their node, by each name under which they are found.
+/// Instances with a changed check, either a service check or a check of their node, by each name under which they are found.
 #[derive(Default)]
 pub(super) struct Checked {
     by_service: HashMap<PeeredName, Keys>,

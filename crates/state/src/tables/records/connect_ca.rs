@@ -56,7 +56,7 @@ impl Transaction<'_> {
         if request.op != CaLeafOp::IncrementIndex {
             return Err(refused(format!("Invalid CA operation '{}'", request.op)));
         }
-        // Consul's store keeps no trace of it either: it never commits this transaction.
+        // Consul's store keeps no trace of this write either: it never commits this transaction.
         Ok(Outcome::Number(self.index))
     }
 

@@ -19,7 +19,7 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 /// Fields of an entry that do not count.
 const IGNORED: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
 
-/// Parts of our names of types, and Go's spelling of them.
+/// Parts of proconsul's type names, with their spelling in Go.
 const SPELLINGS: [(&str, &str); 14] = [
     ("Api", "API"),
     ("Http", "HTTP"),

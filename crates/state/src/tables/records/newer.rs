@@ -34,7 +34,7 @@ pub(super) struct NewerData {
     protobuf_fields: Radix<Bytes>,
 }
 
-/// The feature gates as a snapshot has them, or a change of them: then with the modify indexes that it expects.
+/// The feature gates as a snapshot has them, or a change of the gates: then with the modify indexes that it expects.
 #[derive(Wire, Default)]
 struct Gates {
     policy: Option<Policy>,

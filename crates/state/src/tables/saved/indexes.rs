@@ -63,7 +63,7 @@ const FIELDS: &[Field<Indexes>] = &[
     ("sessions", |it| &mut it.sessions),
 ];
 
-/// Indexes of the catalog: of all of it, and of each peer's part.
+/// Indexes of the catalog: of the whole catalog, and of each peer's part.
 const CATALOG: &[Field<PeerIndexes>] =
     &[("nodes", |it| &mut it.nodes), ("services", |it| &mut it.services), ("checks", |it| &mut it.checks)];
 
@@ -164,7 +164,7 @@ impl Tables {
         }
     }
 
-    /// Derives the indexes that the file did not have, secondary ones included, once all of it was read.
+    /// Derives the indexes that the file did not have, secondary ones included, once the whole file has been read.
     pub(crate) fn derive_indexes(&mut self) {
         let indexes = &mut self.indexes;
         for (name, field, derive) in DERIVED {

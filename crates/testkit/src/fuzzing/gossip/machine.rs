@@ -1,4 +1,4 @@
-//! Members without I/O, and what must hold for each of them after any input.
+//! Members without I/O, and what must hold for each member after any input.
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     iter,

@@ -237,7 +237,7 @@ impl Pool {
         lines
     }
 
-    /// Delivers what a member sends, and what the others send because of it.
+    /// Delivers what a member sends, and what the others send in response.
     fn deliver(&mut self, from: usize) {
         while let Some(transmit) = self.members[from].poll_transmit() {
             match transmit {

@@ -1,7 +1,7 @@
 //! Ingress gateways.
 //!
 //! A TCP listener forwards to its one service. An HTTP listener has a virtual host for each service, in a route configuration that is
-//! named after the port. A service with a certificate of its own also has its own filter chain and route configuration, so that it
+//! named after the port. A service with a separate certificate also has a separate filter chain and route configuration, so that it
 //! cannot be reached through the other certificates.
 use std::collections::BTreeSet;
 

@@ -176,7 +176,8 @@ impl Translator<'_> {
         self.out.clusters.push(self.forwarder.with_keepalive(cluster));
     }
 
-    /// Adds a cluster for each local server, and one for all of them, which serves a datacenter that does not know their names yet.
+    /// Adds a cluster for each local server, and one for all servers together, which serves a datacenter that does not know their names
+    /// yet.
     fn add_federated_servers(&mut self) {
         let any_server = self.servers_sni(&self.context.datacenter);
         let mut all = Vec::new();

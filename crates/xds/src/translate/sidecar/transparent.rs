@@ -88,7 +88,7 @@ fn original_address_cluster(name: &str, connect_timeout: Duration) -> Cluster {
     }
 }
 
-/// Adds the instances with `DialedDirectly`. A connection to one of them gets mTLS, but no routing or load balancing.
+/// Adds the instances with `DialedDirectly`. A connection to such an instance gets mTLS, but no routing or load balancing.
 fn add_direct_targets(
     context: &Context<'_>,
     upstream: &UpstreamChain,

@@ -1,4 +1,4 @@
-//! A sidecar's upstreams. Each one has clusters, and either a listener of its own or a filter chain in the outbound listener.
+//! A sidecar's upstreams. Each one has clusters, and either a separate listener or a filter chain in the outbound listener.
 use std::collections::BTreeSet;
 
 use proconsul_envoy::{
@@ -150,7 +150,7 @@ impl<'a> Builder<'a> {
             name: &format!("{}.{namespace}.{}", id.name, id.peer),
             routing: Routing::Cluster(name),
             route_name: &dialled.name,
-            // As in Consul, a peer's service with a listener of its own is not traced.
+            // As in Consul, a peer's service with a separate listener is not traced.
             is_traced: dialled.explicit.is_none(),
             ..Default::default()
         })?;

@@ -17,7 +17,7 @@ use super::view::View;
 use super::walk_limits::WalkMeter;
 use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 
-/// Datacenter in which Consul checks every change, whatever the name of its own is.
+/// Datacenter in which Consul checks every change, whatever the local datacenter is called.
 pub(super) const CHECKED_IN: &[u8] = b"dc1";
 
 /// Discovery chain without a fault.

@@ -99,7 +99,7 @@ impl Tables {
         }
     }
 
-    /// Checks the stored chains of the intentions that a changed entry bears on. `None`: those of all intentions, as after a restore.
+    /// Checks the stored chains of the intentions that a changed entry bears on. `None`: the chains of all intentions, as after a restore.
     pub(in crate::tables) fn recheck_intentions(&mut self, changed: Option<&ConfigEntry>) {
         use ConfigEntryKind::{ExportedServices, ProxyDefaults, ServiceIntentions};
         let view = View::of(&self.records);

@@ -104,7 +104,7 @@ fn reachable<'a>(view: View<'a>, kind: &ConfigEntryKind, mut pending: Vec<&'a [u
     seen
 }
 
-/// Services to which an entry sends traffic. A router is among its own; a splitter or resolver is not.
+/// Services to which an entry sends traffic. A router's service is included; the service of a splitter or resolver is not.
 pub(super) fn links(entry: &ConfigEntry) -> Vec<&GoStr> {
     let own = entry.name();
     let is_another = |name: &&GoStr| !name.is_empty() && *name != own;

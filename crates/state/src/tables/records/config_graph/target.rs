@@ -21,7 +21,7 @@ impl<'a> Target<'a> {
         Self { service, subset, ..Self::default() }
     }
 
-    /// Fills the open parts of the location. A peer replaces all of it.
+    /// Fills the open parts of the location. A peer replaces the whole location.
     pub(super) fn completed(self, datacenter: &'a [u8]) -> Self {
         let default = DEFAULT.as_bytes();
         if !self.peer.is_empty() {

@@ -45,7 +45,7 @@ impl<'a> View<'a> {
         Self { proposal: None, ..self }
     }
 
-    /// Looks up one entry. As in Consul, a stored one is found in any letter case, and the proposal only in its own.
+    /// Looks up one entry. As in Consul, a stored entry is found in any letter case, and the proposal only in its exact spelling.
     pub(super) fn get(self, kind: &ConfigEntryKind, name: &[u8]) -> Option<&'a ConfigEntry> {
         match self.proposal {
             Some(proposal) if proposal.kind == *kind && proposal.name.as_bytes() == name => proposal.new,

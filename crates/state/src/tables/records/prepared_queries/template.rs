@@ -13,7 +13,7 @@ use proconsul_structs::prepared_query::{PreparedQuery, QueryTemplateType, Servic
 
 /// Length of a template's regular expression in bytes, at most.
 pub const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
-/// Compiled size of a new template's regular expression in bytes, at most. Each character of a name may run all of it.
+/// Compiled size of a new template's regular expression in bytes, at most. Each character of a name may run the whole program.
 pub const TEMPLATE_REGEXP_COMPILED_BYTES_MAX: usize = 256 * 1024;
 /// Compiled size of a regular expression times the length of a committed template's name, up to which its groups are found.
 const CHECKED_MATCH_COST_MAX: usize = REGEX_BYTES_MAX * MATCHED_NAME_BYTES_MAX;
