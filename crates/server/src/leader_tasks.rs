@@ -30,7 +30,7 @@ impl LeaderTasks {
             ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),
             ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
             ("peerings", Some(self.peering.clone().run().boxed())),
-            ("virtual addresses", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
+            ("virtual IPs", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
             ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
             ("log age", cluster.map(|cluster| Arc::clone(cluster).report_log_age().boxed())),
             ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),
@@ -38,7 +38,7 @@ impl LeaderTasks {
             ("deleted resources", Some(self.reaper.clone().run().boxed())),
         ];
         let named = |(name, duty): (&'static str, Option<BoxFuture<'static, ()>>)| {
-            Some(self.supervisor.guard(name, duty?).instrument(tracing::debug_span!("duty", name)))
+            Some(self.supervisor.guard(name, duty?).instrument(tracing::debug_span!("leader_task", name)))
         };
         let others = self.services.duties().into_iter().map(|(name, mut duty)| {
             // Without a cluster a write waits for nothing, so that one turn stores the first records before any client comes.

@@ -249,7 +249,7 @@ sequences! {
     ConfigEntryRequest: WordThenFields,
         StructShape::new("ConfigEntryRequest", "A change of one entry.")
             .field("Op", "Operation to carry out.", ConfigEntryOp::shape)
-            .field("Datacenter", "Datacenter that handles the request. Empty: that of the server asked.", GoStr::shape)
+            .field("Datacenter", "Datacenter that handles the request. Empty: the local datacenter.", GoStr::shape)
             .field("Entry", "The entry; to remove it, its kind and name are enough.", ConfigEntry::shape)
             .embed(WriteRequest::shape);
     ConfigEntryResponse: WordEntryFields,
