@@ -220,11 +220,9 @@ fn built() -> Result<PathBuf> {
     let profile_dir = if dir.ends_with("deps") { dir.parent().unwrap_or(dir) } else { dir };
     let target_dir = profile_dir.parent().context("a profile's folder is in the target folder")?;
     let mut build = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // As `cargo test --workspace` has built it: with the features of tests, and without the variables that ring's build script watches.
-    // Any test among the targets selects those features; `decisions` is quick to build.
-    build
-        .args(["build", "--quiet", "--workspace", "--bin=proconsul", "--test=decisions", "--target-dir"])
-        .arg(target_dir);
+    // As `cargo test --workspace` has built it: with the features of the whole workspace, and without this package's variables,
+    // which build scripts may watch.
+    build.args(["build", "--quiet", "--workspace", "--bin=proconsul", "--target-dir"]).arg(target_dir);
     let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
         build.env_remove(name);

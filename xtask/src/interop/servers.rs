@@ -49,7 +49,7 @@ impl fmt::Display for Stop {
 
 /// Path of the `cargo` that runs this program.
 ///
-/// It does not inherit this package's variables: ring's build script watches them, and all above it would be built again.
+/// It does not inherit this package's variables: a build script that watches them would run again, and all above it would be rebuilt.
 pub(crate) fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
@@ -73,10 +73,9 @@ pub(crate) fn golden_folder() -> PathBuf {
 
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
-    // With a test among the targets, the features are those of `cargo test --workspace`, which has built the binary. Any
-    // test does; `decisions` is quick to build.
-    let scope = if profile == Profile::Release { ["-p", "proconsul"] } else { ["--workspace", "--test=decisions"] };
-    build(&[scope, ["--bin", "proconsul"]].concat(), "proconsul", profile)
+    // The features of the whole workspace are those of `cargo test --workspace`, which has built the debug binary.
+    let scope = if profile == Profile::Release { "--package=proconsul" } else { "--workspace" };
+    build(&[scope, "--bin", "proconsul"], "proconsul", profile)
 }
 
 /// Builds a crate's example in the release profile and returns the path of its binary.
