@@ -59,7 +59,7 @@ static TOKENS: Keys = Keys(&[
     ),
     key("default", Text).sets(
         |to, value| acl::token(to, value, |tokens| &mut tokens.default),
-        "token used when `agent` or `dns` is not set",
+        "token for HTTP requests that carry none, and when `agent` or `dns` is not set",
     ),
     key("agent", Text).sets(
         |to, value| acl::token(to, value, |tokens| &mut tokens.agent),

@@ -358,7 +358,7 @@ pub(crate) static TOP: Keys = Keys(&[
     key("raft_logstore", Table(&RAFT_LOGSTORE)),
     key("use_streaming_backend", Bool).default("true").applies(
         |to, value| fields::switch(to, value, |all| &mut all.http.use_streaming_backend),
-        "selects the value of `X-Consul-Query-Backend` for health queries; the results are the same",
+        "a client agent serves blocking health queries from a subscription; on a server it only sets `X-Consul-Query-Backend`",
     ),
     key("snapshot_agent", Free).obsolete(),
     key("ae_interval", Duration).obsolete(),

@@ -33,7 +33,7 @@ enum By {
 const READ: &str = "acl:read";
 const WRITE: &str = "acl:write";
 const BY_POLICY: Param = Param::new("policy", "Lists only those that link to the policy with this ID.");
-const BY_AUTH_METHOD: Param = Param::new("authmethod", "Lists only those of the auth method with this name.");
+const BY_AUTH_METHOD: Param = Param::new("authmethod", "Lists only the records of the auth method with this name.");
 
 pub(super) static ROUTES: &[Route] = &[
     Route::put("/v1/acl/bootstrap", handler!(tokens::bootstrap))

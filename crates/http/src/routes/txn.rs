@@ -18,7 +18,7 @@ use crate::{
 
 pub(super) static ROUTES: &[Route] = &[Route::put("/v1/txn", handler!(run))
     .calls("Txn.Apply, Txn.Read")
-    .needs("that of each operation")
+    .needs("the permission of each operation")
     .summary("Runs operations on keys, nodes, services and checks atomically. If one fails, none is applied, and the status is 409.")
     .params(&[Param::DC, Param::CONSISTENCY])];
 
