@@ -2,111 +2,14 @@
 //!
 //! Every `proconsul` command on every page, in a code block or in a sentence, must pass the argument parser. The code blocks of the
 //! README and of the guides are also run, in their order, against servers of the test's own.
+mod coverage; // every page with runnable commands is followed, or listed with a reason
+mod guide; // follows one page, and compares what its commands print
+mod guides; // the pages that are followed
 mod markdown; // code blocks and code spans of a page
 mod parser; // checks each command against the argument parser
 mod shell; // splits a code block into commands and words
 mod terminal; // runs commands as a reader does, on ports that the operating system picks
-
-use terminal::Terminal;
-
-/// Programs in the guides that are not run, with the reason. Any other program that is not on the terminal's `PATH` fails the test.
-const NOT_RUN: &[(&str, &str)] = &[
-    ("cargo", "it would build the workspace again"),
-    ("consul", "Consul's binary is no prerequisite of the tests"),
-    ("curl", "it is no prerequisite of the tests"),
-    ("dig", "it is no prerequisite of the tests"),
-    ("grpcurl", "it is no prerequisite of the tests"),
-    ("jq", "it is no prerequisite of the tests"),
-];
-
-/// A page whose code blocks are run. Commands are named by a part of their text, and each such part must occur.
-struct Guide {
-    page: &'static str,
-    /// Flags of the server that the page assumes, if it calls one before it starts one.
-    server: &'static [&'static str],
-    /// Files that the reader edits by hand, each with its content when a command reads it as `@FILE`.
-    edits: &'static [(&'static str, &'static str)],
-    /// Commands that the page shows as failing. Every other command must succeed.
-    fails: &'static [&'static str],
-    /// Commands, each with a part of its output. Each must be run, so a block cannot drop out of the test unnoticed.
-    prints: &'static [(&'static str, &'static str)],
-}
-
-const GUIDE: Guide = Guide { page: "", server: &["--dev"], edits: &[], fails: &[], prints: &[] };
-
-impl Guide {
-    /// Runs the page, and returns the terminal with the page's last server.
-    fn follow(&self) -> Terminal {
-        let mut terminal = Terminal::new(self.server);
-        self.follow_in(&mut terminal);
-        terminal
-    }
-
-    fn follow_in(&self, terminal: &mut Terminal) {
-        let Self { page, edits, fails, prints, .. } = self;
-        let mut outputs = Vec::new();
-        for block in markdown::Page::read(page).blocks {
-            let commands = shell::commands(&block.script);
-            if let Some(word) = commands.iter().find_map(|command| terminal.placeholder_in(command)) {
-                println!("{page}:{}: only parsed, as the reader has to replace {word:?}", block.line);
-                continue;
-            }
-            for (name, content) in &block.files {
-                terminal.write(name, content);
-            }
-            let mut streams = Vec::new();
-            for command in &commands {
-                let text = &command.text;
-                for (name, content) in edits.iter().filter(|(name, _)| text.contains(&format!("@{name}"))) {
-                    terminal.write(name, content);
-                }
-                if let Some((program, reason)) = NOT_RUN.iter().find(|(program, _)| command.runs(program)) {
-                    println!("{page}:{}: {program} is not run, as {reason}: {text}", block.line);
-                } else if terminal::is_endless(command) {
-                    streams.push((text, terminal.stream(command)));
-                } else {
-                    let (succeeded, output) = terminal.run(command);
-                    let should_succeed = !fails.iter().any(|part| text.contains(part));
-                    assert_eq!(succeeded, should_succeed, "{page}:{}: {text}\n{output}", block.line);
-                    outputs.push((text.clone(), output));
-                }
-            }
-            for (text, stream) in streams {
-                let awaited = prints.iter().find(|(part, _)| text.contains(part)).map_or("", |(_, output)| output);
-                outputs.push((text.clone(), stream.until(awaited)));
-            }
-        }
-        for (part, expected) in prints.iter().copied().chain(fails.iter().map(|part| (*part, ""))) {
-            let printed: Vec<_> = outputs.iter().filter(|(text, _)| text.contains(part)).collect();
-            let is_there = printed.iter().any(|(_, output)| output.contains(expected));
-            assert!(is_there, "{page}: no command with {part:?} was run and printed {expected:?}: {printed:#?}");
-        }
-    }
-}
-
-#[test]
-fn the_tour_of_the_readme_works() {
-    let prints = &[
-        ("--watch", "aG8="),
-        ("rpc list", "Health.ServiceNodes"),
-        ("call Catalog.Register", ""),
-        ("WatchServers", "127.0.0.1"),
-        ("proconsul members", "alive"),
-        ("list-peers", "leader"),
-        ("explain chain", "web-v2"),
-        ("proconsul validate", "Configuration is valid!\n"),
-        ("Status.Leader --tls", "127.0.0.1:"),
-    ];
-    let mut terminal = Guide { page: "README.md", prints, ..GUIDE }.follow();
-
-    // The last server requires mTLS, and the commands that inspect it still work.
-    for command in shell::commands("proconsul conns\nproconsul top\nproconsul routes") {
-        let (succeeded, output) = terminal.run(&command);
-        assert!(succeeded && !output.is_empty(), "{}: {output}", command.text);
-    }
-    let (succeeded, output) = terminal.run(&shell::commands("proconsul rpc call Status.Leader")[0]);
-    assert!(!succeeded, "a call without TLS got {output}");
-}
+mod tools; // the programs other than proconsul that the manual uses
 
 /// The README's watch with its own requests, as the blocking query that `--watch` repeats.
 #[test]
@@ -127,46 +30,6 @@ fn the_readmes_key_is_written_a_query_parks_and_wakes() {
     let woken: serde_json::Value = serde_json::from_slice(&waiting.wait_with_output().unwrap().stdout).unwrap();
     let changed: serde_json::Value = serde_json::from_str(&change[5]).unwrap();
     assert_eq!(woken["Entries"][0]["Value"], changed["DirEnt"]["Value"]);
-}
-
-#[test]
-fn the_guides_to_acls_work() {
-    let prints = &[(r#""Key":"other""#, "Permission denied"), ("acl explain", "app")];
-    Guide { page: "docs/acl.md", fails: &[r#""Key":"other""#], prints, ..GUIDE }.follow();
-}
-
-#[test]
-fn the_guides_to_clusters_and_backups_work() {
-    let server = &["--data-dir", "data"];
-    Guide { page: "docs/operator.md", prints: &[("server --data-dir", "")], ..GUIDE }.follow();
-    Guide { page: "docs/autopilot.md", server, prints: &[("list-peers", "leader")], ..GUIDE }.follow();
-    Guide { page: "docs/rpc/snapshot.md", prints: &[("snapshot restore", ""), ("--restore", "")], ..GUIDE }.follow();
-    Guide { page: "docs/compatibility.md", prints: &[("--restore", "")], ..GUIDE }.follow();
-}
-
-#[test]
-fn the_guides_to_the_service_mesh_work() {
-    Guide { page: "docs/config-entries.md", prints: &[("config list", "web")], ..GUIDE }.follow();
-    let (fails, prints) = (&["intention check api"], &[("intention check api", "Denied")]);
-    Guide { page: "docs/intentions.md", fails, prints, ..GUIDE }.follow();
-    Guide { page: "docs/connect-ca.md", prints: &[("set-config", "")], ..GUIDE }.follow();
-}
-
-#[test]
-fn the_guide_to_peering_works() {
-    let mut terminal = Terminal::new(GUIDE.server);
-    terminal.add_cluster("east.example:8300");
-    terminal.add_cluster("west.example:8300");
-    Guide { page: "docs/peering.md", prints: &[("peering establish", "east")], ..GUIDE }.follow_in(&mut terminal);
-}
-
-#[test]
-fn the_guides_to_calls_work() {
-    let edits = &[("entry.json", r#"{"Op": "upsert", "Entry": {"Kind": "service-defaults", "Name": "web"}}"#)];
-    Guide { page: "docs/rpc/call.md", edits, prints: &[("-d @entry.json", ""), ("--reflect", "SERVING")], ..GUIDE }
-        .follow();
-    Guide { page: "docs/prepared-queries.md", prints: &[("PreparedQuery.Execute", "consul")], ..GUIDE }.follow();
-    Guide { page: "docs/rpc/port.md", prints: &[("tls cert create", ".pem")], ..GUIDE }.follow();
 }
 
 #[test]

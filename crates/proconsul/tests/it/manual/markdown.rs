@@ -30,14 +30,14 @@ pub(super) fn text(path: impl AsRef<Path>) -> String {
     fs::read_to_string(workspace().join(path)).expect("the file exists")
 }
 
-/// Returns all Markdown files below `folder`, relative to the workspace. Hidden folders and cargo's output are left out.
+/// Returns all Markdown files below `folder`, relative to the workspace. Hidden folders and the output of cargo and npm are left out.
 pub(super) fn pages(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(workspace().join(folder)).unwrap().map(Result::unwrap) {
         let name = entry.file_name().to_string_lossy().into_owned();
         if !entry.file_type().unwrap().is_dir() {
             found.extend(name.ends_with(".md").then(|| folder.join(name)));
-        } else if !name.starts_with('.') && !name.starts_with("target") {
+        } else if !name.starts_with('.') && !name.starts_with("target") && name != "node_modules" {
             found.extend(pages(&folder.join(name)));
         }
     }
@@ -76,8 +76,11 @@ impl Block {
                 None if block.script.ends_with("\\\n") => Some(*line),
                 None if has_prompts => None,
                 None if matches!(language, "sh" | "bash" | "shell") => Some(*line),
-                // In a block of any other language: a line that begins with the program, perhaps after variables.
-                None => (line.split(' ').find(|word| !word.contains('=')) == Some("proconsul")).then_some(*line),
+                // In a block of any other language: a line that begins with one of these programs, perhaps after variables.
+                None => {
+                    let program = line.split(' ').find(|word| !word.contains('='));
+                    matches!(program, Some("proconsul" | "curl" | "dig" | "jq")).then_some(*line)
+                }
             };
             if let Some(command) = command {
                 let file = command.strip_prefix("cat ").filter(|_| has_prompts);

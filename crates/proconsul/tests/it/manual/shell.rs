@@ -8,7 +8,7 @@ pub(super) struct Command {
     pub(super) text: String,
     /// The words of each program in it, without quotes, redirections and leading variables.
     pub(super) programs: Vec<Vec<String>>,
-    /// The values that it assigns to variables.
+    /// The values that it assigns to variables, and the first component of each path that it redirects to or from.
     pub(super) values: Vec<String>,
 }
 
@@ -56,7 +56,11 @@ fn command(input: &mut Peekable<Chars<'_>>) -> Command {
                 }
                 let is_here_document = command.text.trim_end().ends_with("<<");
                 let target = word(input, &mut command.text);
-                here_document_end = here_document_end.or(is_here_document.then_some(target));
+                if is_here_document {
+                    here_document_end.get_or_insert(target);
+                } else {
+                    command.values.extend(target.split('/').next().map(str::to_owned));
+                }
             }
             _ => words.push(word(input, &mut command.text)),
         }

@@ -1,9 +1,9 @@
 //! Runs commands as a reader does, but in a folder of its own and against servers on ports that the operating system picks.
 //!
-//! The test starts `proconsul server` itself. Any other command line goes to `sh`, where `proconsul` is a function that points the binary
-//! at that server, so that nothing calls a default port.
+//! The test starts `proconsul server` itself. Any other command line goes to `sh`, where `proconsul`, `curl` and `dig` are functions
+//! that point their program at that server, so that nothing calls a default port.
 use std::{
-    env, fs,
+    fs,
     io::{BufRead, BufReader},
     net::{IpAddr, SocketAddr},
     os::unix::{fs::symlink, process::CommandExt},
@@ -16,11 +16,11 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use super::shell::{Command, is_placeholder};
+use super::{
+    shell::{Command, is_placeholder},
+    tools,
+};
 use crate::support::{BINARY, PROMPTLY, Running, back_off, proconsul};
-
-/// The only programs on the terminal's `PATH`.
-const TOOLS: &[&str] = &["awk", "cat", "grep", "mkdir", "sed", "sh"];
 
 /// Default addresses as the manual writes them, and the keys under which a server announces its own.
 const DEFAULT_ADDRESSES: [(&str, &str); 3] =
@@ -29,16 +29,28 @@ const DEFAULT_ADDRESSES: [(&str, &str); 3] =
 /// Flags whose value is a host to connect to.
 const HOST_FLAGS: &[&str] = &["--server", "--grpc", "--grpc-tls", "--admin", "--retry-join", "--retry-join-wan"];
 
+/// With these flags set to 0, the operating system also picks the HTTP and DNS ports.
 const PORT_FLAGS: [&str; 6] =
     ["--server-port", "--grpc-port", "--grpc-tls-port", "--admin-port", "--serf-lan-port", "--serf-wan-port"];
 
-/// Runs before each command line. Variables last from one line to the next in `.variables`. A failure of `proconsul` is noted in
-/// `.failed`, because a pipe or `$(…)` hides its exit code.
+/// Runs before each command line. Variables last from one line to the next in `.variables`. A program's failure is noted in `.failed`,
+/// because a pipe or `$(…)` hides its exit code.
+///
+/// `curl` reads no configuration file, uses no proxy, and connects to the server's HTTP port for every URL but the admin listener's. An
+/// HTTP error is a failure. `dig` gets the server's DNS port in place of its first three arguments, `@127.0.0.1 -p 8600`. `jq` does
+/// not buffer, as on a reader's terminal.
 const PRELUDE: &str = r#"
 exec 2>&1
 . ./.variables
 set -ae
+failed() { : > .failed; return 1; }
+curl() {
+    command curl --disable --noproxy '*' --connect-to "$admin:$admin" --connect-to "::$http" --fail --silent --show-error "$@" || failed
+}
+dig() { shift 3; command dig "@${dns%:*}" -p "${dns##*:}" "$@" || failed; }
+jq() { command jq --unbuffered "$@" || failed; }
 proconsul() {
+    CONSUL_HTTP_ADDR=$http
     case " $* " in
         *" --server "* | *" --grpc "*) ;;
         " doctor cluster "*) set -- "$@" --server "$rpc" ;;
@@ -46,7 +58,7 @@ proconsul() {
             set -- "$@" --grpc "$grpc" --grpc-tls "$grpc_tls" --serf-lan-port "${serf_lan##*:}" --serf-wan-port "${serf_wan##*:}" ;;
         *) case $("$binary" "$@" --help) in *" --server <"*) set -- "$@" --server "$rpc" ;; esac ;;
     esac
-    PROCONSUL_ADMIN=$admin PROCONSUL_ADMIN_TOKEN=$admin_token "$binary" "$@" || { : > .failed; return 1; }
+    PROCONSUL_ADMIN=$admin PROCONSUL_ADMIN_TOKEN=$admin_token "$binary" "$@" || failed
 }
 "#;
 
@@ -54,6 +66,15 @@ proconsul() {
 pub(super) fn is_endless(command: &Command) -> bool {
     let mut words = command.programs.iter().flatten();
     words.any(|word| word == "--watch" || word.ends_with("WatchServers") || word.ends_with("/Subscribe"))
+        || has_subcommand(command, "watch")
+        || has_subcommand(command, "agent")
+}
+
+fn has_subcommand(command: &Command, name: &str) -> bool {
+    command
+        .programs
+        .iter()
+        .any(|words| matches!(&words[..], [program, first, ..] if program == "proconsul" && first == name))
 }
 
 pub(super) struct Terminal {
@@ -69,11 +90,16 @@ pub(super) struct Terminal {
 impl Terminal {
     pub(super) fn new(assumed_server: &'static [&'static str]) -> Self {
         let folder = TempDir::new().unwrap();
-        let (bin, path) = (folder.path().join(".bin"), env::var_os("PATH").unwrap_or_default());
+        // These programs are the only ones on the terminal's `PATH`.
+        let bin = folder.path().join(".bin");
         fs::create_dir(&bin).unwrap();
-        for tool in TOOLS {
-            let found = env::split_paths(&path).map(|folder| folder.join(tool)).find(|file| file.is_file());
-            symlink(found.unwrap_or_else(|| panic!("{tool} is not installed")), bin.join(tool)).unwrap();
+        for tool in tools::STANDARD {
+            symlink(tools::find(tool).unwrap_or_else(|| panic!("{tool} is not installed")), bin.join(tool)).unwrap();
+        }
+        for (tool, _) in tools::OPTIONAL {
+            if let Some(found) = tools::find(tool) {
+                symlink(found, bin.join(tool)).unwrap();
+            }
         }
         let terminal = Self { server: None, clusters: Vec::new(), assumed_server, folder };
         terminal.write(".variables", "");
@@ -127,6 +153,9 @@ impl Terminal {
 
     /// Starts an endless command, and waits for its first line.
     pub(super) fn stream(&mut self, command: &Command) -> Job {
+        // An agent is started as the page writes it, so the page has to let the operating system pick the ports.
+        let picks_ports = PORT_FLAGS.iter().all(|flag| command.text.contains(&format!("{} 0", &flag[1..])));
+        assert!(picks_ports || !has_subcommand(command, "agent"), "it would listen on default ports: {}", command.text);
         let mut job = self.spawn(&command.text);
         assert!(job.read_line() && !job.output.to_lowercase().starts_with("error"), "{}: {}", job.text, job.output);
         job
@@ -157,8 +186,8 @@ impl Terminal {
         let clusters = self.clusters.iter().map(|(written, server)| (*written, server.address.to_string()));
         let line = defaults.chain(clusters).fold(text.to_owned(), |line, (written, real)| line.replace(written, &real));
 
-        let ports =
-            ["rpc", "grpc", "grpc_tls", "serf_lan", "serf_wan", "admin"].map(|key| format!("{key}={}", listening(key)));
+        let ports = ["rpc", "grpc", "grpc_tls", "serf_lan", "serf_wan", "admin", "http", "dns"]
+            .map(|key| format!("{key}={}", listening(key)));
         let token = server.announced["admin_token"].as_str().unwrap_or_default();
         let script = format!("{PRELUDE}\n{} admin_token={token}\n{line}\nexport -p > .variables", ports.join(" "));
         let bin = self.folder.path().join(".bin");
@@ -208,4 +237,21 @@ impl Drop for Job {
             let _ = self.shell.wait();
         }
     }
+}
+
+#[test]
+fn proxy_settings_do_not_redirect_curl() {
+    // The proxy is a port of the test's own that refuses connections.
+    let proxy = crate::support::Refusing::new();
+    let call = "curl localhost:8500/v1/status/leader";
+    let line = format!("export http_proxy=http://{0} ALL_PROXY=http://{0}; {call}", proxy.address);
+    let command = &super::shell::commands(&line)[0];
+    if let Some(program) = tools::missing_for(command) {
+        println!("skipped, as {program} is not installed");
+        return;
+    }
+    let mut terminal = Terminal::new(&["--dev"]);
+    terminal.write(".curlrc", &format!("proxy = {}\n", proxy.address));
+    let (succeeded, output) = terminal.run(command);
+    assert!(succeeded && output.contains(&terminal.server.as_ref().unwrap().address.to_string()), "{output}");
 }

@@ -1,0 +1,45 @@
+//! Checks that every page with runnable commands is followed, or is listed here with a reason.
+use std::path::Path;
+
+use super::{guides::FOLLOWED, markdown, shell, terminal::Terminal, tools};
+
+/// Pages that are not followed although a command in one of their blocks looks runnable, each with the reason.
+const NOT_FOLLOWED: &[(&str, &str)] = &[
+    ("docs/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
+    ("docs/benchmarks.md", "it builds and runs benchmarks"),
+    ("docs/envoy.md", "it needs Envoy, and its sidecars and their checks use fixed ports"),
+    ("docs/ignored-keys.md", "it reads /etc/consul.d"),
+    ("docs/replace-consul.md", "it migrates a running Consul cluster on other hosts"),
+    ("docs/rpc/connections.md", "it shows a second datacenter with a failing server"),
+    ("docs/rpc/decode.md", "it captures packets, which needs root"),
+    ("docs/rpc/doctor.md", "it names other hosts and /etc/consul.d; the README has its first command"),
+    ("docs/rpc/grpc.md", "it needs grpcurl"),
+    ("docs/running.md", "it writes to /opt, /var/lib and /usr/bin"),
+    ("tests/faults/README.md", "it needs a release build and root"),
+];
+
+#[test]
+fn every_page_with_runnable_commands_is_followed_or_listed_with_a_reason() {
+    let terminal = Terminal::new(&[]);
+    let is_runnable = |block: &markdown::Block| {
+        shell::commands(&block.script)
+            .iter()
+            .any(|command| terminal.placeholder_in(command).is_none() && tools::reason_not_to_run(command).is_none())
+    };
+    let is_followed = |page: &Path| FOLLOWED.iter().copied().flatten().any(|guide| page == Path::new(guide.page));
+    let mut pages = markdown::pages(Path::new(""));
+    pages.retain(|page| !is_followed(page) && markdown::Page::read(page).blocks.iter().any(is_runnable));
+
+    for page in &pages {
+        let is_listed = NOT_FOLLOWED.iter().any(|(listed, _)| page == Path::new(listed));
+        assert!(
+            is_listed,
+            "{} has commands that no test runs: add it to guides.rs, or to NOT_FOLLOWED",
+            page.display()
+        );
+    }
+    for (listed, reason) in NOT_FOLLOWED {
+        assert!(pages.iter().any(|page| page == Path::new(listed)), "remove {listed} from NOT_FOLLOWED");
+        println!("{listed}: only parsed, as {reason}");
+    }
+}
