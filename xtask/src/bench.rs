@@ -39,8 +39,10 @@ cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds 
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
   --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and
-                   read by our codec and by Go's. `router`: calls to other servers, and faults of these, which the full run leaves out.
-                   `raft`: our Raft beside hashicorp/raft, left out too; `raft/PART,PART` of writes, reads, recovery, snapshot, failover
+                   read by proconsul's codec and by Go's.
+                   `router`: calls to other servers, and faults of these, which the full run leaves out.
+                   `raft`: proconsul's Raft beside hashicorp/raft, left out too;
+                   `raft/PART,PART` of writes, reads, recovery, snapshot, failover
                    `acl`: calls with ACLs off and on, and 100,000 tokens, left out too
                    `datacenter`: three durable servers with TLS and ACLs under simulated agents, left out too
   --units N        so many connections, parked queries, keys or agents, where a load is about so many

@@ -7,7 +7,7 @@ use crate::run::{command, succeed};
 const USAGE: &str = "\
 cargo xtask test [ARGUMENTS OF cargo test]
 
-Runs the tests of proconsul-tests (recorded behaviour replayed against our binary) and of proconsul-testkit (the fuzz
+Runs the tests of proconsul-tests (recorded behaviour replayed against proconsul) and of proconsul-testkit (the fuzz
 targets over their corpora). `cargo test --workspace` runs them too.";
 
 /// Packages whose tests cover several crates at once.

@@ -31,7 +31,7 @@ cargo xtask interop [--require-go] [--release] [--server PATH] [--only REGEX] [-
   --release        build and run the server in the release profile
   --server PATH    run this server binary, do not build one
   --only REGEX     of the client suite, only the checks whose names match, those about TLS if it begins with `^tls/`; nothing
-                   else is run. `structs`: only what our structures encode, decoded by Go, and bad input. `raft`: only
+                   else is run. `structs`: only what proconsul's structures encode, decoded by Go, and bad input. `raft`: only
                    clusters of Go and Rust servers; `raft/PART,PART` of faults, snapshots, replace, restore.
                    `rolling`: only the rolling restart of three servers. `acl`: only calls with tokens.
                    `api`: only the test suite of Consul's Go client; `api/REGEX`: some of its tests
@@ -135,7 +135,7 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
     in_plaintext(client, &server, ["-only", MEASURING])?;
     drop(server);
     // This suite allows each of its servers only two seconds to start.
-    heading("the test suite of Consul's Go client against our HTTP API");
+    heading("the test suite of Consul's Go client against proconsul's HTTP API");
     api::check(binary, None)
 }
 
@@ -206,7 +206,7 @@ fn suite(client: &Path, addr: &str, pid: Option<u32>, more: &[&str]) -> Result<(
 
 /// Runs the checks of the client suite that `selection` chooses, against a server with the default limits.
 fn in_plaintext(client: &Path, server: &Server, selection: [&str; 2]) -> Result<()> {
-    heading(&format!("HashiCorp's client against our server: {}", selection.join(" ")));
+    heading(&format!("HashiCorp's client against proconsul: {}", selection.join(" ")));
     let (connections, streams) = (CONNECTIONS_PER_CLIENT.to_string(), STREAMS_PER_SESSION.to_string());
     let args =
         [["-conn-limit", &connections], ["-stream-limit", &streams], ["-grpc-addr", server.grpc_addr()], selection];
@@ -214,14 +214,14 @@ fn in_plaintext(client: &Path, server: &Server, selection: [&str; 2]) -> Result<
 }
 
 fn with_tokens(client: &Path, binary: &Path) -> Result<()> {
-    heading("HashiCorp's client with tokens, against our server with ACLs on");
+    heading("HashiCorp's client with tokens, against proconsul with ACLs on");
     let server = Server::start_proconsul_with(binary, Ports::default(), &["--config-file", "variants/acl.hcl"])?;
     suite(client, server.addr(), None, &["-grpc-addr", server.grpc_addr(), "-management", MANAGEMENT])
 }
 
 /// Restarts the server on the same ports while the Go client has load on it, and reports the client's verdict.
 fn restart(client: &Path, binary: &Path, how: Stop) -> Result<()> {
-    heading(&format!("our server restarted under load: {how}"));
+    heading(&format!("proconsul restarted under load: {how}"));
     let server = Server::start_proconsul(binary, Ports::default())?;
     let mut load = Load::start(client, &server, how)?;
     load.wait_until_loaded()?;
@@ -295,7 +295,7 @@ impl Drop for Load {
 
 /// Runs the Rust tests that need Go programs, with the paths of these in the environment.
 fn our_side(peers: &Peers) -> Result<()> {
-    heading("our client and gossip members with peers of HashiCorp's modules");
+    heading("proconsul's client and gossip members with peers of HashiCorp's modules");
     let started = Instant::now();
     let status = logged(&mut servers::cargo())
         // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
@@ -305,7 +305,7 @@ fn our_side(peers: &Peers) -> Result<()> {
         .current_dir(workspace_root())
         .status()
         .context("running cargo")?;
-    ensure!(status.success(), "our client and members with Go peers failed");
+    ensure!(status.success(), "proconsul's client and members with Go peers failed");
     say(&format!("these tests took {:.1} s", started.elapsed().as_secs_f64()));
     Ok(())
 }

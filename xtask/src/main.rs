@@ -34,8 +34,8 @@ struct Command {
 
 const COMMANDS: &[Command] = &[
     command("test", "all cross-crate tests: recorded behaviour, fuzz corpora", cross::run),
-    command("interop", "Go peers made of HashiCorp's modules against our server, and the reverse", interop::run),
-    command("bench", "our server beside Consul or a minimal Go server, as tables", bench::run),
+    command("interop", "Go peers made of HashiCorp's modules against proconsul, and the reverse", interop::run),
+    command("bench", "proconsul beside Consul or a minimal Go server, as tables", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("package", "package every crate; check the binary and the example from the archives", package::run),
     command("dist", "an archive and a Debian package of the release binary", dist::run),

@@ -58,7 +58,7 @@ pub(super) fn run(peers: &Peers, rounds: usize, quick: bool) -> Result<String> {
 fn calls(callers: &Callers, server: &Path, rounds: usize, quick: bool) -> Result<Rows> {
     const FIGURES: [(&str, &str); 3] =
         [("p50, µs", "p50_us"), ("p99, µs", "p99_us"), ("CPU per call, µs", "cpu_us_per_call")];
-    let mut rows = Rows::new(&["64 callers", "figure", "ours", "Go", "ratio"]);
+    let mut rows = Rows::new(&["64 callers", "figure", "proconsul", "Go", "ratio"]);
     let servers = [(); 3].map(|()| Server::start_floor(server));
     let servers = servers.into_iter().collect::<Result<Vec<_>>>()?;
     for (title, count) in [("one server", 1), ("three servers", 3)] {
@@ -81,7 +81,7 @@ fn calls(callers: &Callers, server: &Path, rounds: usize, quick: bool) -> Result
 
 /// Memory of a router without connections, and CPU time of the pool without a server.
 fn alone(quick: bool) -> Result<Rows> {
-    let mut rows = Rows::new(&["by itself", "ours", "goal", "reached"]);
+    let mut rows = Rows::new(&["by itself", "proconsul", "goal", "reached"]);
     let program = servers::build_example("proconsul-router", "directory_memory")?;
     let out = Command::new(program).args(KNOWN).output().context("measuring the router's memory")?;
     let bytes: f64 = String::from_utf8_lossy(&out.stdout).trim().parse().context("the router's memory")?;

@@ -106,11 +106,11 @@ fn table(ours: &Costs, go: &Costs) -> Result<String> {
     let mut rows = Rows::new(&[
         "reply",
         "",
-        "ours, µs",
+        "proconsul, µs",
         "Go, µs",
         "Go, stream, µs",
         "ratio",
-        "ours, allocations",
+        "proconsul, allocations",
         "Go",
         "Go, stream",
         "ratio",
@@ -121,7 +121,7 @@ fn table(ours: &Costs, go: &Costs) -> Result<String> {
             let of = |costs: &Costs, whose: &str, name: String| {
                 costs.get(&name).copied().with_context(|| format!("{whose}: no figure for {name}"))
             };
-            let ours = of(ours, "ours", format!("{reply}/{operation}"))?;
+            let ours = of(ours, "proconsul", format!("{reply}/{operation}"))?;
             let slice = of(go, "Go", format!("{reply}/{operation}"))?;
             let stream = of(go, "Go", format!("{reply}/{operation}-stream"))?;
             let time = ours.nanos / slice.nanos.min(stream.nanos);

@@ -52,9 +52,9 @@ fn processor() -> String {
 
 /// Table of the loads' figures: ours, the floor's and their ratio, and with `against` the third server's figures.
 pub(crate) fn figures(samples: &Samples, title: impl Fn(&Load) -> String, against: bool) -> String {
-    let mut rows = Rows::new(&["load", "figure", "ours", "Go floor", "ratio"]);
+    let mut rows = Rows::new(&["load", "figure", "proconsul", "Go floor", "ratio"]);
     if against {
-        rows.head.extend(["other", "ours to other"].map(str::to_owned));
+        rows.head.extend(["other", "proconsul to other"].map(str::to_owned));
     }
     for load in samples.loads() {
         for figure in load.figures {
@@ -83,7 +83,8 @@ pub(crate) fn calls(samples: &Samples, title: impl Fn(&Load) -> String) -> Strin
     let mut rows = Rows::new(&["load", "server"]);
     rows.head.extend(COLUMNS.map(|(label, _)| label.to_owned()));
     for load in samples.loads() {
-        for (side, name) in [(Side::Ours, "ours"), (Side::Floor, load.port.floor_name()), (Side::Against, "other")] {
+        for (side, name) in [(Side::Ours, "proconsul"), (Side::Floor, load.port.floor_name()), (Side::Against, "other")]
+        {
             if samples.median(load, side, "ops_per_s").is_some() {
                 let mut row = vec![title(load), name.to_owned()];
                 row.extend(COLUMNS.map(|(_, key)| number(samples.median(load, side, key))));

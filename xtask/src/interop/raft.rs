@@ -39,7 +39,7 @@ impl Mixed {
 
     /// Checks the clusters under faults.
     pub(super) fn check(&self, selection: &[&str]) -> Result<()> {
-        heading("our Raft servers in clusters with hashicorp/raft");
+        heading("proconsul's Raft servers in clusters with hashicorp/raft");
         let mut driver = driver(&self.bin, "mixed", &self.ours);
         succeed(logged(driver.args(selection))).context("clusters of Go and Rust servers")
     }

@@ -14,7 +14,7 @@ use super::{heading, lanes};
 
 /// Pipes the Rust examples' encodings of the golden values, and their table of bad input, into the Go program.
 pub(super) fn decoded_by_go(decoder: &Path) -> Result<()> {
-    heading("our structures, decoded by HashiCorp's codec and client");
+    heading("proconsul's structures, decoded by HashiCorp's codec and client");
     let golden = golden_folder().join("wire");
     let path = golden.join("encodings.jsonl");
     let lines = File::open(&path).with_context(|| format!("opening {}", path.display()))?;

@@ -28,7 +28,7 @@ enum Clients {
 pub(super) fn checks(Peers { client, current, .. }: &Peers, binary: &Path, only: Option<&str>) -> Result<()> {
     let by_go = Certs::by_go(client)?;
     let about_tls = ["-only", only.unwrap_or(CHECKS)];
-    heading("Go's TLS against our server, which demands client certificates");
+    heading("Go's TLS against proconsul, which demands client certificates");
     let server = by_go.server(binary, Clients::Demanded)?;
     by_go.suite(client, &server, Clients::Demanded, &about_tls)?;
     if only.is_some() {
@@ -39,12 +39,12 @@ pub(super) fn checks(Peers { client, current, .. }: &Peers, binary: &Path, only:
         by_go.current_grpc(current, &server, enforced)?;
     }
 
-    heading("Go's TLS against our server, with certificates of `proconsul tls`, none demanded");
+    heading("Go's TLS against proconsul, with certificates of `proconsul tls`, none demanded");
     let by_us = Certs::by_us(binary)?;
     let server = by_us.server(binary, Clients::Offered)?;
     by_us.suite(client, &server, Clients::Offered, &about_tls)?;
 
-    heading("our server's certificates replaced under load");
+    heading("proconsul's certificates replaced under load");
     let server = by_go.server(binary, Clients::Demanded)?;
     by_go.suite(client, &server, Clients::Demanded, &["-rotate"])
 }

@@ -30,7 +30,7 @@ func (t *table) add(name string, of kind, samples ...float64) {
 
 // String returns the medians in Markdown.
 func (t *table) String() string {
-	text := "| | proconsul-raft | hashicorp/raft with raft-boltdb | ours / Go |\n|---|--:|--:|--:|\n"
+	text := "| | proconsul-raft | hashicorp/raft with raft-boltdb | proconsul / Go |\n|---|--:|--:|--:|\n"
 	for _, r := range t.rows {
 		ours, theirs := median(r.samples[rustKind]), median(r.samples[goKind])
 		text += fmt.Sprintf("| %s | %s | %s | %s |\n", r.name, number(ours), number(theirs), number(ours/theirs))
