@@ -4,6 +4,7 @@ mod start; // assembly of a server
 
 use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use proconsul_admin::{Address, Recorded, Token};
 use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
@@ -156,7 +157,14 @@ impl Server {
                 setup.features.primary_datacenter.clone_from(&cluster.primary_datacenter);
             }
         }
-        Box::pin(Self::start_all(config, setup)).await
+        Self::start_boxed(config, setup).await
+    }
+
+    /// An `async fn` is compiled in each crate that awaits it, together with the tasks that it spawns. Behind this box the server's
+    /// tasks are compiled once, and with the optimization level of this crate.
+    #[inline(never)]
+    fn start_boxed(config: Config, setup: Setup) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_all(config, setup))
     }
 
     /// ACLs and service mesh of this server.

@@ -1,6 +1,7 @@
 //! Assembly of a node.
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use proconsul_agent::{Agent, watches::Watches};
 use proconsul_config::Loaded;
 use proconsul_http::Address;
@@ -28,7 +29,17 @@ impl Node {
     ///
     /// # Errors
     /// See [`StartError`]. A default HTTP or DNS port that cannot be opened is only logged.
-    pub async fn start(mut config: Loaded, observability: Observability) -> Result<Self, StartError> {
+    pub async fn start(config: Loaded, observability: Observability) -> Result<Self, StartError> {
+        Self::start_boxed(config, observability).await
+    }
+
+    /// Behind this box the node's tasks are compiled in this crate, rather than in each crate that starts a node.
+    #[inline(never)]
+    fn start_boxed(config: Loaded, observability: Observability) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_all(config, observability))
+    }
+
+    async fn start_all(mut config: Loaded, observability: Observability) -> Result<Self, StartError> {
         config.create_data_dir().map_err(StartError::DataDir)?;
         settle_node_id(&mut config);
         let prepared = Box::pin(Prepared::load(&mut config)).await?;
