@@ -13,10 +13,11 @@ use proconsul_services::{
 use proconsul_structs::{Secret, Token, acl::AclLoginParams};
 use proconsul_types::{AnsweredBy, GrpcListener, WireText};
 use prost::Message;
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
 use crate::{
     Cluster, OtherDatacenters, UnknownDatacenter,
+    implement::implement,
     other_datacenters::{unary_reply, unary_request},
 };
 
@@ -26,8 +27,14 @@ pub(crate) struct Acl {
     pub(crate) cluster: Option<Cluster>,
 }
 
-#[async_trait]
-impl AclService for Acl {
+implement! {
+    impl AclService for Acl {
+        fn login(LoginRequest) -> LoginResponse;
+        fn logout(LogoutRequest) -> LogoutResponse;
+    }
+}
+
+impl Acl {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
         let request = request.into_inner();
         self.check_enabled()?;
@@ -67,7 +74,7 @@ impl AclService for Acl {
             Ok(()) | Err(LogoutError::UnknownToken) => Ok(Response::new(LogoutResponse {})),
             Err(LogoutError::Global) => {
                 request.datacenter = self.services.primary.to_string();
-                self.logout(Request::new(request)).await
+                AclService::logout(self, Request::new(request)).await
             }
             Err(LogoutError::NotDeleted(fault)) => Err(internal("failed to delete token", &fault)),
             Err(error @ LogoutError::NotLeader) => Err(internal("failed to delete token", &error)),

@@ -10,9 +10,9 @@ use proconsul_proto_public::pbdns::{
 };
 use proconsul_structs::Token;
 use proconsul_types::GrpcListener;
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::{EXTERNAL_MESSAGE_BYTES_MAX, Surface, XDS_METHODS, XdsRoute, dns};
+use crate::{EXTERNAL_MESSAGE_BYTES_MAX, Surface, XDS_METHODS, XdsRoute, dns, implement::implement};
 
 /// Returns the surface of a client agent, which has xDS and DNS, as in Consul. `dns_token` returns the token of DNS queries that bring
 /// none.
@@ -35,8 +35,13 @@ struct ClientDns {
     own_token: Arc<dyn Fn() -> Token + Send + Sync>,
 }
 
-#[async_trait]
-impl DnsService for ClientDns {
+implement! {
+    impl DnsService for ClientDns {
+        fn query(QueryRequest) -> QueryResponse;
+    }
+}
+
+impl ClientDns {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         dns::answer(&self.answerer, (self.own_token)(), request).await
     }

@@ -7,10 +7,11 @@ use proconsul_proto::pbconfigentry::{
 };
 use proconsul_services::{Access, Context, ReadWaiters};
 use proconsul_state::{Snapshot, WatchSet};
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
 use crate::{
     blocking::{self, Found},
+    implement::implement,
     options,
     peering::validate,
 };
@@ -27,8 +28,13 @@ impl ConfigEntries {
     }
 }
 
-#[async_trait]
-impl ConfigEntryService for ConfigEntries {
+implement! {
+    impl ConfigEntryService for ConfigEntries {
+        fn get_resolved_exported_services(GetResolvedExportedServicesRequest) -> GetResolvedExportedServicesResponse;
+    }
+}
+
+impl ConfigEntries {
     async fn get_resolved_exported_services(
         &self,
         request: Request<GetResolvedExportedServicesRequest>,

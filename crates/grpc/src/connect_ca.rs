@@ -14,9 +14,9 @@ use proconsul_state::WatchSet;
 use proconsul_structs::{acl::AclToken, connect_ca::CaRoot};
 use prost_types::Timestamp;
 use tokio::time::timeout;
-use tonic::{Request, Response, Status, async_trait, metadata::MetadataMap};
+use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use crate::options;
+use crate::{implement::implement, options};
 
 /// Time between two checks of a stream's token. A token that only the primary datacenter stores ends without a change here.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -41,14 +41,18 @@ impl ConnectCa {
     }
 }
 
-#[async_trait]
-impl ConnectCaService for ConnectCa {
-    type WatchRootsStream = Pin<Box<dyn Stream<Item = Result<WatchRootsResponse, Status>> + Send>>;
+type RootsStream = Pin<Box<dyn Stream<Item = Result<WatchRootsResponse, Status>> + Send>>;
 
-    async fn watch_roots(
-        &self,
-        request: Request<WatchRootsRequest>,
-    ) -> Result<Response<Self::WatchRootsStream>, Status> {
+implement! {
+    impl ConnectCaService for ConnectCa {
+        type WatchRootsStream = RootsStream;
+        fn watch_roots(WatchRootsRequest) -> RootsStream;
+        fn sign(SignRequest) -> SignResponse;
+    }
+}
+
+impl ConnectCa {
+    async fn watch_roots(&self, request: Request<WatchRootsRequest>) -> Result<Response<RootsStream>, Status> {
         self.check_enabled()?;
         let (metadata, ..) = request.into_parts();
         let rights = options::any_token(&self.services.context, &metadata).await?;

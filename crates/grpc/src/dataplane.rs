@@ -7,9 +7,9 @@ use proconsul_proto_public::pbdataplane::{
     dataplane_service_server::DataplaneService,
 };
 use proconsul_services::Context;
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::options;
+use crate::{implement::implement, options};
 
 pub(crate) mod access_logs; // loggers of Envoy's admin listener
 mod bootstrap; // Envoy's bootstrap parameters
@@ -34,8 +34,14 @@ impl Dataplane {
     }
 }
 
-#[async_trait]
-impl DataplaneService for Dataplane {
+implement! {
+    impl DataplaneService for Dataplane {
+        fn get_supported_dataplane_features(GetSupportedDataplaneFeaturesRequest) -> GetSupportedDataplaneFeaturesResponse;
+        fn get_envoy_bootstrap_params(GetEnvoyBootstrapParamsRequest) -> GetEnvoyBootstrapParamsResponse;
+    }
+}
+
+impl Dataplane {
     async fn get_supported_dataplane_features(
         &self,
         request: Request<GetSupportedDataplaneFeaturesRequest>,

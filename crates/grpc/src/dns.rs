@@ -10,9 +10,9 @@ use proconsul_grpc_server::Peer;
 use proconsul_proto_public::pbdns::{Protocol, QueryRequest, QueryResponse, dns_service_server::DnsService};
 use proconsul_services::{Context, ServerBackend, Services};
 use proconsul_structs::{Token, query::QuerySource};
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::options;
+use crate::{implement::implement, options};
 
 /// Decodes DNS queries and encodes their responses. Lookups use the caller's token, or else `acl.tokens.dns`.
 #[derive(Clone)]
@@ -30,8 +30,13 @@ impl Dns {
     }
 }
 
-#[async_trait]
-impl DnsService for Dns {
+implement! {
+    impl DnsService for Dns {
+        fn query(QueryRequest) -> QueryResponse;
+    }
+}
+
+impl Dns {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         answer(&self.answerer, self.services.acl.tokens().for_dns().clone(), request).await
     }

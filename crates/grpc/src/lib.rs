@@ -11,6 +11,7 @@ mod details; // packed messages, and statuses with details
 mod dns; // DNS for data planes
 mod field_limit; // limit on repeated fields in a request
 mod health; // health of the server
+mod implement; // implementations of the generated service traits
 mod operator; // transfer of leadership
 mod options; // token and query options in a call's metadata
 mod other_datacenters; // calls for other datacenters

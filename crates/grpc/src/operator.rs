@@ -5,9 +5,9 @@ use proconsul_proto::pboperator::{
     TransferLeaderRequest, TransferLeaderResponse, operator_service_server::OperatorService,
 };
 use proconsul_services::{Access, Consensus, Context};
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::{Deps, options};
+use crate::{Deps, implement::implement, options};
 
 /// Service of the leader.
 #[derive(Clone)]
@@ -23,8 +23,13 @@ impl Operator {
     }
 }
 
-#[async_trait]
-impl OperatorService for Operator {
+implement! {
+    impl OperatorService for Operator {
+        fn transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+    }
+}
+
+impl Operator {
     async fn transfer_leader(
         &self,
         request: Request<TransferLeaderRequest>,

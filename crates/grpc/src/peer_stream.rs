@@ -29,11 +29,12 @@ use prost::Message;
 use subtle::ConstantTimeEq;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming, async_trait};
+use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use crate::{
     details::with_details,
+    implement::implement,
     peers::{
         Peers,
         stream::{End, Incoming, Replication, TERMINATED, drain},
@@ -155,10 +156,15 @@ fn is_secret(stored: &str, shown: &str) -> bool {
     !stored.is_empty() && stored.as_bytes().ct_eq(shown.as_bytes()).into()
 }
 
-#[async_trait]
-impl PeerStreamService for PeerStreams {
-    type StreamResourcesStream = Outgoing;
+implement! {
+    impl PeerStreamService for PeerStreams {
+        type StreamResourcesStream = Outgoing;
+        fn stream_resources(Streaming<ReplicationMessage>) -> Outgoing;
+        fn exchange_secret(ExchangeSecretRequest) -> ExchangeSecretResponse;
+    }
+}
 
+impl PeerStreams {
     async fn stream_resources(
         &self,
         request: Request<Streaming<ReplicationMessage>>,

@@ -18,13 +18,14 @@ use proconsul_services::{Access, Context};
 use proconsul_state::{Snapshot, WatchSet};
 use proconsul_types::GoQuoted;
 use tonic::{
-    Request, Response, Status, async_trait,
+    Request, Response, Status,
     metadata::{MetadataMap, MetadataValue},
 };
 use uuid::Uuid;
 
 use crate::{
     blocking::{self, Found},
+    implement::implement,
     options::{self, Asked},
     peers::{Peers, now},
 };
@@ -90,8 +91,20 @@ impl Peerings {
     }
 }
 
-#[async_trait]
-impl PeeringService for Peerings {
+implement! {
+    impl PeeringService for Peerings {
+        fn generate_token(GenerateTokenRequest) -> GenerateTokenResponse;
+        fn establish(EstablishRequest) -> EstablishResponse;
+        fn peering_read(PeeringReadRequest) -> PeeringReadResponse;
+        fn peering_list(PeeringListRequest) -> PeeringListResponse;
+        fn peering_delete(PeeringDeleteRequest) -> PeeringDeleteResponse;
+        fn peering_write(PeeringWriteRequest) -> PeeringWriteResponse;
+        fn trust_bundle_list_by_service(TrustBundleListByServiceRequest) -> TrustBundleListByServiceResponse;
+        fn trust_bundle_read(TrustBundleReadRequest) -> TrustBundleReadResponse;
+    }
+}
+
+impl Peerings {
     async fn generate_token(
         &self,
         request: Request<GenerateTokenRequest>,

@@ -38,9 +38,9 @@ use proconsul_proto_public::pbresource::{
     WriteResponse, WriteStatusRequest, WriteStatusResponse, resource_service_server::ResourceService,
 };
 use proconsul_services::Context;
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::Cluster;
+use crate::{Cluster, implement::implement};
 use backend::Backend;
 pub(crate) use forwarding::Forwarding;
 pub use reaper::{Reaper, SECOND_PASS_DELAY};
@@ -73,10 +73,21 @@ impl Resources {
     }
 }
 
-#[async_trait]
-impl ResourceService for Resources {
-    type WatchListStream = Events;
+implement! {
+    impl ResourceService for Resources {
+        type WatchListStream = Events;
+        fn read(ReadRequest) -> ReadResponse;
+        fn write(WriteRequest) -> WriteResponse;
+        fn write_status(WriteStatusRequest) -> WriteStatusResponse;
+        fn list(ListRequest) -> ListResponse;
+        fn list_by_owner(ListByOwnerRequest) -> ListByOwnerResponse;
+        fn delete(DeleteRequest) -> DeleteResponse;
+        fn watch_list(WatchListRequest) -> Events;
+        fn mutate_and_validate(MutateAndValidateRequest) -> MutateAndValidateResponse;
+    }
+}
 
+impl Resources {
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
         self.read_one(request).await.map(Response::new)
     }

@@ -17,9 +17,9 @@ use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::Token;
 use proconsul_types::ColdSort;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status};
 
-use crate::options;
+use crate::{implement::implement, options};
 
 /// Interval between two checks of the client's token, and of the ready servers' addresses in the catalog.
 /// Changes that autopilot sees are sent at once.
@@ -63,10 +63,14 @@ fn host_or_address(address: &str) -> Option<String> {
     host(address).or_else(|| address.parse::<IpAddr>().ok().map(|address| address.to_string()))
 }
 
-#[async_trait]
-impl ServerDiscoveryService for ServerDiscovery {
-    type WatchServersStream = Watch;
+implement! {
+    impl ServerDiscoveryService for ServerDiscovery {
+        type WatchServersStream = Watch;
+        fn watch_servers(WatchServersRequest) -> Watch;
+    }
+}
 
+impl ServerDiscovery {
     async fn watch_servers(&self, request: Request<WatchServersRequest>) -> Result<Response<Watch>, Status> {
         options::any_token(&self.context, request.metadata()).await?;
         let mut ticks = interval(READY_SERVERS_EVERY);

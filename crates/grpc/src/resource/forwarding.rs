@@ -10,13 +10,13 @@ use proconsul_proto::pbstorage::{
     WriteRequest, WriteResponse, forwarding_service_server::ForwardingService,
 };
 use proconsul_services::Context;
-use tonic::{Code, Request, Response, Status, async_trait};
+use tonic::{Code, Request, Response, Status};
 
 use super::{
     backend::{Backend, Consistency, StorageError},
     errors::status,
 };
-use crate::details::with_details;
+use crate::{details::with_details, implement::implement};
 
 /// Service of the leader.
 #[derive(Clone)]
@@ -51,8 +51,16 @@ fn to_status(error: StorageError) -> Status {
 /// Full name of the message that tells of another version.
 pub(super) const DETAILS: &str = "hashicorp.consul.internal.storage.raft.GroupVersionMismatchErrorDetails";
 
-#[async_trait]
-impl ForwardingService for Forwarding {
+implement! {
+    impl ForwardingService for Forwarding {
+        fn write(WriteRequest) -> WriteResponse;
+        fn delete(DeleteRequest) -> ();
+        fn read(ReadRequest) -> ReadResponse;
+        fn list(ListRequest) -> ListResponse;
+    }
+}
+
+impl Forwarding {
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteResponse>, Status> {
         let resource = request.into_inner().resource.unwrap_or_default();
         let written = self.backend.write_cas(resource).await.map_err(to_status)?;
