@@ -1,6 +1,5 @@
 //! Refusals of invalid requests, with Consul's texts.
 use super::{super::errors::STATUS_TEXT_BYTES_MAX, *};
-use crate::resource::ResourceService;
 
 fn invalid(text: &str) -> (Code, String) {
     (Code::InvalidArgument, text.to_owned())

@@ -7,7 +7,6 @@ use proconsul_services::{Access, Authorizer, Authorizers, Rights};
 use proconsul_structs::Token;
 
 use super::*;
-use crate::resource::ResourceService;
 
 /// Permissions to read and list keys of artists, `secret` excepted.
 struct Reader;

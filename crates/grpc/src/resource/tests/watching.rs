@@ -5,7 +5,7 @@ use super::{
     watch_event::{Delete, Event, Upsert},
     *,
 };
-use crate::resource::{ResourceService, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, watch_list::Events};
+use crate::resource::{WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, watch_list::Events};
 use proconsul_state::Snapshot;
 use tokio_stream::StreamExt;
 

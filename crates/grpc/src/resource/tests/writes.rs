@@ -1,6 +1,6 @@
 //! Versions, generations, unique ids, owners, status.
 use super::*;
-use crate::resource::{ResourceService, ulid::is_ulid};
+use crate::resource::ulid::is_ulid;
 
 async fn write_status(world: &World, of: &Resource, key: &str, version: &str) -> Result<Resource, tonic::Status> {
     let status = Status { observed_generation: of.generation.clone(), ..Default::default() };
