@@ -25,7 +25,7 @@ cargo-semver-checks (`cargo install cargo-semver-checks --locked`).
 const NEWEST_RELEASE: &str = "8473260";
 
 /// Packages that no program depends on.
-const INTERNAL: &[&str] = &["proconsul", "proconsul-testkit", "proconsul-tests", "xtask"];
+const INTERNAL: &[&str] = &["proconsul", "proconsul-cli", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Runs the command with the arguments that follow `cargo xtask released`.
 ///

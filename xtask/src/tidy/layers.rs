@@ -6,7 +6,8 @@ use crate::metadata::Package;
 
 /// Layer of every crate of the workspace. `None` marks crates for tests and tools: they may use every crate, and none may use them.
 pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
-    ("proconsul", Some(10)),
+    ("proconsul", Some(11)),
+    ("proconsul-cli", Some(10)),
     ("proconsul-node", Some(9)),
     ("proconsul-config", Some(8)),
     ("proconsul-telemetry", Some(7)),

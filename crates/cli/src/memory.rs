@@ -1,10 +1,7 @@
-//! The allocator, and the return of freed memory to the operating system. Decision 0037 compares the candidates.
+//! Return of freed memory from the binary's allocator to the operating system.
 use std::{ffi::c_long, io, thread, time::Duration};
 
-use mimalloc::{MiMalloc, sys::mi_option_arena_purge_immediate_size};
-
-#[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+use mimalloc::sys::mi_option_arena_purge_immediate_size;
 
 /// Time between two returns of freed memory.
 const RETURN_INTERVAL: Duration = Duration::from_secs(10);
