@@ -5,6 +5,7 @@ use super::{guides::FOLLOWED, markdown, shell, terminal::Terminal, tools};
 
 /// Pages that are not followed although a command in one of their blocks looks runnable, each with the reason.
 const NOT_FOLLOWED: &[(&str, &str)] = &[
+    ("CONTRIBUTING.md", "it starts the server of the README, and builds the workspace"),
     ("docs/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
     ("docs/benchmarks.md", "it builds and runs benchmarks"),
     ("docs/envoy.md", "it needs Envoy, and its sidecars and their checks use fixed ports"),
