@@ -12,7 +12,7 @@ async fn nothing_is_asked_for() {
     assert_eq!(code(service.read(blank())).await, invalid("id is required"));
     assert_eq!(code(service.list(blank())).await, invalid("type is required"));
     assert_eq!(code(service.write(blank())).await, invalid("resource is required"));
-    assert_eq!(code(service.delete(blank())).await, invalid("id is required"));
+    assert_eq!(code(Box::pin(service.delete(blank()))).await, invalid("id is required"));
     assert_eq!(code(service.list_by_owner(blank())).await, invalid("owner is required"));
     assert_eq!(code(service.write_status(blank())).await, invalid("id is required"));
     assert_eq!(code(service.mutate_and_validate(blank())).await, invalid("resource is required"));

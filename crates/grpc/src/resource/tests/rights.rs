@@ -74,7 +74,7 @@ async fn a_list_leaves_out_what_may_not_be_read() {
     let write = code(service.write(by("reader", WriteRequest { resource: Some(an_artist("secret")) }))).await;
     assert_eq!(write, denied("'key:write' on \"resource/demo.v2.Artist/secret\""));
     let delete = DeleteRequest { id: Some(secret()), version: String::new() };
-    assert_eq!(code(service.delete(by("reader", delete))).await, write);
+    assert_eq!(code(Box::pin(service.delete(by("reader", delete)))).await, write);
     let elsewhere = Id { tenancy: Some(tenancy("nowhere", "")), ..secret() };
     let read = code(service.read(by("reader", ReadRequest { id: Some(elsewhere) }))).await;
     assert_eq!(read.0, Code::PermissionDenied, "whether there is such a place is not told");
