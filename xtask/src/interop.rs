@@ -107,10 +107,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 /// Runs all checks.
 ///
 /// Both runs of the client suite wait 40 seconds for the server's keepalive, and the other lanes take about as long. Checks that
-/// a busy machine would disturb run alone afterwards.
+/// a busy machine would disturb run alone, before or after the lanes.
 fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result<()> {
     let client = &peers.client;
     let mixed = raft::Mixed::build(go, profile)?;
+    with_tokens(client, binary)?;
+    tls::checks(peers, binary, None)?;
     let server = Server::start_proconsul(binary, Ports::default())?;
     println!("four lanes of checks run at the same time; each prints its output when it is finished");
     lanes::concurrently(&[
@@ -118,8 +120,6 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
         &|| tls::other_checks_through_tls(client, binary),
         // These share a lane, so that none of their servers takes the ports of a server that is being restarted.
         &|| {
-            with_tokens(client, binary)?;
-            tls::checks(peers, binary, None)?;
             restart(client, binary, Stop::Graceful)?;
             restart(client, binary, Stop::Killed)?;
             rolling::check(&peers.rolling, binary)?;
