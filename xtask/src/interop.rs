@@ -106,7 +106,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 
 /// Runs all checks.
 ///
-/// Both runs of the client suite wait 40 seconds for the server's keepalive, and the other lanes take about as long. Checks that
+/// Both runs of the client suite wait 40 seconds for the server's keepalive, and the third lane takes about as long. Checks that
 /// a busy machine would disturb run alone, before or after the lanes.
 fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result<()> {
     let client = &peers.client;
@@ -114,17 +114,10 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
     with_tokens(client, binary)?;
     tls::checks(peers, binary, None)?;
     let server = Server::start_proconsul(binary, Ports::default())?;
-    println!("four lanes of checks run at the same time; each prints its output when it is finished");
+    println!("three lanes of checks run at the same time; each prints its output when it is finished");
     lanes::concurrently(&[
         &|| in_plaintext(client, &server, ["-skip", MEASURING]),
         &|| tls::other_checks_through_tls(client, binary),
-        // These share a lane, so that none of their servers takes the ports of a server that is being restarted.
-        &|| {
-            restart(client, binary, Stop::Graceful)?;
-            restart(client, binary, Stop::Killed)?;
-            rolling::check(&peers.rolling, binary)?;
-            our_side(peers)
-        },
         &|| {
             mixed.check(&[])?;
             structs::decoded_by_go(&peers.structs)?;
@@ -134,6 +127,10 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
     ])?;
     in_plaintext(client, &server, ["-only", MEASURING])?;
     drop(server);
+    restart(client, binary, Stop::Graceful)?;
+    restart(client, binary, Stop::Killed)?;
+    rolling::check(&peers.rolling, binary)?;
+    our_side(peers)?;
     // This suite allows each of its servers only two seconds to start.
     heading("the test suite of Consul's Go client against proconsul's HTTP API");
     api::check(binary, None)
