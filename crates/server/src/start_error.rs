@@ -99,6 +99,12 @@ pub enum StartError {
         /// Cause, with the file.
         source: io::Error,
     },
+    /// Auto-config is enabled, and cannot authorize agents.
+    #[error("auto_config.authorization.static is invalid")]
+    AutoConfig {
+        /// Cause.
+        source: proconsul_services::auto_config::InvalidSettings,
+    },
     /// A client agent cannot read or write the file `node-id`.
     #[error("the node's ID cannot be loaded (data_dir)")]
     NodeId {
@@ -110,12 +116,6 @@ pub enum StartError {
     ServerDataDir {
         /// The directory.
         path: std::path::PathBuf,
-    },
-    /// Auto-config is enabled, and cannot authorize agents.
-    #[error("auto_config.authorization.static is invalid")]
-    AutoConfig {
-        /// Cause.
-        source: proconsul_services::auto_config::InvalidSettings,
     },
 }
 
