@@ -32,7 +32,7 @@ pub(super) struct Mixed {
 
 impl Mixed {
     pub(super) fn build(go: &Go, profile: Profile) -> Result<Self> {
-        // Without `-p`, the features are those of `cargo test --workspace`, which has built the example.
+        // Without `-p`, the features are the same as in `cargo test --workspace`, which has built the example.
         let ours = servers::build(&["--example", EXAMPLE], EXAMPLE, profile)?;
         Ok(Self { bin: build_go(go)?, ours })
     }

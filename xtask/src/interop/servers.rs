@@ -73,7 +73,7 @@ pub(crate) fn golden_folder() -> PathBuf {
 
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
-    // The features of the whole workspace are those of `cargo test --workspace`, which has built the debug binary.
+    // `--workspace` selects the same features as `cargo test --workspace`, which has built the debug binary.
     let scope = if profile == Profile::Release { "--package=proconsul" } else { "--workspace" };
     build(&[scope, "--bin", "proconsul"], "proconsul", profile)
 }
