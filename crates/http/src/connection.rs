@@ -63,7 +63,15 @@ async fn accept_tls(mut stream: Stream, config: Arc<ServerConfig>) -> io::Result
         stream.reject(PLAINTEXT_ON_HTTPS).await;
         return Err(io::Error::other("the client does not speak TLS"));
     }
-    let tls = TlsAcceptor::from(config).accept(stream).await?;
+    let tls = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
+        Ok(tls) => tls,
+        Err((error, stream)) => {
+            // The alert has been written. In TLS 1.3 the client is sending its request meanwhile, and would report a reset of
+            // the connection instead of the alert.
+            stream.reject("").await;
+            return Err(error);
+        }
+    };
     proconsul_tls::check_resumed(tls.get_ref().1, SystemTime::now()).map_err(io::Error::other)?;
     let mut stream = Stream::new(tls);
     stream.read_ahead().await?;

@@ -6,7 +6,10 @@ use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
-use tokio::net::{TcpStream, UnixStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpStream, UnixStream},
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::fixture::{Client, FakeServer, get, http2, http2_request, put};
@@ -144,8 +147,8 @@ impl Authority {
     async fn is_served(&self, http: &Http, identity: Option<&Pair>) -> bool {
         let Ok(tls) = self.dial(http, identity, "http/1.1").await else { return false };
         let mut client = Client::new(tls);
-        // In TLS 1.3 a client learns of its rejection only after its handshake, so the write may fail.
-        let _ = tokio::io::AsyncWriteExt::write_all(&mut client.0, get("a", "").as_bytes()).await;
+        // In TLS 1.3 a client learns of its rejection only after its handshake, when it reads.
+        client.send(&get("a", "")).await;
         client.response().await == "200 a by default"
     }
 }
@@ -171,6 +174,20 @@ async fn https_demands_a_certificate_of_its_ca_and_a_reload_replaces_the_ca() {
     http.reload(&new.install(dir.path())).unwrap();
     assert!(new.is_served(&http, Some(&new.client)).await);
     assert!(!new.is_served(&http, Some(&old.client)).await);
+}
+
+#[tokio::test]
+async fn a_client_without_a_certificate_can_finish_its_request_after_the_alert() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let (_, http) = serve(&authority.install(dir.path())).await;
+    let mut tls = authority.dial(&http, None, "h2").await.unwrap();
+    assert_eq!(tls.read_u8().await.unwrap_err().to_string(), "received fatal alert: CertificateRequired");
+    let (mut tcp, _) = tls.into_inner();
+    tcp.read_to_end(&mut Vec::new()).await.unwrap();
+    // A closed socket answers the first write with a reset, which fails the next write.
+    for _ in 0..8 {
+        tcp.write_all(b"the rest of the request").await.unwrap();
+    }
 }
 
 #[tokio::test]
