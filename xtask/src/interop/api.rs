@@ -17,6 +17,12 @@ const LEFT_OUT: &[(&str, &str)] = &[(
     "it needs `test_state`, a hook in Consul's CA provider for Consul's own tests",
 )];
 
+/// Case that expects the alert for a missing client certificate in its error. It runs by itself, over HTTP/1.1.
+///
+/// In TLS 1.3 that alert follows the client's handshake. If it arrives before Go's HTTP/2 client has opened its first stream, the
+/// client drops it and reports "client conn could not be established", with Consul as the server too.
+const EXPECTS_ALERT: &str = "^TestAPI_ClientTLSOptions$/^client_without_cert,_validation$";
+
 /// Tests that run at one time. Each mostly waits for its own server.
 const PARALLEL: &str = "4";
 
@@ -43,30 +49,31 @@ pub(super) fn check(binary: &Path, pattern: Option<&str>) -> Result<()> {
                 .arg(package)
                 .current_dir(module),
         )?;
-        let mut command = Command::new(&tests);
-        // Tests of the client's defaults would read these.
-        for (name, _) in env::vars().filter(|(name, _)| name.starts_with("CONSUL_")) {
-            command.env_remove(name);
-        }
-        command.args([
-            "-test.v",
-            "-test.timeout",
-            "20m",
-            "-test.parallel",
-            PARALLEL,
-            "-test.run",
-            pattern.unwrap_or(""),
-        ]);
-        command.args(["-test.skip", &format!("^({})$", skipped.join("|"))]);
-        let output = command.env("PATH", &path).current_dir(&working).output().context("running the suite")?;
-        let log = String::from_utf8_lossy(&output.stdout);
-        let verdicts = |verdict: &'static str| log.lines().filter_map(move |line| line.strip_prefix(verdict));
-        passed += verdicts("--- PASS: ").count();
-        // The suite skips a test if it finds no `consul`.
-        ensure!(!log.contains("consul not found"), "the suite does not find the binary");
-        if !output.status.success() {
-            println!("{log}{}", String::from_utf8_lossy(&output.stderr));
-            failed.extend(verdicts("--- FAIL: ").map(str::to_owned).chain([package.to_owned()]));
+        let mut run = |selected: &str, skipped: &str, variables: &[(&str, &str)]| {
+            let mut command = Command::new(&tests);
+            // Tests of the client's defaults would read these.
+            for (name, _) in env::vars().filter(|(name, _)| name.starts_with("CONSUL_")) {
+                command.env_remove(name);
+            }
+            command.args(["-test.v", "-test.timeout", "20m", "-test.parallel", PARALLEL]);
+            command.args(["-test.run", selected, "-test.skip", skipped]).envs(variables.iter().copied());
+            let output = command.env("PATH", &path).current_dir(&working).output().context("running the suite")?;
+            let log = String::from_utf8_lossy(&output.stdout).into_owned();
+            // The suite skips a test if it finds no `consul`.
+            ensure!(!log.contains("consul not found"), "the suite does not find the binary");
+            if !output.status.success() {
+                println!("{log}{}", String::from_utf8_lossy(&output.stderr));
+                failed.extend(verdicts(&log, "FAIL").map(str::to_owned).chain([package.to_owned()]));
+                // The end of a long log is often all that CI shows.
+                log.lines().filter(|line| line.contains("_test.go:")).for_each(|line| println!("{line}"));
+            }
+            Ok(log)
+        };
+        let log = run(pattern.unwrap_or(""), &format!("^({})$|{EXPECTS_ALERT}", skipped.join("|")), &[])?;
+        passed += verdicts(&log, "PASS").count();
+        if verdicts(&log, "PASS").any(|test| test.starts_with("TestAPI_ClientTLSOptions ")) {
+            let log = run(EXPECTS_ALERT, "", &[("GODEBUG", "http2client=0")])?;
+            ensure!(log.contains("=== RUN   TestAPI_ClientTLSOptions/"), "no case matches {EXPECTS_ALERT}");
         }
     }
     for (test, reason) in LEFT_OUT {
@@ -76,6 +83,11 @@ pub(super) fn check(binary: &Path, pattern: Option<&str>) -> Result<()> {
     ensure!(failed.is_empty(), "these failed: {}", failed.join(", "));
     ensure!(passed > 0, "no test matches");
     Ok(())
+}
+
+/// Returns the name and duration of each test in `log` that has this verdict.
+fn verdicts<'a>(log: &'a str, verdict: &'a str) -> impl Iterator<Item = &'a str> {
+    log.lines().filter_map(move |line| line.strip_prefix("--- ")?.strip_prefix(verdict)?.strip_prefix(": "))
 }
 
 /// Creates the certificates that the tests expect beside their module, which the module does not contain.
