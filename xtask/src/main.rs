@@ -16,6 +16,7 @@ mod package; // the crates' archives, checked outside the workspace
 mod released; // public APIs compared with those of a released version
 mod routes; // the routing diagram
 mod run; // child processes
+mod rustdoc; // the libraries' items as JSON
 mod shapes; // records the public types of a released version
 mod sim; // simulated clusters with faults
 mod tidy; // rules that no compiler checks

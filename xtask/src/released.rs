@@ -1,15 +1,11 @@
 //! `cargo xtask released`: compares each library's public API with that of a released version.
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
-
 use anyhow::{Result, bail, ensure};
 
 use crate::{
     interop::servers::workspace_root,
     metadata::{self, Package},
     run::{command, succeed},
+    rustdoc::{INTERNAL, unpack, write_json},
 };
 
 /// Help text of `cargo xtask released`.
@@ -24,8 +20,8 @@ cargo-semver-checks (`cargo install cargo-semver-checks --locked`).
 /// The newest released version. `docs/compatibility.md` lists its known differences from older ones.
 const NEWEST_RELEASE: &str = "8473260";
 
-/// Packages that no program depends on.
-const INTERNAL: &[&str] = &["proconsul", "proconsul-cli", "proconsul-testkit", "proconsul-tests", "xtask"];
+/// Flags with which cargo-semver-checks runs rustdoc itself.
+const RUSTDOC_FLAGS: &str = "--document-private-items --document-hidden-items --cap-lints allow";
 
 /// Runs the command with the arguments that follow `cargo xtask released`.
 ///
@@ -71,8 +67,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     }
     // Left to itself, the tool builds the dependencies of each crate anew, twice.
     let work = metadata::target_directory()?.join("released");
-    let old = describe(&unpack(&baseline, &work)?, &compared, &work.join(format!("{baseline}-target")))?;
-    let new = describe(&workspace_root(), &compared, &work.join("target"))?;
+    let old = write_json(&unpack(&baseline, &work)?, RUSTDOC_FLAGS, &work.join(format!("{baseline}-target")))?;
+    let new = write_json(&workspace_root(), RUSTDOC_FLAGS, &work.join("target"))?;
     let mut failed = Vec::new();
     for package in &compared {
         println!("\n==== {}", package.name);
@@ -85,28 +81,6 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     }
     ensure!(failed.is_empty(), "changed for programs that use {baseline}: {}", failed.join(", "));
     Ok(())
-}
-
-/// Unpacks a commit into a folder of `work`, and returns that folder.
-fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {
-    let (folder, archive) = (work.join(commit), work.join("source.tar"));
-    fs::create_dir_all(&folder)?;
-    succeed(command("git", &["archive", commit, "--output"]).arg(&archive))?;
-    succeed(command("tar", &["-xf"]).arg(&archive).arg("-C").arg(&folder))?;
-    Ok(folder)
-}
-
-/// Writes rustdoc's JSON for the packages of the workspace at `root`, and returns the folder of the files.
-fn describe(root: &Path, packages: &[Package], target: &Path) -> Result<PathBuf> {
-    let mut doc = command("cargo", &["doc", "--quiet", "--lib", "--no-deps", "--all-features"]);
-    doc.args(packages.iter().flat_map(|package| ["--package", &package.name]));
-    // JSON is an unstable output of rustdoc. The tool turns it on in the same way.
-    let flags =
-        "-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow";
-    succeed(
-        doc.current_dir(root).env("CARGO_TARGET_DIR", target).env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags),
-    )?;
-    Ok(target.join("doc"))
 }
 
 /// True if the released version has the package's folder.

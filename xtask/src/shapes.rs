@@ -1,8 +1,7 @@
-//! `cargo xtask shapes`: records the public structs and enums of a released version, for `tests/tests/shapes.rs` to hold.
+//! `cargo xtask shapes`: records the public structs and enums of a released version, for `tests/tests/shapes` to hold.
 use std::{
     collections::{HashSet, VecDeque},
     fs,
-    path::Path,
 };
 
 use anyhow::{Context, Result, bail};
@@ -10,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     interop::servers::workspace_root,
-    run::{command, succeed},
+    rustdoc::{unpack, write_json},
 };
 
 /// Help text of `cargo xtask shapes`.
@@ -22,9 +21,6 @@ It runs rustdoc on the commit's sources, unless FOLDER holds rustdoc's JSON file
 
 /// The auto traits that a stable compiler lets a program name.
 const AUTO_TRAITS: [&str; 5] = ["Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"];
-
-/// Packages that no program depends on.
-const INTERNAL: [&str; 4] = ["proconsul", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Structs that gained fields after a release, which `docs/compatibility.md` lists. The next release holds their whole shape.
 const GAINED_FIELDS: &[(&str, &str)] = &[
@@ -50,7 +46,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
             println!("{USAGE}");
             return Ok(());
         }
-        [commit] => (commit, document(commit, scratch.path()).map(|()| scratch.path().join("target/doc"))?),
+        [commit] => (commit, write_json(&unpack(commit, scratch.path())?, "", &scratch.path().join("target"))?),
         [commit, folder] => (commit, folder.into()),
         _ => bail!("name a released commit\n\n{USAGE}"),
     };
@@ -75,18 +71,6 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     fs::write(release.join("types.in"), format!("{header}\nreleased! {{\n{}\n}}\n", lines.join("\n")))?;
     println!("{commit} has {} public structs and enums", lines.len());
     Ok(())
-}
-
-/// Unpacks the commit into `folder`, and has rustdoc write its libraries as JSON to `target/doc` there.
-fn document(commit: &str, folder: &Path) -> Result<()> {
-    let archive = folder.join("sources.tar");
-    succeed(command("git", &["archive", commit, "--output"]).arg(&archive))?;
-    succeed(command("tar", &["-xf"]).arg(&archive).current_dir(folder))?;
-    let mut rustdoc = command("cargo", &["doc", "--workspace", "--lib", "--no-deps", "--all-features"]);
-    rustdoc.args(["--target-dir", "target"]).args(INTERNAL.iter().flat_map(|name| ["--exclude", name]));
-    // Rustdoc's JSON is unstable. This variable lets the stable compiler, whose auto traits count, write it.
-    rustdoc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", "-Zunstable-options --output-format json");
-    succeed(rustdoc.current_dir(folder))
 }
 
 fn item<'j>(json: &'j Value, id: &Value) -> &'j Value {
