@@ -1,10 +1,18 @@
 //! `cargo xtask ci`: all that the build machine checks. `.ci/run` installs what it needs and runs this.
-use std::time::{Duration, Instant};
+use std::{
+    env,
+    io::{self, Seek},
+    mem,
+    path::Path,
+    sync::{Mutex, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    dist, faults, interop, licences, package,
+    dist, faults, interop, licences, metadata, package,
     run::{command, succeed},
     tidy, ui,
 };
@@ -13,7 +21,8 @@ use crate::{
 const USAGE: &str = "\
 cargo xtask ci [--only STEP] [--from STEP]
 
-Runs these steps in order, stops at the first that fails, and says how long each took:
+Runs these steps in order, and says how long each took. The steps marked with * run beside the others, at the lowest priority
+and in target/lints. A step that fails ends the run once the step beside it is finished.
 ";
 
 /// A step: its name, its command line as a person would type it, and the way it is run.
@@ -60,6 +69,9 @@ const STEPS: &[Step] = &[
     },
 ];
 
+/// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
+const LINTS: [&str; 3] = ["clippy", "cores", "package"];
+
 const fn run(name: &'static str, what: &'static str) -> Step {
     Step { name, what, how: How::Command(&[]) }
 }
@@ -68,37 +80,57 @@ const fn ours(name: &'static str, what: &'static str, run: fn() -> Result<()>) -
     Step { name, what, how: How::Ours(run) }
 }
 
+/// A step that has run.
+struct Finished {
+    name: &'static str,
+    took: Duration,
+    result: Result<()>,
+}
+
 /// Runs the command with the arguments that follow `cargo xtask ci`.
 ///
 /// # Errors
-/// The first step that fails.
+/// The steps that failed.
 pub(crate) fn main(args: &[String]) -> Result<()> {
-    let steps = match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        [] => STEPS,
-        ["--only", name] => {
-            let at = position(name)?;
-            &STEPS[at..=at]
-        }
-        ["--from", name] => &STEPS[position(name)?..],
+    let split = |steps: &'static [Step]| steps.iter().partition(|step| !LINTS.contains(&step.name));
+    let (steps, lints): (Vec<_>, Vec<_>) = match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        [] => split(STEPS),
+        ["--only", name] => (vec![&STEPS[position(name)?]], Vec::new()),
+        ["--from", name] => split(&STEPS[position(name)?..]),
         ["-h" | "--help"] => {
             println!("{}", usage());
             return Ok(());
         }
         other => bail!("{other:?}: no such arguments\n\n{}", usage()),
     };
-    let (mut done, mut failure) = (Vec::new(), None);
-    for step in steps {
-        println!("\n==== {}: {}", step.name, step.what);
-        let started = Instant::now();
-        let result = step.run();
-        done.push((step.name, started.elapsed(), result.is_ok()));
-        if let Err(error) = result {
-            failure = Some(error.context(format!("step {} failed", step.name)));
-            break;
+    let (started, this_program) = (Instant::now(), env::current_exe()?);
+    let finished = side_by_side((&steps, &Step::run), (&lints, &|lint| lint.run_in_idle_time(&this_program)));
+    println!("\n{}", summary(&finished, steps.len() + lints.len(), started.elapsed()));
+    let failures = finished.iter().filter_map(|step| Some((step.name, step.result.as_ref().err()?)));
+    let failures: Vec<_> = failures.map(|(name, error)| format!("step {name} failed: {error:#}")).collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// Steps, and the function that runs one of them.
+type Lane<'a> = (&'a [&'static Step], &'a (dyn Fn(&Step) -> Result<()> + Sync));
+
+/// Runs two lanes at the same time, each in its order. After a failure, neither lane starts another step.
+fn side_by_side(first: Lane<'_>, second: Lane<'_>) -> Vec<Finished> {
+    let finished = Mutex::new(Vec::<Finished>::new());
+    let lock = || finished.lock().unwrap_or_else(PoisonError::into_inner);
+    let run_lane = |(steps, run): Lane<'_>| {
+        for step in steps.iter().take_while(|_| lock().iter().all(|step| step.result.is_ok())) {
+            let started = Instant::now();
+            let result = run(step);
+            lock().push(Finished { name: step.name, took: started.elapsed(), result });
         }
-    }
-    println!("\n{}", summary(&done, steps.len()));
-    failure.map_or(Ok(()), Err)
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| run_lane(second));
+        run_lane(first);
+    });
+    mem::take(&mut lock())
 }
 
 fn position(name: &str) -> Result<usize> {
@@ -106,12 +138,15 @@ fn position(name: &str) -> Result<usize> {
 }
 
 fn usage() -> String {
-    let steps: Vec<String> = STEPS.iter().map(|step| format!("  {:<9} {}", step.name, step.what)).collect();
+    let mark = |step: &Step| if LINTS.contains(&step.name) { '*' } else { ' ' };
+    let steps: Vec<String> =
+        STEPS.iter().map(|step| format!("{} {:<9} {}", mark(step), step.name, step.what)).collect();
     format!("{USAGE}\n{}", steps.join("\n"))
 }
 
 impl Step {
     fn run(&self) -> Result<()> {
+        println!("\n==== {}: {}", self.name, self.what);
         match self.how {
             How::Ours(run) => run(),
             How::Command(variables) => {
@@ -122,34 +157,69 @@ impl Step {
         }
     }
 
+    /// Runs the step in a process of `this_program` at the lowest priority, and prints its output in one piece afterwards.
+    ///
+    /// The step has a target folder of its own. Cargo locks that folder, so the tests would otherwise wait for the step.
+    fn run_in_idle_time(&self, this_program: &Path) -> Result<()> {
+        let mut log = tempfile::tempfile()?;
+        let mut child = command("nice", &["-n", "19"]);
+        child.arg(this_program).args(["ci", "--only", self.name]);
+        child.env("CARGO_TARGET_DIR", metadata::target_directory()?.join("lints"));
+        let result = succeed(child.stdout(log.try_clone()?).stderr(log.try_clone()?));
+        log.rewind()?;
+        io::copy(&mut log, &mut io::stdout().lock())?;
+        result.with_context(|| format!("its output is above, and `cargo xtask ci --only {}` repeats it", self.name))
+    }
+
     fn words(&self) -> (&'static str, Vec<&'static str>) {
         let mut words = self.what.split(' ');
         (words.next().unwrap_or_default(), words.collect())
     }
 }
 
-/// One line for each step that ran, and how many did not.
-fn summary(done: &[(&str, Duration, bool)], steps: usize) -> String {
+/// One line for each step that ran, and one for the whole run, which is shorter than its steps together.
+fn summary(finished: &[Finished], steps: usize, total: Duration) -> String {
     let mut text = String::from("==== summary\n");
-    for (name, took, ok) in done {
-        text += &format!("{name:<9} {:>7.1} s  {}\n", took.as_secs_f64(), if *ok { "ok" } else { "FAILED" });
+    for Finished { name, took, result } in finished {
+        text += &format!("{name:<9} {:>7.1} s  {}\n", took.as_secs_f64(), if result.is_ok() { "ok" } else { "FAILED" });
     }
-    let total: Duration = done.iter().map(|(_, took, _)| *took).sum();
-    text += &format!("{:<9} {:>7.1} s  {} of {steps} steps ran", "total", total.as_secs_f64(), done.len());
+    text += &format!("{:<9} {:>7.1} s  {} of {steps} steps ran", "total", total.as_secs_f64(), finished.len());
     text
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Barrier;
+
+    use anyhow::anyhow;
+
     use super::*;
 
     #[test]
     fn a_summary_tells_what_failed_and_what_did_not_run() {
-        let text = summary(&[("fmt", Duration::from_millis(1500), true), ("tests", Duration::from_secs(60), false)], 5);
+        let finished = [
+            Finished { name: "fmt", took: Duration::from_millis(1500), result: Ok(()) },
+            Finished { name: "tests", took: Duration::from_secs(60), result: Err(anyhow!("a test failed")) },
+        ];
         assert_eq!(
-            text,
+            summary(&finished, 5, Duration::from_millis(61_500)),
             "==== summary\nfmt           1.5 s  ok\ntests        60.0 s  FAILED\ntotal        61.5 s  2 of 5 steps ran"
         );
+    }
+
+    #[test]
+    fn lanes_run_at_the_same_time_and_a_failure_in_either_is_kept() {
+        let both_running = Barrier::new(2);
+        let fail = |step: &Step| {
+            both_running.wait();
+            bail!("{} fails", step.name)
+        };
+        let (first, second): (Vec<_>, Vec<_>) = STEPS.iter().partition(|step| !LINTS.contains(&step.name));
+        let finished = side_by_side((&first, &fail), (&second, &fail));
+        let mut errors: Vec<_> = finished.into_iter().map(|step| step.result.unwrap_err().to_string()).collect();
+        errors.sort();
+        assert_eq!(errors, ["clippy fails", "fmt fails"]);
+        assert_eq!(side_by_side((&first, &|_| Ok(())), (&second, &|_| Ok(()))).len(), STEPS.len());
     }
 
     #[test]
