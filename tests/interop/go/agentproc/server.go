@@ -9,8 +9,10 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -51,9 +53,23 @@ func Launch(binary, more string, flags ...string) *Server {
 		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
 	address := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
 	s := &Server{dir: Must(os.MkdirTemp("", "bench")), HTTP: address(0), DNS: address(1), RPC: address(2), Gossip: address(3), GRPC: address(5)}
-	s.spawn(binary, append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...))
+	args := append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
+	if at := slices.Index(args, "-server"); at >= 0 && lacksAgentCommand(binary) {
+		args[0] = "server"
+		args = slices.Delete(args, at, at+1)
+	}
+	s.spawn(binary, args)
 	return s
 }
+
+// lacksAgentCommand reports whether the binary is proconsul 0.1.1, which has only the command `server`, and no HTTP API.
+func lacksAgentCommand(binary string) bool {
+	output, _ := exec.Command(binary, "agent", "-h").CombinedOutput()
+	return strings.Contains(string(output), "unrecognized subcommand")
+}
+
+// handedOut has the ports that freePorts has returned. A server that is still starting has not bound its ports yet.
+var handedOut sync.Map
 
 // freePorts returns different ports that are free for both TCP and UDP.
 func freePorts(count int) (ports []any) {
@@ -62,7 +78,11 @@ func freePorts(count int) (ports []any) {
 		defer listener.Close()
 		if socket, err := net.ListenPacket("udp", listener.Addr().String()); err == nil {
 			socket.Close()
-			if ports = append(ports, listener.Addr().(*net.TCPAddr).Port); len(ports) == count {
+			port := listener.Addr().(*net.TCPAddr).Port
+			if _, isTaken := handedOut.LoadOrStore(port, nil); isTaken {
+				continue
+			}
+			if ports = append(ports, port); len(ports) == count {
 				return ports
 			}
 		}
@@ -94,8 +114,16 @@ func (s *Server) Restart() {
 
 // Await polls a path until its response has a text `count` times, and returns the time since the process started.
 func (s *Server) Await(path, text string, count int) time.Duration {
+	return s.Until(path, func() bool {
+		body, err := s.request(http.MethodGet, path, "")
+		return err == nil && strings.Count(body, text) >= count
+	})
+}
+
+// Until polls a condition, and returns the time since the process started. what names the condition in a failure.
+func (s *Server) Until(what string, holds func() bool) time.Duration {
 	for begun := time.Now(); time.Since(begun) < patience; {
-		if body, err := s.request(http.MethodGet, path, ""); err == nil && strings.Count(body, text) >= count {
+		if holds() {
 			return time.Since(s.started)
 		}
 		select {
@@ -106,7 +134,7 @@ func (s *Server) Await(path, text string, count int) time.Duration {
 		}
 	}
 	s.Stop()
-	panic(s.process.Path + " does not become ready: " + path)
+	panic(s.process.Path + " does not become ready: " + what)
 }
 
 // Signal sends a signal to the process.
@@ -122,6 +150,17 @@ func (s *Server) Stop() {
 func (s *Server) kill() {
 	_ = s.process.Process.Kill()
 	<-s.exited
+}
+
+// Call makes one call to the server port, on a new connection in plaintext.
+func (s *Server) Call(method string, args, reply any) error {
+	caller, err := peer.DialSingle(s.RPC)
+	if err != nil {
+		return err
+	}
+	defer caller.Close()
+	caller.Conn.SetDeadline(time.Now().Add(patience))
+	return caller.Call(method, args, reply)
 }
 
 // Get returns the response to a request of the HTTP API that must succeed.

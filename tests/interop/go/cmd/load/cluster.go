@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -46,18 +45,33 @@ func (s setup) start(binary, certs string) (c cluster) {
 		}
 	}
 	for _, server := range c {
-		server.Await("/v1/catalog/service/consul", "ServiceID", s.servers)
+		s.awaitReady(server)
 	}
-	// The first CA root is written last of all that a new leader sets up.
-	c[0].Await("/v1/connect/ca/roots", "BEGIN CERTIFICATE", 1)
 	return c
+}
+
+// awaitReady waits until all servers are in the catalog, and for the first CA root, which a new leader writes last of all.
+// It asks on the server port where it can, as proconsul 0.1.1 has no HTTP API.
+func (s setup) awaitReady(server *agentproc.Server) {
+	if s.mtls {
+		server.Await("/v1/catalog/service/consul", "ServiceID", s.servers)
+		server.Await("/v1/connect/ca/roots", "BEGIN CERTIFICATE", 1)
+		return
+	}
+	query := peer.DCSpecificRequest{Datacenter: peer.Datacenter, QueryOptions: peer.QueryOptions{Token: server.Token}}
+	server.Until("its nodes and CA roots", func() bool {
+		var reply struct{ Nodes, Roots []struct{} }
+		return server.Call("Catalog.ListNodes", query, &reply) == nil && len(reply.Nodes) >= s.servers &&
+			server.Call("ConnectCA.Roots", query, &reply) == nil && len(reply.Roots) > 0
+	})
 }
 
 // leaderFirst waits until one of the servers reports itself as the leader, and returns the servers with the leader first.
 func (c cluster) leaderFirst() cluster {
 	for begun := time.Now(); time.Since(begun) < answerLimit; time.Sleep(2 * time.Millisecond) {
 		for i, server := range c {
-			if strings.Contains(server.Get("/v1/status/leader"), `"`+server.RPC+`"`) {
+			var leader string
+			if len(c) == 1 || (server.Call("Status.Leader", struct{}{}, &leader) == nil && leader == server.RPC) {
 				return slices.Concat(c[i:], c[:i])
 			}
 		}
