@@ -195,7 +195,7 @@ impl Structure<'_> {
                 fn fields_present(&self) -> usize {
                     #present
                 }
-                #[inline]
+                #[cfg_attr(not(debug_assertions), inline(always))]
                 #[allow(unused_variables)]
                 fn write_field<__S: __serde::ser::SerializeStruct>(
                     &self, number: usize, out: &mut __S,
@@ -400,14 +400,10 @@ impl Structure<'_> {
         quote!(#out #otherwise)
     }
 
-    /// Writes all fields in sorted order. With embedded structures, only the compiler's constants have that order.
+    /// Writes all fields in sorted order.
     fn write_all(&self) -> TokenStream {
         if self.has_embedded() {
-            return quote! {
-                for number in <Self as __p::Fields>::ORDER.as_slice() {
-                    __p::Fields::write_field(self, usize::from(*number), out)?;
-                }
-            };
+            return quote!(__p::write_sorted(self, out)?;);
         }
         let mut sorted: Vec<_> = self.wired().collect();
         sorted.sort_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));

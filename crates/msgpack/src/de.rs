@@ -148,14 +148,35 @@ impl<'de> Deserializer<'de> {
         Ok((byte != m::NIL || self.depth == 0).then_some(byte))
     }
 
+    /// Reads a signed integer. Most integers have one byte, so only that case is inlined into the reader of each structure.
     #[inline]
     fn int(&mut self, bits: u32) -> Result<i64> {
+        self.r.fixint().map_or_else(|| self.other_int(bits), |small| Ok(small.into()))
+    }
+
+    #[inline(never)]
+    fn other_int(&mut self, bits: u32) -> Result<i64> {
         self.scalar()?.map_or(Ok(0), |byte| self.r.int(byte, bits))
     }
 
     #[inline]
     fn uint(&mut self, bits: u32) -> Result<u64> {
+        self.r.fixint().map_or_else(|| self.other_uint(bits), |small| Ok(small.into()))
+    }
+
+    #[inline(never)]
+    fn other_uint(&mut self, bits: u32) -> Result<u64> {
         self.scalar()?.map_or(Ok(0), |byte| self.r.uint(byte, bits))
+    }
+
+    #[inline]
+    fn bool(&mut self) -> Result<bool> {
+        self.r.true_or_false().map_or_else(|| self.other_bool(), Ok)
+    }
+
+    #[inline(never)]
+    fn other_bool(&mut self) -> Result<bool> {
+        self.scalar()?.map_or(Ok(false), |byte| self.r.bool(byte))
     }
 
     #[inline(always)]
@@ -227,17 +248,23 @@ impl<'de> Deserializer<'de> {
 
     #[inline]
     fn visit_struct<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        let parts = self.struct_parts()?;
-        self.within(parts, |items| if parts.keyed { visitor.visit_map(items) } else { visitor.visit_seq(items) })
+        let (left, keyed) = match self.r.short_map() {
+            Some(len) => (u64::from(len) * 2, true),
+            None => self.struct_parts()?,
+        };
+        self.within(Parts { left, keyed, many: !keyed }, |items| {
+            if keyed { visitor.visit_map(items.fields()) } else { visitor.visit_seq(items) }
+        })
     }
 
-    /// Reads the head of a structure, which is a map by key, a list by position, or nil.
-    fn struct_parts(&mut self) -> Result<Parts> {
+    /// Reads the head of a structure, which is a map by key, a list by position, or nil. Returns the number of its parts, and
+    /// whether they have keys.
+    fn struct_parts(&mut self) -> Result<(u64, bool)> {
         let byte = self.r.byte()?;
         match kind(byte) {
-            Some(Kind::Map) => Ok(Parts { left: self.r.map_len(byte)? * 2, keyed: true, many: false }),
-            Some(Kind::Nil) => Ok(Parts { left: 0, keyed: true, many: false }),
-            Some(Kind::List) => Ok(Parts { left: self.r.list_len(byte)?, keyed: false, many: true }),
+            Some(Kind::Map) => Ok((self.r.map_len(byte)? * 2, true)),
+            Some(Kind::Nil) => Ok((0, true)),
+            Some(Kind::List) => Ok((self.r.list_len(byte)?, false)),
             Some(other) => Err(DecodeError::NotStruct(other)),
             None => Err(DecodeError::NoKind(byte)),
         }
@@ -317,9 +344,9 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
         self.any(visitor, Text::Lossy)
     }
 
+    #[inline]
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let value = self.scalar()?.map_or(Ok(false), |byte| self.r.bool(byte))?;
-        visitor.visit_bool(value)
+        visitor.visit_bool(self.bool()?)
     }
 
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -454,7 +481,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     /// Reads a key as the bytes of a string, valid UTF-8 or not, so that a lookup needs no check.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         visitor.visit_borrowed_bytes(self.string()?)
     }

@@ -111,8 +111,18 @@ impl Order {
     }
 
     /// Returns the field numbers.
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         &self.numbers[..self.len]
+    }
+
+    /// Returns the number of the field with this key, and the numbers that follow it.
+    #[cold]
+    #[inline(never)]
+    fn find(&self, field_number: fn(&[u8]) -> Option<usize>, key: &[u8]) -> Option<(usize, &[u8])> {
+        let number = field_number(key)?;
+        let next = self.places.get(number).and_then(|place| self.as_slice().get(usize::from(*place) + 1..));
+        Some((number, next.unwrap_or_default()))
     }
 }
 
@@ -152,6 +162,32 @@ pub trait Fields {
     /// # Errors
     /// An error of the field's value or of `out`.
     fn write_field<S: SerializeStruct>(&self, number: usize, out: &mut S) -> Result<(), S::Error>;
+}
+
+/// Writes all fields in sorted order.
+///
+/// The derive cannot sort the fields of a structure with embedded ones, as only the compiler's constants have their keys. So the
+/// first places of that order are spelled out here: with a constant number, the compiler keeps only one arm of
+/// [`Fields::write_field`], and no jump table is left.
+///
+/// # Errors
+/// An error of a field's value or of `out`.
+#[inline]
+pub fn write_sorted<T: Fields, S: SerializeStruct>(value: &T, out: &mut S) -> Result<(), S::Error> {
+    macro_rules! places {
+        ($($place:literal)* ; $others:literal..) => {
+            $(if const { $place < T::ORDER.len } {
+                value.write_field(const { T::ORDER.numbers[$place] as usize }, out)?;
+            })*
+            if const { $others < T::ORDER.len } {
+                for number in &T::ORDER.as_slice()[$others..] {
+                    value.write_field(usize::from(*number), out)?;
+                }
+            }
+        };
+    }
+    places!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23; 24..);
+    Ok(())
 }
 
 /// Reader of a structure's fields.
@@ -273,7 +309,8 @@ impl<'de, T: ReadFields<'de>> Visitor<'de> for FieldsVisitor<'_, T> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let mut expected = Expected { at: 0, names: T::NAMES, order: T::ORDER, field_number: T::field_number };
+        let mut expected =
+            Expected { next: T::ORDER.as_slice(), names: T::NAMES, order: T::ORDER, field_number: T::field_number };
         while let Some(number) = map.next_key_seed(&mut expected)? {
             match number {
                 Some(number) => {
@@ -309,34 +346,25 @@ pub(crate) fn read_by_position<'de, T: ReadFields<'de>, A: SeqAccess<'de>>(
 
 /// Reads a key as the number of its field. Peers usually write all fields in sorted order, so the next key in that order is tried
 /// first.
-///
-/// It is not generic, so one copy of this code serves all structures.
 struct Expected {
-    at: usize,
+    /// Numbers of the fields that follow the last key in sorted order.
+    next: &'static [u8],
     names: &'static [&'static str],
     order: &'static Order,
     field_number: fn(&[u8]) -> Option<usize>,
 }
 
 impl Expected {
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn number_of(&mut self, key: &[u8]) -> Option<usize> {
-        if let Some(&number) = self.order.as_slice().get(self.at) {
-            let number = usize::from(number);
-            if self.names.get(number).is_some_and(|name| same(key, name.as_bytes())) {
-                self.at += 1;
-                return Some(number);
-            }
+        if let [number, next @ ..] = self.next
+            && self.names.get(usize::from(*number)).is_some_and(|name| same(key, name.as_bytes()))
+        {
+            self.next = next;
+            return Some(usize::from(*number));
         }
-        self.unexpected(key)
-    }
-
-    #[cold]
-    fn unexpected(&mut self, key: &[u8]) -> Option<usize> {
-        let number = (self.field_number)(key)?;
-        if let Some(place) = self.order.places.get(number) {
-            self.at = usize::from(*place) + 1;
-        }
+        let (number, next) = self.order.find(self.field_number, key)?;
+        self.next = next;
         Some(number)
     }
 }
@@ -359,7 +387,7 @@ fn same(a: &[u8], b: &[u8]) -> bool {
 impl<'de> DeserializeSeed<'de> for &mut Expected {
     type Value = Option<usize>;
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<usize>, D::Error> {
         deserializer.deserialize_identifier(self)
     }
@@ -370,6 +398,11 @@ impl Visitor<'_> for &mut Expected {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a field's name")
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn visit_borrowed_bytes<E>(self, key: &[u8]) -> Result<Option<usize>, E> {
+        Ok(self.number_of(key))
     }
 
     #[inline]

@@ -165,7 +165,10 @@ impl GoStr {
         if let Repr::Inline { len, bytes } = &mut self.0
             && let Some(place) = bytes.get_mut(..from.len())
         {
-            place.copy_from_slice(from);
+            // Most strings of a request are empty, and a copy of unknown length is a function call.
+            if !from.is_empty() {
+                place.copy_from_slice(from);
+            }
             *len = from.len() as u8;
         }
     }

@@ -56,7 +56,9 @@ pub mod __private {
     pub use crate::GoStr;
     pub use crate::byte_fields::{NilAsDefault, ReadBytes, ReadText, WriteBytes, is_default};
     pub use crate::carrier::{Carrier, ReadKnown, read_carrier, write_carrier};
-    pub use crate::fields::{Fields, Keys, Order, Precompiled, ReadFields, ReadNext, codec_addresses, read_struct};
+    pub use crate::fields::{
+        Fields, Keys, Order, Precompiled, ReadFields, ReadNext, codec_addresses, read_struct, write_sorted,
+    };
     pub use crate::rest::{KeepsRest, Rest, read_with_rest, write_with_rest};
     pub use crate::shape::{Shape, Shaped, StructShape};
 }

@@ -93,6 +93,22 @@ impl<'de> Reader<'de> {
         self.array().map(u64::from_be_bytes)
     }
 
+    /// Reads an integer from 0 to 127, if one is next. It fits every integer type.
+    #[inline]
+    pub(crate) fn fixint(&mut self) -> Option<u8> {
+        let byte = self.bytes.get(self.at).copied().filter(|byte| u64::from(*byte) <= m::FIXINT_MAX)?;
+        self.at += 1;
+        Some(byte)
+    }
+
+    /// Reads a bool in its usual form, if one is next.
+    #[inline]
+    pub(crate) fn true_or_false(&mut self) -> Option<bool> {
+        let byte = self.bytes.get(self.at).copied().filter(|byte| matches!(*byte, m::FALSE | m::TRUE))?;
+        self.at += 1;
+        Some(byte == m::TRUE)
+    }
+
     /// Reads a signed integer of any form that fits `bits`; the unsigned 64 bit form wraps.
     #[inline]
     pub(crate) fn int(&mut self, byte: u8, bits: u32) -> Result<i64> {
@@ -202,6 +218,17 @@ impl<'de> Reader<'de> {
             _ => return self.raw(byte),
         };
         if len == 0 { Ok(&[]) } else { self.take(len) }
+    }
+
+    /// Reads the number of entries of a map with at most 65,535, if its header is next and complete.
+    pub(crate) fn short_map(&mut self) -> Option<u16> {
+        let (len, header_bytes) = match *self.rest() {
+            [byte @ 0x80..=0x8f, ..] => ((byte ^ m::FIXMAP).into(), 1),
+            [m::MAP16, high, low, ..] => (u16::from_be_bytes([high, low]), 3),
+            _ => return None,
+        };
+        self.at += header_bytes;
+        Some(len)
     }
 
     /// Reads the number of a map's entries.

@@ -36,7 +36,14 @@ pub(crate) struct Encoder<'a> {
 pub(crate) fn put_uint(out: &mut Vec<u8>, value: u64) {
     if value <= m::FIXINT_MAX {
         out.push(value as u8);
-    } else if let Ok(small) = u8::try_from(value) {
+    } else {
+        put_large_uint(out, value);
+    }
+}
+
+#[inline(never)]
+fn put_large_uint(out: &mut Vec<u8>, value: u64) {
+    if let Ok(small) = u8::try_from(value) {
         out.extend_from_slice(&[m::U8, small]);
     } else if let Ok(small) = u16::try_from(value) {
         put(out, m::U16, small.to_be_bytes());
@@ -49,10 +56,17 @@ pub(crate) fn put_uint(out: &mut Vec<u8>, value: u64) {
 
 #[inline]
 pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
-    if let Ok(positive) = u64::try_from(value) {
-        put_uint(out, positive);
-    } else if value >= m::FIXINT_MIN {
+    if (m::FIXINT_MIN..=m::FIXINT_MAX as i64).contains(&value) {
         out.push(value as u8);
+    } else {
+        put_large_int(out, value);
+    }
+}
+
+#[inline(never)]
+fn put_large_int(out: &mut Vec<u8>, value: i64) {
+    if let Ok(positive) = u64::try_from(value) {
+        put_large_uint(out, positive);
     } else if let Ok(small) = i8::try_from(value) {
         put(out, m::I8, small.to_be_bytes());
     } else if let Ok(small) = i16::try_from(value) {
@@ -73,6 +87,15 @@ fn put<const N: usize>(out: &mut Vec<u8>, marker: u8, bytes: [u8; N]) {
 /// Writes a raw's header and bytes. Strings and byte strings have the same form.
 #[inline]
 pub(crate) fn put_raw(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
+    if bytes.is_empty() {
+        out.push(m::FIXRAW);
+        return Ok(());
+    }
+    put_nonempty_raw(out, bytes)
+}
+
+#[inline(never)]
+fn put_nonempty_raw(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     out.reserve(bytes.len() + 5);
     if bytes.len() <= m::FIXRAW_BYTES_MAX {
         out.push(m::FIXRAW | bytes.len() as u8);
@@ -80,6 +103,17 @@ pub(crate) fn put_raw(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
         put_len(out, bytes.len(), m::STR16, m::STR32)?;
     }
     out.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// Writes a field's key. The key is a constant, so the compiler joins it with its header, and the buffer's room is checked once.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn put_key(out: &mut Vec<u8>, key: &'static str) -> Result<()> {
+    let mut raw = [0; 1 + m::FIXRAW_BYTES_MAX];
+    let Some([header, bytes @ ..]) = raw.get_mut(..=key.len()) else { return put_raw(out, key.as_bytes()) };
+    *header = m::FIXRAW | key.len() as u8;
+    bytes.copy_from_slice(key.as_bytes());
+    out.extend_from_slice(&raw[..=key.len()]);
     Ok(())
 }
 
@@ -436,9 +470,9 @@ impl ser::SerializeStruct for Fields<'_> {
     type Ok = ();
     type Error = EncodeError;
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<()> {
-        put_raw(self.out, key.as_bytes())?;
+        put_key(self.out, key)?;
         value.serialize(Encoder { out: self.out })
     }
 

@@ -26,14 +26,20 @@ pub(super) struct Items<'a, 'de> {
     pub(super) parts: Parts,
 }
 
-impl Items<'_, '_> {
+impl Deserializer<'_> {
     /// Returns a size hint, at most one element for each remaining byte.
-    fn hint(&self, left: u64) -> Option<usize> {
-        Some(self.de.r.rest().len().min(usize::try_from(left).unwrap_or(usize::MAX)))
+    fn hint(&self, left: u64) -> usize {
+        self.r.rest().len().min(usize::try_from(left).unwrap_or(usize::MAX))
     }
 }
 
 impl<'de> Items<'_, 'de> {
+    /// Returns the reader for a structure that came as a map.
+    #[inline]
+    pub(super) fn fields(&mut self) -> FieldItems<'_, 'de> {
+        FieldItems { de: self.de, left: &mut self.parts.left }
+    }
+
     /// Reads one part. If the peer chooses the number of parts, memory far above the encoded size counts towards
     /// [`EXPANSION_BYTES_MAX`].
     #[inline]
@@ -79,7 +85,7 @@ impl<'de> de::SeqAccess<'de> for &mut Items<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        self.hint(self.parts.left)
+        Some(self.de.hint(self.parts.left))
     }
 }
 
@@ -102,7 +108,39 @@ impl<'de> de::MapAccess<'de> for &mut Items<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        self.hint(self.parts.left / 2)
+        Some(self.de.hint(self.parts.left / 2))
+    }
+}
+
+/// Reads the keys and values of a structure.
+///
+/// The structure's memory was counted as a whole. With [`Items`], the code that counts an element would be compiled into every field.
+pub(super) struct FieldItems<'a, 'de> {
+    de: &'a mut Deserializer<'de>,
+    /// Remaining keys and values.
+    left: &'a mut u64,
+}
+
+impl<'de> de::MapAccess<'de> for FieldItems<'_, 'de> {
+    type Error = DecodeError;
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
+        if *self.left == 0 {
+            return Ok(None);
+        }
+        *self.left -= 1;
+        seed.deserialize(&mut *self.de).map(Some)
+    }
+
+    #[inline]
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
+        *self.left = self.left.saturating_sub(1);
+        seed.deserialize(&mut *self.de)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.de.hint(*self.left / 2))
     }
 }
 
