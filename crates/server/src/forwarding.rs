@@ -244,8 +244,18 @@ impl Forward {
     }
 
     /// Handles a call here, or forwards it.
+    #[inline]
     fn here_or_elsewhere(&self, call: Call<'_>) -> HandlerFuture {
-        match (self.methods.attempt(call), &self.forwarder) {
+        match self.methods.attempt(call) {
+            Attempt::Ready(Ok(answer)) => HandlerFuture::ready(Ok(answer)),
+            unanswered => self.forward_if_needed(unanswered, call),
+        }
+    }
+
+    /// Continues a call that has no answer yet. Its futures are large, so they are kept out of the path of an immediate answer.
+    #[inline(never)]
+    fn forward_if_needed(&self, attempt: Attempt<Answer>, call: Call<'_>) -> HandlerFuture {
+        match (attempt, &self.forwarder) {
             (Attempt::Ready(Err(Failure::Forward(target))), Some(forwarder)) => {
                 HandlerFuture::pending(Arc::clone(forwarder).send(target, Arc::clone(&self.methods), call).err_into())
             }

@@ -137,7 +137,7 @@ impl<M: Callable> AnyRequest for Typed<M> {
     fn attempt(&self, methods: &Methods, deadline: Option<Instant>) -> Option<Attempt<Response>> {
         let blocks = self.0.query_options().is_some_and(|options| options.min_query_index > 0);
         let endpoint = methods.typed::<M>().filter(|_| !blocks)?;
-        Some(endpoint.attempt(&|| Ok(self.0.clone()), None, deadline).into_response())
+        Some(endpoint.attempt(&|| Ok(self.0.clone()), None, deadline))
     }
 }
 

@@ -3,6 +3,7 @@
 //! This code is compiled for every method. The steps that need no types are in [`admission`](super::admission).
 use std::{sync::Arc, time::Instant};
 
+use bytes::Bytes;
 use metrics::Histogram;
 use proconsul_netrpc::{Answer, Fault};
 use proconsul_structs::{Method, RpcInfo};
@@ -25,18 +26,19 @@ type MakeRequest<'a, M> = &'a dyn Fn() -> Result<<M as Method>::Request, Fault>;
 
 impl<M: Servable> Endpoint<M> {
     /// Tries a call on this server.
-    #[inline(never)]
+    #[inline]
     pub(super) fn attempt(
         self: &Arc<Self>,
         request: MakeRequest<'_, M>,
         body: Option<&[u8]>,
         deadline: Option<Instant>,
-    ) -> Begun {
-        let begin = || {
-            self.handler.form.arrive(&self.services.context);
-            self.begin(request()?, body, deadline)
-        };
-        Begun::new(self.handler.timer.as_ref(), &begin, &|| self.bad_argument(request))
+    ) -> Attempt<Response> {
+        // Most reads have neither, and their result is not moved on its way out.
+        if self.handler.timer.is_none() && self.handler.argument_check.is_none() {
+            return self.begin(request, body, deadline);
+        }
+        let begin = || self.begin(request, body, deadline);
+        timed_and_checked(self.handler.timer.as_ref(), &begin, &|| self.bad_argument(request))
     }
 
     /// Returns the error of the handler's argument check. Errors of the routing hook take precedence over a bad argument.
@@ -54,76 +56,74 @@ impl<M: Servable> Endpoint<M> {
         self.handler.hook.map_or(Ok(Route::AsSent), |(hook, _)| hook(&self.services, request))
     }
 
+    /// Returns the route of a request, and its new encoding if the routing hook has changed it.
     #[inline]
+    fn route_and_encode(&self, request: &mut M::Request) -> Result<(Route, Option<Bytes>), Fault> {
+        let route = self.route(request)?;
+        match self.handler.hook {
+            Some((_, encode)) if route == Route::Rewritten => Ok((route, Some(encode(request)?))),
+            _ => Ok((route, None)),
+        }
+    }
+
+    #[inline(never)]
     fn begin(
         self: &Arc<Self>,
-        mut request: M::Request,
+        request: MakeRequest<'_, M>,
         body: Option<&[u8]>,
         deadline: Option<Instant>,
-    ) -> Result<Attempt<Response>, Failure> {
+    ) -> Attempt<Response> {
         let Self { services, handler } = &**self;
-        let route = self.route(&mut request)?;
-        let rewritten = match handler.hook {
-            Some((_, encode)) if route == Route::Rewritten => Some(encode(&request)?),
-            _ => None,
+        handler.form.arrive(&services.context);
+        let mut request = match request() {
+            Ok(request) => request,
+            Err(fault) => return Attempt::failed(fault),
+        };
+        let (route, rewritten) = match self.route_and_encode(&mut request) {
+            Ok(routed) => routed,
+            Err(fault) => return Attempt::failed(fault),
         };
         let body = body.map(|original| rewritten.as_deref().unwrap_or(original));
         let needs_token = handler.needs_token && handler.form.needs_token(&request);
         let plan = Plan { row: M::ROW, index: M::INDEX, route, consistency: Consistency::of(&request), needs_token };
-        Ok(match admit(services, plan, request.datacenter(), request.token(), rewritten.as_ref())? {
-            Admission::Granted(rights) => handler.form.run(Admitted { services, rights, deadline, body }, request),
-            Admission::Forwarded(attempt) => attempt,
-            Admission::Waiting(waiting) => {
+        match admit(services, plan, request.datacenter(), request.token(), rewritten.as_ref()) {
+            Ok(Admission::Granted(rights)) => handler.form.run(Admitted { services, rights, deadline, body }, request),
+            Ok(Admission::Forwarded(attempt)) => attempt,
+            Ok(Admission::Waiting(waiting)) => {
                 let endpoint = Arc::clone(self);
                 waiting.then(body, deadline, Box::new(move |call| endpoint.handler.form.run(call, request)))
             }
-        })
-    }
-}
-
-/// A call that was tried, with the histogram that takes its duration and the time of its start.
-pub(super) struct Begun {
-    attempt: Attempt<Response>,
-    timer: Option<(Histogram, Instant)>,
-}
-
-impl Begun {
-    /// Begins a call. If it is refused at once, the error of `bad_argument` takes the place of the refusal.
-    #[inline(never)]
-    fn new(
-        timer: Option<&Histogram>,
-        begin: &dyn Fn() -> Result<Attempt<Response>, Failure>,
-        bad_argument: &dyn Fn() -> Option<Fault>,
-    ) -> Self {
-        let timer = timer.map(|timer| (timer.clone(), Instant::now()));
-        let mut attempt = begin().unwrap_or_else(Attempt::failed);
-        if let Attempt::Ready(Err(Failure::Refused(fault))) = &mut attempt
-            && let Some(bad_argument) = bad_argument()
-        {
-            *fault = bad_argument;
+            Err(failure) => Attempt::failed(failure),
         }
-        Self { attempt, timer }
     }
+}
 
-    /// Returns the attempt for a typed caller.
-    #[inline(never)]
-    pub(super) fn into_response(self) -> Attempt<Response> {
-        self.finish(|response| response)
+/// Begins a call, and records its duration in `timer`. If the call is refused at once, the error of `bad_argument` takes the place of
+/// the refusal.
+#[inline(never)]
+fn timed_and_checked(
+    timer: Option<&Histogram>,
+    begin: &dyn Fn() -> Attempt<Response>,
+    bad_argument: &dyn Fn() -> Option<Fault>,
+) -> Attempt<Response> {
+    let timer = timer.map(|timer| (timer.clone(), Instant::now()));
+    let mut attempt = begin();
+    if let Attempt::Ready(Err(Failure::Refused(fault))) = &mut attempt
+        && let Some(bad_argument) = bad_argument()
+    {
+        *fault = bad_argument;
     }
+    let Some((timer, started)) = timer else { return attempt };
+    attempt.map(move |response| {
+        timer.record(started.elapsed().as_secs_f64() * 1000.0);
+        response
+    })
+}
 
+impl Attempt<Response> {
     /// Returns the attempt for net/rpc.
     #[inline(never)]
     pub(super) fn into_answer(self) -> Attempt<Answer> {
-        self.finish(Response::into_answer)
-    }
-
-    fn finish<T: Send + 'static>(self, convert: impl FnOnce(Response) -> T + Send + 'static) -> Attempt<T> {
-        let Self { attempt, timer } = self;
-        attempt.map(move |response| {
-            if let Some((timer, started)) = timer {
-                timer.record(started.elapsed().as_secs_f64() * 1000.0);
-            }
-            response.map(convert)
-        })
+        self.map(|response| response.map(Response::into_answer))
     }
 }
