@@ -163,6 +163,21 @@ fn wide_structures_are_sorted_and_read_by_key_and_by_position() {
 }
 
 #[test]
+fn a_key_above_31_bytes_gets_the_header_of_a_long_string() {
+    #[derive(Default, Wire)]
+    struct LongKeys {
+        #[wire("A key that has thirty-one bytes")]
+        short: u8,
+        #[wire("A key with thirty-two bytes, too")]
+        long: u8,
+    }
+    assert_eq!(
+        to_vec(&LongKeys { short: 127, long: 128 }).unwrap(),
+        b"\x82\xbfA key that has thirty-one bytes\x7f\xda\x00\x20A key with thirty-two bytes, too\xcc\x80"
+    );
+}
+
+#[test]
 fn a_key_that_comes_twice_replaces_and_missing_ones_keep_the_default() {
     #[derive(Debug, PartialEq, Wire)]
     struct Defaulted {
