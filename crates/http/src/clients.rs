@@ -3,6 +3,7 @@ mod unsent; // large responses that a client has not read yet
 
 use std::{
     collections::{BTreeMap, HashMap},
+    fmt,
     net::{IpAddr, SocketAddr},
     sync::{
         Arc, OnceLock,
@@ -57,6 +58,18 @@ struct OpenConnections {
 struct ClientMemory {
     buffered_bytes: AtomicUsize,
     unsent: Arc<UnsentResponses>,
+}
+
+/// A client's address as a log line has it: `@` for a Unix socket.
+pub(crate) struct Peer(pub(crate) Option<SocketAddr>);
+
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(peer) => peer.fmt(f),
+            None => f.write_str("@"),
+        }
+    }
 }
 
 /// One open connection.

@@ -12,7 +12,10 @@ use rustls::ServerConfig;
 pub(crate) use stream::Stream;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{clients::Admission, state::State};
+use crate::{
+    clients::{Admission, Peer},
+    state::State,
+};
 
 /// First byte of a TLS ClientHello.
 const TLS_HANDSHAKE_RECORD: u8 = 0x16;
@@ -31,7 +34,7 @@ pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Strea
                 Ok(stream) => stream,
                 Err(error) => {
                     let error = proconsul_tls::io_in_words(&error);
-                    return tracing::debug!(from = ?connection.peer, %error, "TLS handshake error");
+                    return tracing::debug!(from = %Peer(connection.peer), %error, "TLS handshake error");
                 }
             },
         };

@@ -2,5 +2,5 @@
 mod connections; // HTTP/1 and HTTP/2 on in-memory sockets, with paused time
 mod fixture; // a backend and a host that tests control
 mod listeners; // ports, Unix sockets and TLS
-mod reference;
-mod ui; // the files of the web UI // the pages that are generated from the route table
+mod reference; // the pages that are generated from the route table
+mod ui; // the files of the web UI

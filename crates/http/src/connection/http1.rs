@@ -33,7 +33,7 @@ use super::{
     head::{Head, HeadScanner, escape_request_line},
 };
 use crate::{
-    clients::{BufferReservation, Connection, count_rejection},
+    clients::{BufferReservation, Connection, Peer, count_rejection},
     dispatch::{self, HttpResponse, ResponseFuture},
     state::State,
 };
@@ -167,7 +167,7 @@ async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream) -> (Stream, Outcome
     let outcome = poll_fn(|cx| {
         if let Poll::Ready(result) = hyper.poll_without_shutdown(cx) {
             if let Err(error) = result {
-                tracing::debug!(from = ?exchange.connection.peer, %error, "HTTP connection failed");
+                tracing::debug!(from = %Peer(exchange.connection.peer), %error, "HTTP connection failed");
             }
             return Poll::Ready(Outcome::Closed);
         }

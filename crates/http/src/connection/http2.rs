@@ -8,7 +8,7 @@ use proconsul_budget::charged_to_connection;
 
 use super::Stream;
 use crate::{
-    clients::{Connection, count_rejection},
+    clients::{Connection, Peer, count_rejection},
     dispatch::{self, ResponseFuture},
     state::State,
 };
@@ -28,7 +28,7 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, stre
     let mut builder = Builder::new(ChargedTasks);
     builder.max_concurrent_streams(STREAMS_MAX).max_header_list_size(header_bytes_max);
     if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(from = ?connection.peer, %error, "HTTP/2 connection failed");
+        tracing::debug!(from = %Peer(connection.peer), %error, "HTTP/2 connection failed");
     }
 }
 

@@ -1,12 +1,12 @@
 //! The log lines of a request. They have Consul's messages and fields, and never a token.
-use std::{fmt, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use http::Method;
 use percent_encoding::percent_encode;
 use proconsul_structs::GoDuration;
 
 use super::url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError};
-use crate::{error::Error, request::Request};
+use crate::{clients::Peer, error::Error, request::Request};
 
 /// Number of characters of a URL or an error text that are logged.
 const TEXT_CHARS_MAX: usize = 1024;
@@ -16,25 +16,25 @@ const SECRET_BYTES_MIN: usize = 8;
 
 pub(super) fn begun(request: &Request, method: &Method) {
     if request.has("token") && !request.state.has_warned_of_query_token.swap(true, Relaxed) {
-        let (url, from) = (url(request), Peer(request));
+        let (url, from) = (url(request), Peer(request.peer));
         tracing::warn!(%url, %from, "a client uses the deprecated token query parameter: send the X-Consul-Token header instead");
     }
     if method == Method::GET && request.content_length().is_some_and(|length| length > 0) {
-        tracing::debug!(url = %url(request), from = %Peer(request), "the body of a GET request is ignored");
+        tracing::debug!(url = %url(request), from = %Peer(request.peer), "the body of a GET request is ignored");
     }
 }
 
 pub(super) fn invalid_query(request: &Request, error: &QueryError) {
-    tracing::error!(from = %Peer(request), %error, "Failed to decode query");
+    tracing::error!(from = %Peer(request.peer), %error, "Failed to decode query");
 }
 
 pub(super) fn failed(request: &Request, method: &Method, error: &Error) {
     let text = loggable(request, error.to_string());
-    tracing::error!(%method, url = %url(request), from = %Peer(request), error = %text, "Request error");
+    tracing::error!(%method, url = %url(request), from = %Peer(request.peer), error = %text, "Request error");
 }
 
 pub(super) fn finished(request: &Request, method: &Method, elapsed: Duration) {
-    tracing::debug!(%method, url = %url(request), from = %Peer(request), latency = %GoDuration::from(elapsed), "Request finished");
+    tracing::debug!(%method, url = %url(request), from = %Peer(request.peer), latency = %GoDuration::from(elapsed), "Request finished");
 }
 
 /// The URL, encoded again from its parts, so that a token is hidden however the client spelt it.
@@ -59,16 +59,4 @@ fn loggable(request: &Request, mut text: String) -> String {
         text = text.replace(secret, "<hidden>");
     }
     text.chars().take(TEXT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
-}
-
-/// The client's address, or `@` for a Unix socket.
-struct Peer<'a>(&'a Request);
-
-impl fmt::Display for Peer<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.peer {
-            Some(peer) => peer.fmt(f),
-            None => f.write_str("@"),
-        }
-    }
 }

@@ -20,7 +20,7 @@ use super::{
     socket::{BoundSocket, SocketFile},
 };
 use crate::{
-    clients::{Clients, count_rejection},
+    clients::{Clients, Peer, count_rejection},
     connection::{self, Stream},
     state::State,
 };
@@ -117,7 +117,7 @@ impl Acceptor {
         let Some(admission) = self.clients.admit(peer) else {
             count_rejection("connections_per_client");
             if self.may_warn() {
-                tracing::warn!(from = ?peer, "rejecting an HTTP client that has reached limits.http_max_conns_per_client");
+                tracing::warn!(from = %Peer(peer), "rejecting an HTTP client that has reached limits.http_max_conns_per_client");
             }
             return self.reject(stream, TOO_MANY_CONNECTIONS);
         };
@@ -137,7 +137,7 @@ impl Acceptor {
         }
         let tls = match self.certificates.as_deref().map(Certificates::server_config) {
             Some(None) => {
-                return tracing::debug!(from = ?peer, "closing an HTTPS connection: tls.https has no certificate");
+                return tracing::debug!(from = %Peer(peer), "closing an HTTPS connection: tls.https has no certificate");
             }
             tls => tls.flatten(),
         };

@@ -1,5 +1,5 @@
-//! `limits.request_limits` of a running server: refusals, logs, metrics, and a change by SIGHUP.
-use std::{fs, thread, time::Duration};
+//! `limits` of a running server: refusals, logs, metrics, and a change by SIGHUP.
+use std::{fs, net::TcpStream, thread, time::Duration};
 
 use tempfile::TempDir;
 
@@ -87,4 +87,14 @@ fn sighup_changes_the_rates_of_a_server_that_runs() {
         let labels = format!("{{limit_type=\"{limit_type}\",mode=\"{mode}\",op=\"{op}\"}}");
         assert!(told.iter().any(|line| line.contains(&labels)), "{labels}: {told:?}");
     }
+}
+
+#[test]
+fn the_log_has_the_address_of_a_client_at_its_connection_limit() {
+    let server = Running::dev_with(&["-http-port", "0", "-hcl", "limits { http_max_conns_per_client = 1 }"]);
+    let http = server.announced["listening"]["http"].as_str().expect("an address");
+    let [_admitted, rejected] = [(); 2].map(|()| TcpStream::connect(http).expect("a connection"));
+    let line = server.logged("limits.http_max_conns_per_client");
+    let from = format!("from={}", rejected.local_addr().expect("an address"));
+    assert!(line.split(' ').any(|field| field == from), "{line}");
 }
