@@ -116,7 +116,7 @@ impl Session {
             }
             // Another session was faster, which the watch reports, or the lock delay is not over.
             tokio::select! {
-                news = next(&mut watch) => read = news,
+                changed = next(&mut watch) => read = changed,
                 () = sleep(LOCK_RETRY), if is_free => {}
             }
         }
@@ -176,7 +176,7 @@ fn unconfirmed(lock_delay: Duration) -> Duration {
 async fn next(watch: &mut Watch<IndexedDirEntries>) -> IndexedDirEntries {
     loop {
         match watch.next().await {
-            Ok(news) => return news,
+            Ok(changed) => return changed,
             Err(error) => tracing::debug!(error = %error.in_full(), "a lock could not be checked; continuing"),
         }
     }

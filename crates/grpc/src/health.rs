@@ -31,8 +31,8 @@ impl Health {
 
     /// Sets everything to `NOT_SERVING`, as the server stops.
     pub async fn stop(&self) {
-        for duty in ["", LEADER, READY] {
-            self.reporter.set_service_status(duty, ServingStatus::NotServing).await;
+        for service in ["", LEADER, READY] {
+            self.reporter.set_service_status(service, ServingStatus::NotServing).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Driver of `proconsul-peering`: the leader's streams to peered clusters.
 mod dial; // streams that this cluster opens
-mod duty; // the leader's task for each peering
 mod import; // applies a peer's resources
+mod leader_task; // the leader's task for each peering
 mod link; // state that the streams of one peering share
 mod network; // connections to peers
 pub(crate) mod stream; // one stream, in either role
@@ -23,7 +23,7 @@ use proconsul_state::{PeeringFacts, Tables, WatchSet};
 use tokio::time::Instant;
 use tonic::Status;
 
-pub use duty::PeeringDuty;
+pub use leader_task::PeeringDuty;
 use link::Link;
 pub use network::PeerNetwork;
 pub(crate) use network::in_words;

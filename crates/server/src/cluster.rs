@@ -64,7 +64,7 @@ pub(crate) struct Cluster {
     /// ACLs are on.
     acls: bool,
     /// Channel for the pool's events to the leader tasks.
-    to_duties: Mutex<Option<mpsc::Sender<Event>>>,
+    to_leader_tasks: Mutex<Option<mpsc::Sender<Event>>>,
 }
 
 impl Cluster {
@@ -88,8 +88,8 @@ impl Cluster {
             node: here.node.clone(),
             datacenter: here.datacenter.clone(),
         });
-        let to_duties = Mutex::default();
-        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_duties })
+        let to_leader_tasks = Mutex::default();
+        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_leader_tasks })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -108,12 +108,17 @@ impl Cluster {
     }
 
     /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.
-    pub(crate) async fn run(self: Arc<Self>, events: mpsc::Receiver<Event>, duties: LeaderTasks, own: OwnReports) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        events: mpsc::Receiver<Event>,
+        leader_tasks: LeaderTasks,
+        own: OwnReports,
+    ) {
         tokio::join!(
             self.follow_pool(events),
             Box::pin(Arc::clone(&self.membership).run()),
-            Box::pin(self.lead(&duties)),
-            Box::pin(self.keep_own_node(&own, &duties.services)),
+            Box::pin(self.lead(&leader_tasks)),
+            Box::pin(self.keep_own_node(&own, &leader_tasks.services)),
             self.replicated.machine.checkpoints.expire(),
             self.report_acl_mismatch(),
             data_dir::keep_marked(self.data_dir()),
@@ -132,9 +137,9 @@ impl Cluster {
                         self.servers_changed();
                         self.membership.members_changed();
                     }
-                    if let Some(duties) = &*self.to_duties.lock() {
+                    if let Some(leader_tasks) = &*self.to_leader_tasks.lock() {
                         // The leader compares all members once a minute, and finds then what it had no room for.
-                        let _full = duties.try_send(event);
+                        let _full = leader_tasks.try_send(event);
                     }
                 }
                 else => return,

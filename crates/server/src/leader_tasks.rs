@@ -25,7 +25,7 @@ impl LeaderTasks {
     pub(crate) fn start(&self, events: Option<Receiver<Event>>, cluster: Option<&Arc<Cluster>>) -> JoinSet<()> {
         let Context { store, log, session_clock, coordinates, .. } = &*self.services.context;
         // The tasks for ACLs and the mesh come first. The leader tasks that this server lacks are in `duties::LACKING`.
-        let duties: [(&str, Option<BoxFuture<'static, ()>>); _] = [
+        let tasks: [(&str, Option<BoxFuture<'static, ()>>); _] = [
             ("tombstones", Some(tombstones::reap(Arc::clone(store), Arc::clone(log)).boxed())),
             ("sessions", Some(Arc::clone(session_clock).run(Arc::clone(log)).boxed())),
             ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
@@ -37,14 +37,14 @@ impl LeaderTasks {
             ("coordinates", Some(Arc::clone(coordinates).run(Arc::clone(log)).boxed())),
             ("deleted resources", Some(self.reaper.clone().run().boxed())),
         ];
-        let named = |(name, duty): (&'static str, Option<BoxFuture<'static, ()>>)| {
-            Some(self.supervisor.guard(name, duty?).instrument(tracing::debug_span!("leader_task", name)))
+        let named = |(name, task): (&'static str, Option<BoxFuture<'static, ()>>)| {
+            Some(self.supervisor.guard(name, task?).instrument(tracing::debug_span!("leader_task", name)))
         };
-        let others = self.services.duties().into_iter().map(|(name, mut duty)| {
+        let others = self.services.leader_tasks().into_iter().map(|(name, mut task)| {
             // Without a cluster a write waits for nothing, so that one turn stores the first records before any client comes.
-            let is_done = cluster.is_none() && (&mut duty).now_or_never().is_some();
-            (name, (!is_done).then_some(duty))
+            let is_done = cluster.is_none() && (&mut task).now_or_never().is_some();
+            (name, (!is_done).then_some(task))
         });
-        others.chain(duties).filter_map(named).collect()
+        others.chain(tasks).filter_map(named).collect()
     }
 }

@@ -1,5 +1,5 @@
 //! Tasks that only the leader runs. A task that belongs to one service, such as ACL replication or the CA's rotation, is beside that
-//! service's methods. [`Services::duties`](crate::Services::duties) lists these leader tasks.
+//! service's methods. [`Services::leader_tasks`](crate::Services::leader_tasks) lists these leader tasks.
 pub(crate) mod api_gateways; // leader task that binds routes to API gateways
 pub mod autopilot; // health of servers, and the changes of membership that follow
 pub mod duties; // leader tasks that this server lacks

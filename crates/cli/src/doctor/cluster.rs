@@ -44,8 +44,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
     /// Skip the search for unsupported leader tasks and features of newer versions, which downloads all data into memory.
-    #[arg(long, conflicts_with = "primary_datacenter")]
-    no_duties: bool,
+    #[arg(long, alias = "no-duties", conflicts_with = "primary_datacenter")]
+    no_leader_tasks: bool,
 }
 
 /// Answers of a cluster, without judgement.
@@ -135,7 +135,7 @@ impl Facts {
 pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let mut facts = runtime.block_on(examine(&arguments.remote))?;
-    if !arguments.no_duties && facts.leader().is_some() {
+    if !arguments.no_leader_tasks && facts.leader().is_some() {
         match download(&runtime, arguments) {
             Ok((snapshot, is_secondary)) => {
                 facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));

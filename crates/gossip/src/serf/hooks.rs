@@ -34,7 +34,7 @@ impl Delegate for State {
     fn message(&mut self, message: &[u8], now: Instant) {
         let Some((&kind, body)) = message.split_first() else { return };
         // Messages that cannot be read are dropped, as serf drops them.
-        let (news, queue): (bool, fn(&mut Self) -> &mut Broadcasts) = match Kind::of(kind) {
+        let (is_new, queue): (bool, fn(&mut Self) -> &mut Broadcasts) = match Kind::of(kind) {
             Some(Kind::Join) => {
                 let Ok(Join { l_time, node }) = decode(body) else { return };
                 (self.join_intent(&node, l_time, now), |state| &mut state.intents)
@@ -64,7 +64,7 @@ impl Delegate for State {
             Some(Kind::Relay) => return self.relay(body),
             _ => return,
         };
-        if news {
+        if is_new {
             self.gossip_on(queue, message);
         }
     }

@@ -15,7 +15,7 @@ use super::Cluster;
 use crate::leader_tasks::LeaderTasks;
 
 /// Events of the datacenter's pool that wait for the leader tasks. Further ones are dropped.
-const DUTY_EVENTS_MAX: usize = 4096;
+const LEADER_EVENTS_MAX: usize = 4096;
 
 /// Time between two tries of a leader's write, and between two looks whether this server may lead.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const FOLLOWER_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Runs the leader tasks in each term that this server leads, until the future is dropped.
-    pub(super) async fn lead(self: &Arc<Self>, duties: &LeaderTasks) {
+    pub(super) async fn lead(self: &Arc<Self>, leader_tasks: &LeaderTasks) {
         let (mut views, is_leader) = (self.raft().watch(), metrics::gauge!(metric::SERVER_IS_LEADER.name));
         loop {
             is_leader.set(0);
@@ -38,7 +38,7 @@ impl Cluster {
             let deposed = async { drop(views.wait_for(|view| (view.role, view.term) != (Role::Leader, term)).await) };
             tokio::select! {
                 () = deposed => {}
-                () = self.lead_term(duties, &mut running) => {}
+                () = self.lead_term(leader_tasks, &mut running) => {}
             }
             if let Some(mut running) = running {
                 running.shutdown().await;
@@ -47,15 +47,15 @@ impl Cluster {
         }
     }
 
-    async fn lead_term(self: &Arc<Self>, duties: &LeaderTasks, running: &mut Option<JoinSet<()>>) {
+    async fn lead_term(self: &Arc<Self>, leader_tasks: &LeaderTasks, running: &mut Option<JoinSet<()>>) {
         let began = Instant::now();
         loop {
             self.yield_to_consul().await;
             if running.is_none() && self.raft().barrier().await.is_ok() {
                 metrics::histogram!(metric::LEADER_BARRIER.name).record(began.elapsed().as_secs_f64() * 1000.0);
-                let (to_duties, events) = channel(DUTY_EVENTS_MAX);
-                *self.to_duties.lock() = Some(to_duties);
-                *running = Some(duties.start(Some(events), Some(self)));
+                let (to_leader_tasks, events) = channel(LEADER_EVENTS_MAX);
+                *self.to_leader_tasks.lock() = Some(to_leader_tasks);
+                *running = Some(leader_tasks.start(Some(events), Some(self)));
                 tracing::info!("cluster leadership acquired");
             }
             sleep(RETRY_INTERVAL).await;

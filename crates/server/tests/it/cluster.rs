@@ -12,6 +12,6 @@ mod membership; // servers that come and go
 mod mixed; // restraint among Consul servers
 mod peering; // peerings between clusters
 mod reads; // default, consistent and stale reads
-mod replication; // writes, snapshots, duties, TLS
+mod replication; // writes, snapshots, leader tasks, TLS
 mod rights; // tokens on followers and between datacenters
 mod support; // clusters and calls

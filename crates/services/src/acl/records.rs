@@ -93,18 +93,18 @@ pub(crate) fn register(methods: &mut Methods) {
 }
 
 /// Work of the leader; none while ACLs are off.
-pub(crate) fn duties(services: &Arc<Services>) -> Vec<Task> {
+pub(crate) fn leader_tasks(services: &Arc<Services>) -> Vec<Task> {
     if !services.features.acl.enabled {
         return Vec::new();
     }
-    let mut duties = vec![
+    let mut tasks = vec![
         ("ACL initialisation", initialization::keep_initialized(Arc::clone(services)).boxed()),
         ("expired tokens", reaper::reap(Arc::clone(services)).boxed()),
     ];
     if !services.is_primary() {
-        duties.push(("ACL replication", replica::replicate(Arc::clone(services)).boxed()));
+        tasks.push(("ACL replication", replica::replicate(Arc::clone(services)).boxed()));
     }
-    duties
+    tasks
 }
 
 #[cfg(test)]

@@ -74,13 +74,19 @@ impl Services {
     }
 
     /// Returns the leader tasks of ACLs and of the service mesh, in the order in which Consul starts them.
+    pub fn leader_tasks(self: &Arc<Self>) -> Vec<Task> {
+        let mut tasks = acl::records::leader_tasks(self);
+        tasks.push(crate::methods::config_entry::leader_task(self));
+        tasks.extend(crate::methods::connect::leader_tasks(self));
+        tasks.extend(crate::leader::api_gateways::leader_task(self));
+        tasks.extend(crate::methods::federation::leader_tasks(self));
+        tasks
+    }
+
+    /// Former name of [`Services::leader_tasks`].
+    #[deprecated(note = "renamed to `leader_tasks`")]
     pub fn duties(self: &Arc<Self>) -> Vec<Task> {
-        let mut duties = acl::records::duties(self);
-        duties.push(crate::methods::config_entry::duty(self));
-        duties.extend(crate::methods::connect::duties(self));
-        duties.extend(crate::leader::api_gateways::duty(self));
-        duties.extend(crate::methods::federation::duties(self));
-        duties
+        self.leader_tasks()
     }
 
     /// True in the primary datacenter.

@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Shortest time between two rounds. A burst of changes takes few rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-pub(crate) fn duty(services: &Arc<Services>) -> Option<Task> {
+pub(crate) fn leader_task(services: &Arc<Services>) -> Option<Task> {
     (!services.features.connect_disabled).then(|| -> Task { ("API gateways", Box::pin(run(Arc::clone(services)))) })
 }
 

@@ -1,11 +1,11 @@
 //! ConfigEntry: settings of the mesh by kind and name. The primary datacenter takes all writes.
 mod access; // permissions by kind
-mod duties; // first entries, and copies in secondary datacenters
+mod leader_task; // first entries, and copies in secondary datacenters
 mod read; // Get, List, ListAll, ResolveServiceConfig
 mod write; // Apply, Delete
 
 pub(crate) use access::may_read;
-pub(crate) use duties::{duty, log_entry};
+pub(crate) use leader_task::{leader_task, log_entry};
 use proconsul_structs::{
     config_entry::ConfigEntryKind,
     methods::config_entry::{Apply, Delete, Get, List, ListAll, ResolveServiceConfig},

@@ -3,8 +3,8 @@
 //! The store holds all of the authority: configuration, roots, keys and the last serial number. A new leader, or one with a restored
 //! snapshot, has nothing to take over. Records and their ids are the same as in Consul 1.21.4, so that either server can lead.
 mod authority; // the store's authority, parsed for signing
-mod duty; // the leader's upkeep
 mod expiry; // gauges and warnings about expiry
+mod leader_tasks; // the leader's upkeep
 mod limit; // limits of the rate of signing
 mod methods; // net/rpc handlers
 mod primary; // roots of the primary datacenter: the first one, and rotation
@@ -27,17 +27,17 @@ use arc_swap::ArcSwapOption;
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 
-pub(crate) use self::{
-    duty::duties,
-    methods::{register, register_insecure},
-};
 pub use self::{
-    duty::initialize,
+    leader_tasks::initialize,
     provider::is_supported,
     server_leaf::{Serial, ServerLeaf, peering_server_name},
     settings::ConnectSettings,
     sign::{SignError, sign, sign_unchecked},
     stored::{StoredCa, roots, trust_domain},
+};
+pub(crate) use self::{
+    leader_tasks::leader_tasks,
+    methods::{register, register_insecure},
 };
 
 /// Refusal of a server with `connect.enabled = false`.

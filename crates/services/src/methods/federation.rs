@@ -1,12 +1,12 @@
 //! FederationState: the mesh gateways of each datacenter, kept by the primary one.
 //!
 //! Source: `federation_state_endpoint.go`; golden group `federation`.
-mod duties; // reports, prunes and replicates the states
+mod leader_tasks; // reports, prunes and replicates the states
 mod read; // shows the states
 
 use std::{sync::Arc, time::SystemTime};
 
-pub(crate) use duties::duties;
+pub(crate) use leader_tasks::leader_tasks;
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome};

@@ -1,4 +1,4 @@
-//! Tokens, policies and roles, and the duties that keep them.
+//! Tokens, policies and roles, and the leader tasks that keep them.
 use std::time::Duration;
 
 use proconsul_msgpack::{Time, to_vec};
@@ -45,8 +45,8 @@ async fn new_token(server: &Server, token: Value) -> Value {
     reply(server, "TokenSet", json!({"ACLToken": token})).await
 }
 
-fn start_duty(server: &Server, name: &str) -> JoinSet<()> {
-    server.services().duties().into_iter().filter(|duty| duty.0 == name).map(|duty| duty.1).collect()
+fn start_task(server: &Server, name: &str) -> JoinSet<()> {
+    server.services().leader_tasks().into_iter().filter(|task| task.0 == name).map(|task| task.1).collect()
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn expired_tokens_are_hidden_at_once_and_then_deleted() {
     assert_eq!(call(&server, "TokenRead", json!({"TokenID": "1"})).await.refused(), "token has expired: ACL not found");
     assert_eq!(reply(&server, "TokenList", json!({})).await["Tokens"].as_array().unwrap().len(), 3);
 
-    let (before, _reaper) = (server.store().snapshot().index, start_duty(&server, "expired tokens"));
+    let (before, _reaper) = (server.store().snapshot().index, start_task(&server, "expired tokens"));
     sleep(Duration::from_secs(10)).await;
     let after = server.store().snapshot();
     assert_eq!((after.index - before, after.records::<AclToken>(&mut WatchSet::off()).1.len()), (2, 3));
@@ -198,7 +198,7 @@ async fn expired_tokens_are_hidden_at_once_and_then_deleted() {
 #[tokio::test(start_paused = true)]
 async fn a_restored_store_without_acls_is_initialised_again() {
     let server = guarded().await;
-    let (first, _duty) = (server.services().acl.server_token(), start_duty(&server, "ACL initialisation"));
+    let (first, _task) = (server.services().acl.server_token(), start_task(&server, "ACL initialisation"));
     sleep(Duration::from_secs(1)).await;
     assert_eq!(server.services().acl.server_token(), first);
     server.store().replace(Snapshot::default());

@@ -176,7 +176,7 @@ async fn wait(server: &Server, method: &str, argument: &[(&str, Value)]) {
     let index = ask(server, method, argument).await.get("Index").unwrap().clone();
     match server.send(method, &map(&[argument, &[("MinQueryIndex", index)]].concat())).await {
         Called::Parked(hold) => server.keep(hold),
-        _ => panic!("{method} has news though nothing happened"),
+        _ => panic!("{method} has changed though nothing happened"),
     }
 }
 

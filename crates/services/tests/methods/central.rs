@@ -184,7 +184,7 @@ async fn a_waiter_wakes_only_for_settings_that_concern_it() {
     ] {
         match server.send(method, &asked(key, name, index)).await {
             Called::Parked(hold) => server.keep(hold),
-            _ => panic!("{method} has news though nothing happened"),
+            _ => panic!("{method} has changed though nothing happened"),
         }
     }
     let woken = server.evaluations().await;

@@ -34,9 +34,9 @@ async fn founded(mut features: Features) -> Server {
     server
 }
 
-/// Runs one duty until the result is dropped.
-fn run_duty(services: &Arc<Services>, name: &str) -> JoinSet<()> {
-    services.duties().into_iter().filter(|duty| duty.0 == name).map(|duty| duty.1).collect()
+/// Runs one leader task until the result is dropped.
+fn run_task(services: &Arc<Services>, name: &str) -> JoinSet<()> {
+    services.leader_tasks().into_iter().filter(|task| task.0 == name).map(|task| task.1).collect()
 }
 
 fn now() -> i64 {

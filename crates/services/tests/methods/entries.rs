@@ -1,7 +1,7 @@
 //! Config entries and intentions.
-mod duties; // first entries, migration and replication
 mod generated; // random sets of entries
 mod intentions; // single intentions
+mod leader_task; // first entries, migration and replication
 
 use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_services::Features;

@@ -325,7 +325,7 @@ async fn metadata_of_nodes_narrows_every_list_and_its_change_is_news() {
         let past = ("MinQueryIndex", reply.get("Index").unwrap().clone());
         match server.send(name, &mutate::map(&[&ask[..], &[past]].concat())).await {
             Called::Parked(hold) => server.keep(hold),
-            _ => panic!("{name} has news though nothing happened"),
+            _ => panic!("{name} has changed though nothing happened"),
         }
         waiting += 1;
     }

@@ -140,7 +140,7 @@ impl Server {
         Self::with(false, Listener::Rpc, register, authorizers)
     }
 
-    /// Server with ACLs and the service mesh too. No duty runs.
+    /// Server with ACLs and the service mesh too. No leader task runs.
     pub(crate) fn with_features(features: Features) -> Self {
         let plain = Self::new();
         let services = Services::new((*plain.context).clone(), features);

@@ -105,7 +105,7 @@ async fn a_session_that_is_not_renewed_ends_and_wakes_waiters_for_its_lock() {
     let Called::Parked(hold) =
         server.send("KVS.Get", &map(&[("Key", "k".into()), ("MinQueryIndex", index), wait])).await
     else {
-        panic!("it has news though nothing happened");
+        panic!("it has changed though nothing happened");
     };
     pass(21).await;
     let text = format!("{:?}", server.answer().await);

@@ -1,6 +1,6 @@
 //! Discovery chains, topology, prepared queries and federation states.
 mod chains; // discovery chains and topology
-mod federation; // federation states and their duties
+mod federation; // federation states and their leader tasks
 mod queries; // prepared queries
 
 use proconsul_msgpack::{from_slice, to_vec};

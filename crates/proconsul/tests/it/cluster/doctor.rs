@@ -13,7 +13,8 @@ fn a_server_without_acls_among_servers_with_them_says_so_and_is_named() {
     let running = Running::of(&mut open.command());
     assert!(running.logged("ACLs are NOT ENFORCED").contains("ERROR"));
     let named = format!("({}) runs without acl.enabled", running.address);
-    let doctor = until("its name", || guarded.run("doctor cluster --no-duties"), |output| out(output).contains(&named));
+    let doctor =
+        until("its name", || guarded.run("doctor cluster --no-leader-tasks"), |output| out(output).contains(&named));
     assert_eq!((code(&doctor), out(&doctor).matches("runs without acl.enabled").count()), (Some(1), 1));
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn start_leading(
         catalog_origin,
     });
     grpc.peering.connect(TcpPeers { has_tls_port: basis.has_grpc_tls });
-    let duties = LeaderTasks {
+    let leader_tasks = LeaderTasks {
         peering: grpc.peering.clone(),
         services: Arc::clone(services),
         reaper: grpc.reaper.clone(),
@@ -51,10 +51,10 @@ pub(super) async fn start_leading(
     };
     let task = match (cluster, events) {
         (Some(cluster), Some(events)) => {
-            basis.supervisor.spawn_endless("cluster", Arc::clone(cluster).run(events, duties, own))
+            basis.supervisor.spawn_endless("cluster", Arc::clone(cluster).run(events, leader_tasks, own))
         }
         (_, events) => {
-            let mut running = duties.start(events, None);
+            let mut running = leader_tasks.start(events, None);
             tokio::spawn(async move { while running.join_next().await.is_some() {} })
         }
     };

@@ -123,7 +123,7 @@ async fn beside_a_consul_voter_each_server_takes_the_role_that_it_is_given() {
 }
 
 #[tokio::test]
-async fn a_leader_hands_over_to_consul_once_the_cluster_uses_a_duty_that_it_lacks() {
+async fn a_leader_hands_over_to_consul_once_the_cluster_uses_a_leader_task_that_it_lacks() {
     let cluster = Cluster::start(1, |_| {}).await;
     let consul = add_consul(&cluster).await;
     use_vault(&cluster).await;

@@ -1,4 +1,4 @@
-//! Writes, snapshots, the leader's duties, and TLS.
+//! Writes, snapshots, leader tasks, and TLS.
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -101,7 +101,7 @@ async fn the_server_whose_store_differs_is_named() {
 }
 
 #[tokio::test]
-async fn a_leader_that_stops_hands_over_and_its_successor_takes_up_the_duties() {
+async fn a_leader_that_stops_hands_over_and_its_successor_runs_the_leader_tasks() {
     let mut cluster = Cluster::start(3, |setup| {
         setup.config.session_ttl_min = Duration::from_secs(1);
         setup.config.node_meta.insert("rack".into(), setup.config.node_name.clone());

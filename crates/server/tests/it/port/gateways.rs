@@ -160,7 +160,7 @@ async fn servers_of_two_datacenters_reach_each_other_through_gateways_alone() {
     let mut client = single(&primary, &Dialler::new(certs.strict("client")).type_byte_in("dc1")).await;
     let question = json!({"Datacenter": "dc2"});
     let nodes = promptly("the nodes of dc2", client.call::<Value>("Catalog.ListNodes", &question)).await;
-    let nodes = nodes.expect("the call is passed on");
+    let nodes = nodes.expect("the call is forwarded");
     assert!(nodes["Nodes"].as_array().is_some_and(|nodes| nodes.iter().any(|node| node["Node"] == "n2")), "{nodes}");
     assert!(gateway.saw("n2 other"), "it went to a server by its name");
 

@@ -8,9 +8,9 @@ use proconsul_structs::{
 };
 
 use super::{
-    StoredCa, during,
-    duty::configured,
-    fault, primary,
+    StoredCa, during, fault,
+    leader_tasks::configured,
+    primary,
     provider::{INTERMEDIATE_TTL_DEFAULT, Provider},
     secondary, writes,
 };

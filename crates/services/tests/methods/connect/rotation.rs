@@ -116,7 +116,7 @@ async fn a_root_is_removed_two_leaf_lifetimes_after_its_rotation() {
     };
     let root = active(server.services());
     replace_roots(&server, vec![root.clone(), retired("recent", 143), retired("old", 145)]);
-    let _duty = run_duty(server.services(), "old roots");
+    let _task = run_task(server.services(), "old roots");
     tokio::time::sleep(Duration::from_secs(3601)).await;
     let ids: Vec<_> = StoredCa::current(server.services()).roots.iter().map(|root| root.id.clone()).collect();
     assert_eq!(ids, [root.id, "recent".into()]);

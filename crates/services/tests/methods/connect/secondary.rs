@@ -35,8 +35,8 @@ impl Federation {
         let secondary = Services::new(Context { datacenter: "dc2".into(), ..context }, features);
         let entrance = entrance(&secondary, Arc::clone(primary.services()), Arc::clone(&forged));
         secondary.calls.connect(&entrance);
-        let duty = run_duty(&secondary, "certificate authority");
-        let federation = Self { primary, secondary, forged, _running: (entrance, duty) };
+        let task = run_task(&secondary, "certificate authority");
+        let federation = Self { primary, secondary, forged, _running: (entrance, task) };
         federation.until(|_| true).await;
         federation
     }

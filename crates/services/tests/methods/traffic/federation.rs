@@ -1,4 +1,4 @@
-//! Federation states and their duties in the primary datacenter.
+//! Federation states and their leader tasks in the primary datacenter.
 use std::time::Duration;
 
 use proconsul_state::WatchSet;
@@ -36,8 +36,8 @@ async fn states_need_an_operator_and_gateways_are_filtered() {
 #[tokio::test(start_paused = true)]
 async fn the_leader_reports_changed_gateways_and_prunes_lost_datacenters() {
     let (server, minute) = (open(), Duration::from_secs(60));
-    for (_, duty) in server.services().duties().into_iter().filter(|(name, _)| name.starts_with("federation")) {
-        tokio::spawn(duty);
+    for (_, task) in server.services().leader_tasks().into_iter().filter(|(name, _)| name.starts_with("federation")) {
+        tokio::spawn(task);
     }
     ask(&server, "FederationState.Apply", json!({"Op": "upsert", "State": {"Datacenter": "lost"}})).await;
     sleep(minute).await;

@@ -24,7 +24,7 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 /// Longest pause after a failure.
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
 
-pub(crate) fn duties(services: &Arc<Services>) -> Vec<Task> {
+pub(crate) fn leader_tasks(services: &Arc<Services>) -> Vec<Task> {
     if services.features.connect_disabled {
         return Vec::new();
     }

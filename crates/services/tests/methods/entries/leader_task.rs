@@ -10,8 +10,8 @@ use tower_service::Service;
 
 use super::{intentions::allows, *};
 
-fn duty(services: &Arc<Services>) -> BoxFuture<'static, ()> {
-    services.duties().into_iter().find(|(name, _)| *name == "config entries").unwrap().1
+fn leader_task(services: &Arc<Services>) -> BoxFuture<'static, ()> {
+    services.leader_tasks().into_iter().find(|(name, _)| *name == "config entries").unwrap().1
 }
 
 fn redirect(name: &str, to: &str) -> Value {
@@ -29,7 +29,7 @@ async fn first_entries_are_created_in_any_order_and_replace_nothing() {
     features.bootstrap_entries = entries.map(|it| proconsul_entries::from_document(&typed(&it)).unwrap()).into();
     let server = Server::with_features(features);
     write(&server, defaults("db", "grpc")).await.unwrap();
-    let mut running = duty(server.services());
+    let mut running = leader_task(server.services());
     timeout(Duration::from_secs(1), &mut running).await.expect_err("one entry is refused");
     assert!(read(&server, "service-resolver", "a").await.unwrap().is_object());
     assert_eq!(read(&server, "service-defaults", "db").await.unwrap()["Protocol"], "grpc");
@@ -54,7 +54,7 @@ async fn older_intentions_are_read_only_until_they_are_migrated() {
         let listed = ask(&server, "Intention.List", json!({})).await.unwrap();
         let ids = column(&listed["Intentions"], "ID");
         assert!(listed["DataOrigin"] == origin && ids.len() == count && ids[0] == ID, "{listed}");
-        timeout(Duration::from_secs(1), duty(server.services())).await.unwrap();
+        timeout(Duration::from_secs(1), leader_task(server.services())).await.unwrap();
     }
     write(&server, allowing("a", "b")).await.unwrap();
 }
@@ -70,7 +70,7 @@ async fn a_secondary_datacenter_copies_all_but_exports() {
     let methods = registry.into_service();
     let entrance: Arc<Entrance> = Arc::new(move |call| methods.clone().call(call));
     secondary.calls.connect(&entrance);
-    let mut running = duty(&secondary);
+    let mut running = leader_task(&secondary);
     let mut copied = async || {
         // Shorter than the pause after a failed round.
         timeout(Duration::from_millis(900), &mut running).await.expect_err("it never ends");

@@ -41,7 +41,7 @@ const FOUNDATIONS: &[Kind] = &[
 
 type Change = (ConfigEntryOp, ConfigEntry);
 
-pub(crate) fn duty(services: &Arc<Services>) -> Task {
+pub(crate) fn leader_task(services: &Arc<Services>) -> Task {
     let services = Arc::clone(services);
     ("config entries", if services.is_primary() { initialize(services).boxed() } else { replicate(services).boxed() })
 }

@@ -35,7 +35,7 @@ const REPORT_PERIOD: Duration = Duration::from_secs(300);
 /// Pause after a first failed report. It doubles with each further one, up to [`REPORT_PERIOD`].
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 
-pub(crate) fn duties(services: &Arc<Services>) -> [Task; 2] {
+pub(crate) fn leader_tasks(services: &Arc<Services>) -> [Task; 2] {
     let upkeep: Task = if services.is_primary() {
         ("federation state pruning", Box::pin(prune(Arc::clone(services))))
     } else {
