@@ -29,5 +29,7 @@ pub use header::{
 };
 pub use intake::{BODY_BYTES_MAX, Intake, ODD_BODY_BYTES_MAX, Step};
 pub use methods::{MethodTable, Unknown};
-pub use registry::{Answering, Dispatch, Handler, Registry, Waiting, answering, decode, probe, waiting};
+pub use registry::{
+    Answering, Dispatch, Handler, PROBE_MEMORY_BYTES_MAX, Registry, Waiting, answering, decode, probe, waiting,
+};
 pub use shared_body::lending;

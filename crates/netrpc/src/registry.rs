@@ -6,11 +6,15 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_msgpack::{DecodeError, GoStr, decoding_request, from_slice};
+use proconsul_msgpack::{DecodeError, GoStr, decoding_request, decoding_within, from_slice};
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use serde::de::DeserializeOwned;
 
 use crate::{Answer, Call, Fault, HandlerFuture, MethodTable, Reply, Unknown};
+
+/// Memory that [`probe`] may decode. It runs on the connection's thread, where 64 KiB of empty structures would otherwise become
+/// 64 MiB and hold up other connections for tens of milliseconds.
+pub const PROBE_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Answers one method.
 pub trait Handler: Send + Sync {
@@ -20,7 +24,7 @@ pub trait Handler: Send + Sync {
 
     /// Checks the beginning of a body for errors. Go's decoder reports errors as it reads, so a caller with a wrong, incomplete
     /// body gets its error at once. An error for which [`DecodeError::is_incomplete`] holds means only that more bytes are
-    /// needed.
+    /// needed, and [`DecodeError::TooLarge`] that the check was too costly to finish.
     ///
     /// # Errors
     /// The decoder's error for the bytes so far.
@@ -202,9 +206,9 @@ pub fn decode<Request: DeserializeOwned>(body: &[u8]) -> Result<Request, Fault> 
 /// Decodes the beginning of a body to check it for errors, as [`Handler::probe`] requires.
 ///
 /// # Errors
-/// The decoder's error for the bytes so far.
+/// The decoder's error for the bytes so far, or [`DecodeError::TooLarge`] if the check stopped at [`PROBE_MEMORY_BYTES_MAX`].
 pub fn probe<Request: DeserializeOwned>(partial: &[u8]) -> Result<(), DecodeError> {
-    decoding_request(|| from_slice::<Request>(partial)).map(drop)
+    decoding_within(PROBE_MEMORY_BYTES_MAX, &|| from_slice::<Request>(partial).map(drop))
 }
 
 impl From<proconsul_types::Rejected> for Fault {

@@ -38,12 +38,24 @@ pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
     decode()
 }
 
+/// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`.
+///
+/// # Errors
+/// [`DecodeError::TooLarge`] at that limit, also if a structure has turned it into a text; otherwise the error of `decode`.
+#[doc(hidden)]
+pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeError>) -> Result<(), DecodeError> {
+    let _restore = Restore(LEFT.replace(Some(bytes_max)));
+    decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
+}
+
 /// Counts memory towards the limit of the current request, if there is one.
 #[inline]
 pub(crate) fn charge(bytes: usize) -> Result<(), DecodeError> {
     if let Some(left) = LEFT.get() {
-        let Some(left) = left.checked_sub(bytes) else { return Err(DecodeError::TooLarge) };
-        LEFT.set(Some(left));
+        LEFT.set(Some(left.saturating_sub(bytes)));
+        if bytes > left {
+            return Err(DecodeError::TooLarge);
+        }
     }
     Ok(())
 }

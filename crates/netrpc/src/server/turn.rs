@@ -145,7 +145,7 @@ where
                     Ok(()) => intake.ends_after(bytes.len()),
                     Err(DecodeError::Trailing(more)) => intake.ends_after(bytes.len().saturating_sub(more)),
                     Err(error) if error.is_incomplete() => return After::Wait,
-                    // The handler's decoder reports the same error, behind the layers that count calls.
+                    // The handler's decoder reports the same error or finishes a costly check, behind the layers that count calls.
                     Err(_) => intake.ends_after(bytes.len()),
                 },
                 Step::Call { method, seq, timeout, body } => {
@@ -346,7 +346,9 @@ where
             return After::Wait;
         };
         match self.server.registry.probe(method, partial) {
-            Err(error) if !error.is_incomplete() && !matches!(error, DecodeError::Trailing(_)) => {
+            Err(error)
+                if !error.is_incomplete() && !matches!(error, DecodeError::Trailing(_) | DecodeError::TooLarge) =>
+            {
                 let text = GoStr::from(error.wire_text().as_ref());
                 self.give_up(sink, stream, intake, text)
             }
@@ -368,8 +370,8 @@ where
             return After::Close;
         };
         let text = match (partial.len() <= PROBED_BYTES_MAX).then(|| self.server.registry.probe(method, partial)) {
+            Some(Ok(()) | Err(DecodeError::TooLarge)) | None => GoStr::from("unexpected EOF"),
             Some(Err(error)) => GoStr::from(error.wire_text().as_ref()),
-            Some(Ok(())) | None => GoStr::from("unexpected EOF"),
         };
         self.give_up(sink, stream, intake, text)
     }

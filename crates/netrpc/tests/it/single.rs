@@ -1,13 +1,17 @@
 //! One net/rpc stream on a connection of its own.
 use std::time::Duration;
 
+use proconsul_msgpack::{DecodeError, Wire};
 use proconsul_netrpc::{
+    Answer, Registry, Reply, answering,
     client::{CallError, Client},
-    server::{End, Limits, Stop},
+    probe,
+    server::{End, Limits, Server, Stop},
 };
+use proconsul_types::{CallInfo, Listener};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
-use crate::common::{connection, server, until};
+use crate::common::{METHODS, connection, server, until};
 
 fn request(seq: u8, method: &str, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -85,6 +89,34 @@ async fn a_body_that_is_wrong_and_unfinished_is_answered_at_once() {
     let mut got = Vec::new();
     here.read_to_end(&mut got).await.expect("an answer and the end");
     assert!(got.starts_with(b"\x83\xa5Error\xda"), "{got:02x?}");
+}
+
+#[tokio::test]
+async fn the_check_of_a_costly_beginning_stops_and_the_whole_body_is_answered() {
+    #[derive(Default, Wire)]
+    struct Check {
+        name: String,
+        notes: String,
+        output: String,
+    }
+    // A list of 60,000 empty maps, which has one byte for each structure.
+    let body = [&b"\xdc\xea\x60"[..], &vec![0x80; 60_000]].concat();
+    assert!(probe::<Vec<Check>>(&body[..1000]).expect_err("cut off").is_incomplete());
+    assert!(matches!(probe::<Vec<Check>>(&body[..25_000]), Err(DecodeError::TooLarge)));
+
+    let mut registry = Registry::new(&METHODS, Listener::Rpc);
+    let count = |_: &CallInfo, checks: Vec<Check>, _: &[u8]| Ok(Answer::Now(Reply::value(checks.len() as u64)));
+    registry.insert(0, answering(count));
+    let service = registry.into_service();
+    let server = Server::new(service.clone(), service.registry(), Limits::default());
+    // The small pipe delivers the body in pieces, so the server checks its beginning several times.
+    let (mut here, there) = duplex(1024);
+    tokio::spawn(server.single(there, connection()));
+    here.write_all(&request(1, "Test.Echo", &body)).await.expect("written");
+    here.shutdown().await.expect("shut down");
+    let mut got = Vec::new();
+    here.read_to_end(&mut got).await.expect("an answer and the end");
+    assert_eq!(got, b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xa9Test.Echo\xcd\xea\x60");
 }
 
 #[tokio::test]
