@@ -91,32 +91,53 @@ async fn a_body_that_is_wrong_and_unfinished_is_answered_at_once() {
     assert!(got.starts_with(b"\x83\xa5Error\xda"), "{got:02x?}");
 }
 
-#[tokio::test]
-async fn the_check_of_a_costly_beginning_stops_and_the_whole_body_is_answered() {
-    #[derive(Default, Wire)]
-    struct Check {
-        name: String,
-        notes: String,
-        output: String,
-    }
-    // A list of 60,000 empty maps, which has one byte for each structure.
-    let body = [&b"\xdc\xea\x60"[..], &vec![0x80; 60_000]].concat();
-    assert!(probe::<Vec<Check>>(&body[..1000]).expect_err("cut off").is_incomplete());
-    assert!(matches!(probe::<Vec<Check>>(&body[..25_000]), Err(DecodeError::TooLarge)));
+#[derive(Default, Wire)]
+struct Check {
+    name: String,
+    notes: String,
+    output: String,
+}
 
+/// Sends `body` in pieces of at most `piece` bytes to a method that counts checks, and returns all that is answered.
+async fn count_checks(body: &[u8], piece: usize) -> Vec<u8> {
     let mut registry = Registry::new(&METHODS, Listener::Rpc);
     let count = |_: &CallInfo, checks: Vec<Check>, _: &[u8]| Ok(Answer::Now(Reply::value(checks.len() as u64)));
     registry.insert(0, answering(count));
     let service = registry.into_service();
     let server = Server::new(service.clone(), service.registry(), Limits::default());
-    // The small pipe delivers the body in pieces, so the server checks its beginning several times.
-    let (mut here, there) = duplex(1024);
+    let (mut here, there) = duplex(piece);
     tokio::spawn(server.single(there, connection()));
-    here.write_all(&request(1, "Test.Echo", &body)).await.expect("written");
+    here.write_all(&request(1, "Test.Echo", body)).await.expect("written");
     here.shutdown().await.expect("shut down");
     let mut got = Vec::new();
     here.read_to_end(&mut got).await.expect("an answer and the end");
+    got
+}
+
+#[tokio::test]
+async fn the_check_of_a_costly_beginning_stops_and_the_whole_body_is_answered() {
+    // A list of 60,000 empty maps, which has one byte for each structure.
+    let body = [&b"\xdc\xea\x60"[..], &vec![0x80; 60_000]].concat();
+    assert!(probe::<Vec<Check>>(&body[..1000]).expect_err("cut off").is_incomplete());
+    assert!(matches!(probe::<Vec<Check>>(&body[..25_000]), Err(DecodeError::TooLarge)));
+
+    // The body comes in pieces, so the server checks its beginning several times.
+    let got = count_checks(&body, 1024).await;
     assert_eq!(got, b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xa9Test.Echo\xcd\xea\x60");
+}
+
+#[tokio::test]
+async fn a_costly_malformed_body_gets_the_error_of_a_cheap_one() {
+    // Msgpack never uses 0xc1, so only the decoder can say where these lists end.
+    let malformed =
+        |checks: u16| [&[0xdc][..], &(checks + 1).to_be_bytes(), &vec![0x80; checks.into()], &[0xc1]].concat();
+    assert!(matches!(probe::<Vec<Check>>(&malformed(60_000)), Err(DecodeError::TooLarge)));
+    let error = count_checks(&malformed(10), 1024).await;
+    assert!(error.starts_with(b"\x83\xa5Error\xda"), "{error:02x?}");
+    for piece in [1024, 64 * 1024] {
+        let got = count_checks(&malformed(60_000), piece).await;
+        assert_eq!(got.escape_ascii().to_string(), error.escape_ascii().to_string(), "{piece}");
+    }
 }
 
 #[tokio::test]
