@@ -16,8 +16,8 @@ use tokio::{
 };
 
 use crate::{
-    Address, GOSSIP_TIME_MAX, TOKEN_HEADER, Token,
-    request::{AGENT_TOKEN, GOSSIP},
+    Address, EXPLAIN_TIME_MAX, GOSSIP_TIME_MAX, TOKEN_HEADER, Token,
+    request::{AGENT_TOKEN, GOSSIP, PROXY},
     socket_path::SocketPath,
     view::{AgentTokenRequest, AgentTokenSet, GossipAnswer, GossipRequest, Killed, MemberView, RoutedServerView},
 };
@@ -30,7 +30,11 @@ pub const QUESTION_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Time limit of a request to `path`.
 fn time_max(path: &str) -> Duration {
-    if path == GOSSIP { GOSSIP_TIME_MAX + QUESTION_TIME_MAX } else { QUESTION_TIME_MAX }
+    match path {
+        GOSSIP => GOSSIP_TIME_MAX + QUESTION_TIME_MAX,
+        _ if path.starts_with(PROXY) => EXPLAIN_TIME_MAX + QUESTION_TIME_MAX,
+        _ => QUESTION_TIME_MAX,
+    }
 }
 
 /// A request that was not answered.

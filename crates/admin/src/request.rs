@@ -9,7 +9,7 @@ use hyper::{
 };
 use tokio::time::timeout;
 
-use crate::serve::{ANSWER_TIME_MAX, GOSSIP_TIME_MAX};
+use crate::serve::{ANSWER_TIME_MAX, EXPLAIN_TIME_MAX, GOSSIP_TIME_MAX};
 
 /// Largest body of a request, in bytes. Gossip requests have a bound of their own.
 pub const BODY_BYTES_MAX: usize = 1024;
@@ -66,7 +66,11 @@ impl Endpoint {
 
     /// Time limit for the server's answer.
     pub(crate) const fn answer_time_max(self) -> Duration {
-        if matches!(self, Self::Gossip) { GOSSIP_TIME_MAX } else { ANSWER_TIME_MAX }
+        match self {
+            Self::Gossip => GOSSIP_TIME_MAX,
+            Self::Proxy(_) => EXPLAIN_TIME_MAX,
+            _ => ANSWER_TIME_MAX,
+        }
     }
 }
 
@@ -96,6 +100,9 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
 /// Path of gossip requests.
 pub(crate) const GOSSIP: &str = "/v1/gossip";
 
+/// Path of the report about a proxy, before the number of its stream.
+pub(crate) const PROXY: &str = "/v1/proxies/";
+
 /// Path of changes of the server's own ACL tokens.
 pub(crate) const AGENT_TOKEN: &str = "/v1/agent-token";
 
@@ -114,7 +121,7 @@ pub(crate) fn find_endpoint(method: &Method, path: &str) -> Result<Endpoint, Rou
         Some((_, endpoint)) => (*endpoint, Method::GET),
         None if path == GOSSIP => (Endpoint::Gossip, Method::POST),
         None if path == AGENT_TOKEN => (Endpoint::AgentToken, Method::POST),
-        None => match number_in(path, "/v1/proxies/", "") {
+        None => match number_in(path, PROXY, "") {
             Some(stream) => (Endpoint::Proxy(stream), Method::GET),
             None => (Endpoint::Kill(number_in(path, "/v1/conns/", "/kill").ok_or(RouteError::Unknown)?), Method::POST),
         },

@@ -37,6 +37,10 @@ pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time limit for the server's answer to a gossip request: a join or a leave may take 30 s.
 pub const GOSSIP_TIME_MAX: Duration = Duration::from_secs(40);
 
+/// Time limit for the report about one proxy. The report converts every resource to JSON, and the first one of a process also unpacks
+/// Envoy's descriptors. On a busy host that may take longer than [`ANSWER_TIME_MAX`].
+pub const EXPLAIN_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// Time limit for answers in progress once the listener stops.
 pub const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 

@@ -128,6 +128,7 @@ pub trait Proxies: Send + Sync + 'static {
     fn list(&self) -> ProxiesView;
 
     /// Describes the configuration of an open stream and its sources, without private keys; `None`: no open stream has this number.
+    /// The listener waits [`EXPLAIN_TIME_MAX`](crate::EXPLAIN_TIME_MAX) for it.
     fn explain(&self, stream: u64) -> Option<serde_json::Value>;
 }
 

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::support::{Behavior, Running, status, to_the_end};
 use proconsul_admin::{
-    ANSWER_TIME_MAX, BODY_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX, HEADERS_MAX,
-    SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER, WRITE_TIME_MAX,
+    ANSWER_TIME_MAX, BODY_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, HEADER_BYTES_MAX,
+    HEADER_TIME_MAX, HEADERS_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER, WRITE_TIME_MAX,
+    client::{Client, ClientError, QUESTION_TIME_MAX},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{Instant, sleep},
+    time::{self, Instant, sleep},
 };
 
 /// Tolerance for a clock that other tasks have moved a little further.
@@ -81,6 +82,33 @@ async fn a_server_that_does_not_answer_is_not_waited_for() {
     let start = Instant::now();
     assert_eq!(running.status("GET /v1/streams", "").await, 503);
     assert!(start.elapsed() < ANSWER_TIME_MAX + SLACK, "{:?}", start.elapsed());
+}
+
+/// Requests the report about a proxy, and moves the clock by `takes` while the report is made. A paused clock does not move by itself
+/// while a blocking thread works.
+async fn report_that_takes(takes: Duration) -> Result<u64, ClientError> {
+    let behavior = Behavior::default();
+    let running = Running::tcp(behavior.clone()).await;
+    let client = Client::new(running.address.clone()).with_token(running.token.clone());
+    let request = tokio::spawn(async move { client.get("/v1/proxies/7").await });
+    behavior.report.started.notified().await;
+    time::pause();
+    time::advance(takes).await;
+    time::resume();
+    sleep(SLACK).await; // the time limits that have passed take effect
+    if takes < EXPLAIN_TIME_MAX {
+        behavior.report.released.notify_one();
+    }
+    let answer = request.await;
+    behavior.report.released.notify_one();
+    answer.expect("no panic")
+}
+
+#[tokio::test]
+async fn the_report_about_a_proxy_has_a_longer_time_limit_than_other_answers() {
+    assert_eq!(report_that_takes(ANSWER_TIME_MAX.max(QUESTION_TIME_MAX)).await.expect("a report"), 7);
+    let late = report_that_takes(EXPLAIN_TIME_MAX).await;
+    assert!(matches!(late, Err(ClientError::Refused { status: 503, .. })), "{late:?}");
 }
 
 #[tokio::test]

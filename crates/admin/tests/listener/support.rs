@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use proconsul_admin::{Address, Admin, Listen, Page, Source, Token, view::*};
+use proconsul_admin::{Address, Admin, Listen, Page, Proxies, Source, Token, view::*};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::oneshot,
+    runtime::Handle,
+    sync::{Notify, oneshot},
     task::JoinHandle,
     time::sleep,
 };
@@ -28,6 +29,25 @@ pub(crate) struct Behavior {
     pub(crate) panics: bool,
     /// Time that a gossip request takes; `None`: it has no gossip.
     pub(crate) gossip: Option<Duration>,
+    pub(crate) report: Arc<HeldReport>,
+}
+
+/// A report about a proxy that takes until the test releases it.
+#[derive(Debug, Default)]
+pub(crate) struct HeldReport {
+    pub(crate) started: Notify,
+    pub(crate) released: Notify,
+}
+
+impl Proxies for HeldReport {
+    fn list(&self) -> ProxiesView {
+        ProxiesView::default()
+    }
+    fn explain(&self, stream: u64) -> Option<serde_json::Value> {
+        self.started.notify_one();
+        Handle::current().block_on(self.released.notified());
+        Some(stream.into())
+    }
 }
 
 /// A fake source that records the connections that were killed.
@@ -86,6 +106,9 @@ impl Source for FakeSource {
             }
             other => Err(format!("not done: {other:?}")),
         }
+    }
+    fn proxies(&self) -> Option<Arc<dyn Proxies>> {
+        Some(self.behavior.report.clone())
     }
     fn metrics_text(&self) -> String {
         "# TYPE consul_rpc_request counter\nconsul_rpc_request 3\n".into()

@@ -63,14 +63,19 @@ fn tokens_with_equal_permissions_share_a_configuration_that_outlives_each_of_the
             .output()
             .unwrap()
     };
-    let text = out(&explain(&["web-2"]));
+    let report = |arguments: &[&str]| {
+        let output = explain(arguments);
+        assert!(output.status.success(), "{arguments:?}: {}", err(&output));
+        out(&output)
+    };
+    let text = report(&["web-2"]);
     let has_line = |parts: [&str; 2]| text.lines().any(|line| parts.iter().all(|part| line.contains(part)));
     for parts in [["Shared by:", "2 of"], ["db:127.0.0.1:5001", "service-resolver/db"], ["Get vault", "'service:read'"]]
     {
         assert!(has_line(parts), "{parts:?} in {text}");
     }
     for arguments in [["web-2", "--json", "--node=rack-1"], ["web-2", "--resource", "public_listener:0.0.0.0:7000"]] {
-        let text = out(&explain(&arguments));
+        let text = report(&arguments);
         assert!(text.contains("BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY"), "{text}");
     }
 
