@@ -107,10 +107,12 @@ pub(crate) fn unpack<'a>(packet: &'a [u8], keyring: &Keyring, verify_incoming: b
     })
 }
 
-/// Returns whether bytes that no key decrypts are rather a message in clear. The version byte of an encrypted packet is the type byte of
-/// a ping or an indirect ping; a map follows that.
+/// Returns whether bytes that no key decrypts are a probe in clear. The first byte does not tell, because the version byte of an encrypted
+/// packet equals the type byte of a ping or an indirect ping. Both kinds of probe have the key `SeqNo`, and with its MessagePack header
+/// that is six bytes, too many to occur by chance in a nonce or a ciphertext.
 fn looks_clear(packet: &[u8]) -> bool {
-    packet.get(1).is_some_and(|byte| byte & 0xf0 == 0x80) && packet.get(2).is_some_and(|byte| byte & 0xe0 == 0xa0)
+    const SEQ_NO_KEY: &[u8] = b"\xa5SeqNo";
+    packet.windows(SEQ_NO_KEY.len()).any(|window| window == SEQ_NO_KEY)
 }
 
 /// Returns the reason why a message in clear cannot be read, if it looks encrypted.
@@ -163,6 +165,23 @@ mod tests {
         *damaged.last_mut().unwrap() ^= 1;
         assert_eq!(unpack(&damaged, &Keyring::default(), true), Err(Refusal::Checksum));
         assert_eq!(unpack(&[244, 1, b'x', 0], &Keyring::default(), true), Err(Refusal::Labelled));
+    }
+
+    #[test]
+    fn a_nonce_that_begins_like_a_probe_does_not_hide_another_key() {
+        let ping = encode(Kind::Ping, &crate::message::Ping { seq_no: 1, node: "a".into(), ..Default::default() });
+        let indirect = encode(Kind::IndirectPing, &crate::message::IndirectPing::default());
+        for (clear, version) in [(ping, SealVersion::Padded), (indirect, SealVersion::Plain)] {
+            // Bytes may follow a probe. With them it is long enough to be taken for an encrypted packet.
+            let clear = [clear, vec![0; version.overhead()]].concat();
+            assert_eq!(unpack(&clear, &keyring(1), true), Err(Refusal::InClear));
+
+            let mut sealed = pack(clear.clone(), false, Some((&keyring(2), version))).unwrap();
+            // The version byte is the probe's type byte. The nonce gets the headers of its map and of its first key.
+            assert_eq!(sealed[0], clear[0]);
+            sealed[1..3].copy_from_slice(&clear[1..3]);
+            assert_eq!(unpack(&sealed, &keyring(1), true), Err(Refusal::OtherKey));
+        }
     }
 
     #[test]
