@@ -12,7 +12,11 @@ use hyper::{
     },
 };
 use serde::Serialize;
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
 
 use crate::{
     ANSWER_TIME_MAX, Page, Proxies, Source,
@@ -42,6 +46,8 @@ pub(crate) struct Handler<S> {
     pub(crate) guard: Guard,
     pub(crate) page: Page,
     pub(crate) feed: Feed,
+    /// Has [`PROXY_REPORTS_MAX`](crate::PROXY_REPORTS_MAX) permits, and is never closed.
+    pub(crate) proxy_reports: Arc<Semaphore>,
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
@@ -157,7 +163,13 @@ impl<S: Source> Handler<S> {
             return plain(StatusCode::NOT_FOUND, "this process does not serve xDS\n");
         };
         let failed = |_| plain(StatusCode::INTERNAL_SERVER_ERROR, "the report failed; the log has the cause\n");
-        spawn_blocking(move || respond(&*proxies)).await.unwrap_or_else(failed)
+        // The thread owns the permit, because it goes on when this future is dropped.
+        let permit = Arc::clone(&self.proxy_reports).acquire_owned().await;
+        let report = move || {
+            let _permit = permit;
+            respond(&*proxies)
+        };
+        spawn_blocking(report).await.unwrap_or_else(failed)
     }
 
     /// Adds a subscriber of snapshots; `None`: there are too many already.

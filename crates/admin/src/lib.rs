@@ -36,7 +36,7 @@ pub use {
     request::{BODY_BYTES_MAX, BODY_TIME_MAX, GOSSIP_BODY_BYTES_MAX},
     serve::{
         ANSWER_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, GOSSIP_TIME_MAX, HEADER_BYTES_MAX,
-        HEADER_TIME_MAX, HEADERS_MAX,
+        HEADER_TIME_MAX, HEADERS_MAX, PROXY_REPORTS_MAX,
     },
     source::{Proxies, Recorded, Source},
     token::Token,

@@ -41,6 +41,10 @@ pub const GOSSIP_TIME_MAX: Duration = Duration::from_secs(40);
 /// Envoy's descriptors. On a busy host that may take longer than [`ANSWER_TIME_MAX`].
 pub const EXPLAIN_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// Most reports about proxies that are made at once. A report keeps its thread until it is complete, even if its client has left.
+/// Further requests wait, within their time limit.
+pub const PROXY_REPORTS_MAX: usize = 4;
+
 /// Time limit for answers in progress once the listener stops.
 pub const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -55,8 +59,14 @@ impl Admin {
     /// ended, and a unix socket's file is removed. Dropping the future ends everything at once.
     pub async fn serve<S: Source>(self, source: S, page: Page, stop: impl Future<Output = ()>) {
         let stopping = watch::Sender::new(false);
-        let handler =
-            Arc::new(Handler { source, guard: self.guard, page, feed: Feed::new(), stopping: stopping.subscribe() });
+        let handler = Arc::new(Handler {
+            source,
+            guard: self.guard,
+            page,
+            feed: Feed::new(),
+            proxy_reports: Arc::new(Semaphore::new(PROXY_REPORTS_MAX)),
+            stopping: stopping.subscribe(),
+        });
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let mut open = JoinSet::new();
         {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::support::{Behavior, Running, status, to_the_end};
 use proconsul_admin::{
     ANSWER_TIME_MAX, BODY_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, HEADER_BYTES_MAX,
-    HEADER_TIME_MAX, HEADERS_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER, WRITE_TIME_MAX,
+    HEADER_TIME_MAX, HEADERS_MAX, PROXY_REPORTS_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER, WRITE_TIME_MAX,
     client::{Client, ClientError, QUESTION_TIME_MAX},
 };
 use tokio::{
@@ -91,16 +91,16 @@ async fn report_that_takes(takes: Duration) -> Result<u64, ClientError> {
     let running = Running::tcp(behavior.clone()).await;
     let client = Client::new(running.address.clone()).with_token(running.token.clone());
     let request = tokio::spawn(async move { client.get("/v1/proxies/7").await });
-    behavior.report.started.notified().await;
+    behavior.report.have_started(1).await;
     time::pause();
     time::advance(takes).await;
     time::resume();
     sleep(SLACK).await; // the time limits that have passed take effect
     if takes < EXPLAIN_TIME_MAX {
-        behavior.report.released.notify_one();
+        behavior.report.released.send_replace(1);
     }
     let answer = request.await;
-    behavior.report.released.notify_one();
+    behavior.report.released.send_replace(1);
     answer.expect("no panic")
 }
 
@@ -109,6 +109,27 @@ async fn the_report_about_a_proxy_has_a_longer_time_limit_than_other_answers() {
     assert_eq!(report_that_takes(ANSWER_TIME_MAX.max(QUESTION_TIME_MAX)).await.expect("a report"), 7);
     let late = report_that_takes(EXPLAIN_TIME_MAX).await;
     assert!(matches!(late, Err(ClientError::Refused { status: 503, .. })), "{late:?}");
+}
+
+#[tokio::test]
+async fn reports_about_proxies_count_towards_their_bound_after_their_clients_have_left() {
+    let behavior = Behavior::default();
+    let running = Running::tcp(behavior.clone()).await;
+    let request = || {
+        let client = Client::new(running.address.clone()).with_token(running.token.clone());
+        tokio::spawn(async move { client.get::<u64>("/v1/proxies/7").await })
+    };
+    for count in 1..=PROXY_REPORTS_MAX {
+        let leaving = request();
+        behavior.report.have_started(count).await;
+        leaving.abort();
+    }
+    let waiting = request();
+    sleep(SLACK).await; // without the bound, its report starts meanwhile
+    let started = *behavior.report.started.borrow();
+    behavior.report.released.send_replace(usize::MAX);
+    assert_eq!(started, PROXY_REPORTS_MAX);
+    assert_eq!(waiting.await.expect("no panic").expect("a report"), 7);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     runtime::Handle,
-    sync::{Notify, oneshot},
+    sync::{oneshot, watch},
     task::JoinHandle,
     time::sleep,
 };
@@ -35,8 +35,16 @@ pub(crate) struct Behavior {
 /// A report about a proxy that takes until the test releases it.
 #[derive(Debug, Default)]
 pub(crate) struct HeldReport {
-    pub(crate) started: Notify,
-    pub(crate) released: Notify,
+    /// The number of reports that have started.
+    pub(crate) started: watch::Sender<usize>,
+    /// The number of reports that may end, in the order of their start.
+    pub(crate) released: watch::Sender<usize>,
+}
+
+impl HeldReport {
+    pub(crate) async fn have_started(&self, count: usize) {
+        self.started.subscribe().wait_for(|started| *started >= count).await.expect("a sender");
+    }
 }
 
 impl Proxies for HeldReport {
@@ -44,8 +52,14 @@ impl Proxies for HeldReport {
         ProxiesView::default()
     }
     fn explain(&self, stream: u64) -> Option<serde_json::Value> {
-        self.started.notify_one();
-        Handle::current().block_on(self.released.notified());
+        let mut number = 0;
+        self.started.send_modify(|started| {
+            *started += 1;
+            number = *started;
+        });
+        Handle::current()
+            .block_on(self.released.subscribe().wait_for(|released| *released >= number))
+            .expect("a sender");
         Some(stream.into())
     }
 }
