@@ -87,6 +87,8 @@ fn describe(stream: &ProxyView, report: &Value) -> String {
     let leaf = |leaf: &Value| format!("{}, valid until {}", text(&leaf["uri"]), text(&leaf["valid_before"]));
     facts.extend(items(&report["leaves"]).map(|it| ("Leaf:", leaf(it))));
     facts.extend(items(&report["warnings"]).map(|warning| ("Ignored:", text(warning))));
+    let incomplete = |error| format!("FROM lacks the config entries, which could not be listed: {}", printable(error));
+    facts.extend(report["sources_error"].as_str().map(|error| ("Incomplete:", incomplete(error))));
     let facts: Vec<_> = facts.into_iter().map(|(name, value)| vec![name.to_owned(), value]).collect();
     let mut sections = vec![print::columns(&facts)];
 
@@ -112,6 +114,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_report_without_config_entries_says_so() {
+        let stream: ProxyView = serde_json::from_value(json!({"stream": 1, "id": "web", "node": "a"})).unwrap();
+        let described = describe(&stream, &json!({"sources_error": "No cluster leader"}));
+        assert!(described.contains("Incomplete:") && described.ends_with("listed: No cluster leader"), "{described}");
+        assert!(!describe(&stream, &json!({"sources_error": null})).contains("Incomplete:"));
+    }
 
     #[test]
     fn a_proxy_is_chosen_by_id_and_node() {

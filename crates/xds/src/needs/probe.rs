@@ -171,6 +171,7 @@ pub(super) async fn explain(proxy: &Proxy) -> Value {
         "warnings": published.map(|published| published.translation.warnings.clone()).unwrap_or_default(),
         "leaves": leaves.collect::<Vec<_>>(),
         "resources": resources.collect::<Vec<_>>(),
+        "sources_error": sources.error,
         "queries": queries.collect::<Vec<_>>(),
     })
 }

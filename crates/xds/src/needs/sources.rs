@@ -21,8 +21,8 @@ use tokio::time::timeout;
 use super::{probe::QueryReport, proxy_watch::Proxy};
 use crate::{Resource, ResourceType};
 
-/// Longest wait for the list of config entries. The report has no entries after that.
-const LIST_TIME_MAX: Duration = Duration::from_secs(2);
+/// Longest wait for the list of config entries. After that, the report says that they are missing.
+const LIST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The kinds of entries that are sources.
 const KINDS: [Entry; 15] = [
@@ -47,6 +47,8 @@ const KINDS: [Entry; 15] = [
 pub(super) struct Sources<'a> {
     /// `kind/name` of the entries that the proxy's token may read.
     entries: BTreeSet<String>,
+    /// Why the entries could not be listed; `None`: they were.
+    pub(super) error: Option<String>,
     service: &'a GoStr,
     kind: &'a ServiceKind,
     queries: &'a [QueryReport],
@@ -64,9 +66,13 @@ impl<'a> Sources<'a> {
             query_options: QueryOptions { token: proxy.request.token.clone(), allow_stale: true, ..Default::default() },
         };
         let list = proxy.watcher.table.process.backend().call::<ListAll>(Origin::local(), request);
-        let entries = timeout(LIST_TIME_MAX, list).await.into_iter().flatten().flat_map(|list| list.entries);
-        let entries = entries.map(|entry| format!("{}/{}", entry.kind(), entry.name())).collect();
-        Self { entries, service, kind, queries }
+        let (entries, error) = match timeout(LIST_TIME_MAX, list).await {
+            Ok(Ok(list)) => (list.entries, None),
+            Ok(Err(error)) => (Vec::new(), Some(error.to_string())),
+            Err(_) => (Vec::new(), Some(format!("no server answered within {LIST_TIME_MAX:?}"))),
+        };
+        let entries = entries.iter().map(|entry| format!("{}/{}", entry.kind(), entry.name())).collect();
+        Self { entries, error, service, kind, queries }
     }
 
     /// Returns the sources of a resource: `kind/name` of config entries, `registration`, and `instances of SERVICE`.

@@ -357,6 +357,19 @@ async fn a_report_has_sources_and_denials_and_no_private_key() {
     assert_eq!(public["sources"], serde_json::json!(["registration", "service-intentions/*"]));
     assert_eq!(find("queries", "query", "DiscoveryChain.Get vault")["state"], "denied");
     assert!(public["config"].to_string().contains("leaf-1") && !report.to_string().contains("the-key"));
+    assert!(report["sources_error"].is_null());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_report_says_why_it_has_no_config_entries() {
+    let (cluster, watcher) = start(READS_DB, Sharing::EqualPermissions);
+    let mut proxy = connect(&watcher, 1);
+    update(&mut proxy).await;
+    let proxy = proxy.probe().0.upgrade().unwrap();
+    cluster.write(|state| state.failing = ["ConfigEntry.ListAll"].into());
+    assert_eq!(probe::explain(&proxy).await["sources_error"], "No cluster leader");
+    cluster.write(|state| state.silent = ["ConfigEntry.ListAll"].into());
+    assert_eq!(probe::explain(&proxy).await["sources_error"], "no server answered within 10s");
 }
 
 #[test]
