@@ -3,7 +3,7 @@ use std::{
     collections::BTreeSet,
     net::SocketAddr,
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use proconsul_client::{
@@ -113,10 +113,14 @@ async fn servers_are_found_through_one_of_them_and_share_the_reads() {
     let cluster = discover(&nodes[0], Options::default()).await;
     until_known(&cluster, &nodes.iter().collect::<Vec<_>>()).await;
     let mut asked = BTreeSet::new();
-    for _ in 0..60 {
+    // If the host pauses during a call, the router takes that server for slow and avoids it for some seconds. So the number of calls that
+    // reach every server is not fixed. The router's own tests check the shares, with latencies that they set.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while asked.len() < nodes.len() {
+        assert!(Instant::now() < deadline, "only {asked:?} got reads");
         asked.insert(who_answers(&cluster).await);
+        sleep(REFRESH).await;
     }
-    assert_eq!(asked.len(), 3, "{asked:?}");
 }
 
 #[tokio::test]
