@@ -1,9 +1,10 @@
 //! Gossip and calls between datacenters through mesh gateways.
 use std::{
+    cell::Cell,
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -150,12 +151,16 @@ async fn servers_of_two_datacenters_reach_each_other_through_gateways_alone() {
     }
     assert!(gateway.saw("any stream"), "a join names no server");
     until("packets to flow both ways", async || gateway.saw("n1 packet") && gateway.saw("n2 packet")).await;
-    // Several times as long as a member that does not answer is held for alive.
-    for _ in 0..30 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        assert_eq!(sees(&primary).await, both(MemberStatus::Alive));
-        assert_eq!(sees(&second).await, both(MemberStatus::Alive));
-    }
+    // The primary can probe the second server only once it knows the gateways of dc2, and may have declared it failed by then. After that
+    // both must stay alive for several times as long as it takes to declare a silent member failed.
+    let alive_since = Cell::new(Instant::now());
+    until("both to stay alive", async || {
+        if sees(&primary).await != both(MemberStatus::Alive) || sees(&second).await != both(MemberStatus::Alive) {
+            alive_since.set(Instant::now());
+        }
+        alive_since.get().elapsed() > Duration::from_secs(3)
+    })
+    .await;
     // The addresses that the servers advertise lead nowhere.
     let mut client = single(&primary, &Dialler::new(certs.strict("client")).type_byte_in("dc1")).await;
     let question = json!({"Datacenter": "dc2"});
