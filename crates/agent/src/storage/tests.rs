@@ -187,7 +187,7 @@ fn a_failed_write_replaces_no_file() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(30), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_file_with_any_value_in_any_field_is_at_most_one_kind_of_record(position in 0..1000_usize, value in 0..6_usize) {

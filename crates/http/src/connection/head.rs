@@ -112,7 +112,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(30), ..ProptestConfig::default() })]
         #[test]
         fn where_a_read_ends_does_not_matter(input in "(GET /|\"|é| |\r|\n|\r\n| HTTP/1\\.1\r\n|a: b){0,12}") {
             check_head(input.as_bytes());

@@ -164,7 +164,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(30), ..ProptestConfig::default() })]
         #[test]
         fn any_url_is_cleaned_to_a_path_of_this_host(url in r"(/|/|\.|\.\.|a|é|\\|%|%2F|%2e|\?|&|=|;){0,14}") {
             check_url(&url);

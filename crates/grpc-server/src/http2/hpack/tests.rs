@@ -1,5 +1,5 @@
 use http::HeaderValue;
-use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
+use proptest::{collection::vec, prelude::*};
 
 use super::*;
 
@@ -99,7 +99,7 @@ fn another_implementation_decodes_responses_without_the_fields_of_http_1() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, rng_seed: RngSeed::Fixed(7541), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_text_survives_the_huffman_code(text in vec(any::<u8>(), 0..200)) {

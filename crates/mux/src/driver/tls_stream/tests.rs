@@ -147,7 +147,7 @@ fn done<T>(polled: Poll<T>) -> T {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, rng_seed: prop::test_runner::RngSeed::Fixed(34), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     /// The server echoes. It never flushes, and the client updates its keys between messages.
     #[test]

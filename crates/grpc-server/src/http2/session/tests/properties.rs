@@ -1,5 +1,5 @@
 //! Any frames, cut anywhere.
-use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
+use proptest::{collection::vec, prelude::*};
 
 use super::*;
 
@@ -77,7 +77,7 @@ fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, rng_seed: RngSeed::Fixed(9113), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn where_a_read_ends_does_not_matter(groups in vec(vec(step(), 1..6), 1..12), cut in 1..40usize) {
