@@ -156,6 +156,8 @@ async fn keys_rotate_whoever_asks_for_it() {
     assert!(stranger.join(std::slice::from_ref(&go.address), false).await.is_err(), "it has no key");
     let (ours, _events) = start("rust", &[old]).await;
     ours.join(std::slice::from_ref(&go.address), false).await.expect("the keys fit");
+    // Go answers a join before it adds the member, and a key operation asks only the members that it has.
+    with_go(|| go.wait_for_member("member-join", "rust"));
 
     let installed = with_go(|| go.run(json!({ "keys": { "op": "install", "key": new_text } })));
     assert_eq!((&installed["responses"], &installed["errors"]), (&json!(2), &json!(0)), "{installed}");
