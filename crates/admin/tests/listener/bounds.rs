@@ -97,10 +97,10 @@ async fn report_that_takes(takes: Duration) -> Result<u64, ClientError> {
     time::resume();
     sleep(SLACK).await; // the time limits that have passed take effect
     if takes < EXPLAIN_TIME_MAX {
-        behavior.report.released.send_replace(1);
+        behavior.report.released.send_replace(true);
     }
     let answer = request.await;
-    behavior.report.released.send_replace(1);
+    behavior.report.released.send_replace(true);
     answer.expect("no panic")
 }
 
@@ -127,7 +127,7 @@ async fn reports_about_proxies_count_towards_their_bound_after_their_clients_hav
     let waiting = request();
     sleep(SLACK).await; // without the bound, its report starts meanwhile
     let started = *behavior.report.started.borrow();
-    behavior.report.released.send_replace(usize::MAX);
+    behavior.report.released.send_replace(true);
     assert_eq!(started, PROXY_REPORTS_MAX);
     assert_eq!(waiting.await.expect("no panic").expect("a report"), 7);
 }

@@ -37,8 +37,8 @@ pub(crate) struct Behavior {
 pub(crate) struct HeldReport {
     /// The number of reports that have started.
     pub(crate) started: watch::Sender<usize>,
-    /// The number of reports that may end, in the order of their start.
-    pub(crate) released: watch::Sender<usize>,
+    /// Whether the reports may end.
+    pub(crate) released: watch::Sender<bool>,
 }
 
 impl HeldReport {
@@ -52,14 +52,8 @@ impl Proxies for HeldReport {
         ProxiesView::default()
     }
     fn explain(&self, stream: u64) -> Option<serde_json::Value> {
-        let mut number = 0;
-        self.started.send_modify(|started| {
-            *started += 1;
-            number = *started;
-        });
-        Handle::current()
-            .block_on(self.released.subscribe().wait_for(|released| *released >= number))
-            .expect("a sender");
+        self.started.send_modify(|started| *started += 1);
+        Handle::current().block_on(self.released.subscribe().wait_for(|released| *released)).expect("a sender");
         Some(stream.into())
     }
 }
