@@ -376,7 +376,11 @@ metrics! {
     ROUTER_CALL = "router.call", Histogram, Milliseconds, ["datacenter", "server"],
         "duration of an RPC to another server, one sample per attempt; 256 servers get their own label, the rest are `other`";
     ROUTER_FAILED = "router.failed", Counter, Count, ["datacenter", "server"],
-        "RPC attempts to another server that got no response, or were rejected because of overload";
+        "RPC attempts to another server that got no response, or that it rejected for overload or could not forward";
+    ROUTER_MOVED = "router.moved", Counter, Count, [],
+        "reads and gRPC connections that left a server because it was cut off from its leader";
+    ROUTER_UNAVAILABLE = "router.unavailable", Counter, Count, [],
+        "calls that failed at once because no server of their datacenter is reachable";
     RPC_ACCEPT_CONN = "rpc.accept_conn", Counter, Count, [],
         "connections accepted";
     RPC_ACCEPT_FAILED = "rpc.accept_failed", Counter, Count, [],
