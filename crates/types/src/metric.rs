@@ -192,6 +192,8 @@ metrics! {
         "time to answer a reverse DNS query from the catalog";
     DNS_RECURSION_FAILED = "dns.recursion_failed", Counter, Count, [],
         "DNS queries that no recursor answered";
+    DNS_RECURSOR_SKIPPED = "dns.recursor_skipped", Counter, Count, [],
+        "times that a DNS query passed over a silent recursor";
     DNS_REJECTED = "dns.rejected", Counter, Count, ["limit"],
         "DNS queries and connections that reached a limit: `waiting`, `recursions` or `connections`";
     DNS_STALE_QUERIES = "dns.stale_queries", Counter, Count, [],
