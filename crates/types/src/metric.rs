@@ -186,6 +186,8 @@ metrics! {
         "duration of `ConfigEntry.Apply` requests";
     CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],
         "duration of `ConfigEntry.Delete` requests";
+    DATA_DIR_WRITE_FAILED = "data_dir.write_failed", Counter, Count, ["file"],
+        "writes outside `raft/` that failed, or that a request stopped waiting for; they are retried every second";
     DNS_DOMAIN_QUERY = "dns.domain_query", Histogram, Milliseconds, [],
         "time to answer a DNS query for a name in Consul's domain";
     DNS_PTR_QUERY = "dns.ptr_query", Histogram, Milliseconds, [],
