@@ -1,7 +1,7 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
 use std::{
     fmt, io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 use proconsul_tls::{Dial, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
-    net::{TcpStream, lookup_host},
+    net::{TcpSocket, TcpStream, lookup_host},
     time::{Instant as Deadline, timeout_at},
 };
 use tokio_rustls::{
@@ -145,9 +145,24 @@ fn advice(step: Step, cause: &Cause) -> &'static str {
 /// # Errors
 /// [`DialError`].
 pub async fn dial(server: &str, route: Route, via: &Via, limit: Duration) -> Result<Dialled, DialError> {
+    dial_from(None, server, route, via, limit).await
+}
+
+/// As [`dial`], from the local address `source`. The operating system chooses the address if `source` is `None` or unspecified, or if it
+/// cannot reach the server: it belongs to the other IP version, or it is a loopback address and the server's address is not.
+///
+/// # Errors
+/// [`DialError`].
+pub async fn dial_from(
+    source: Option<IpAddr>,
+    server: &str,
+    route: Route,
+    via: &Via,
+    limit: Duration,
+) -> Result<Dialled, DialError> {
     let deadline = Deadline::now() + limit;
     let mut step = Step::Resolve;
-    let connects = connect(server, route, via, &mut step);
+    let connects = connect(source, server, route, via, &mut step);
     let cause = match timeout_at(deadline, connects).await {
         Ok(Ok(dialled)) => return Ok(dialled),
         Ok(Err(cause)) => cause,
@@ -184,11 +199,17 @@ fn tls_byte() -> Option<u8> {
     crate::ROUTES.iter().find(|row| row.then == Then::StartTls(TlsPolicy::Verify)).and_then(|row| row.byte)
 }
 
-async fn connect(server: &str, route: Route, via: &Via, step: &mut Step) -> Result<Dialled, Cause> {
+async fn connect(
+    source: Option<IpAddr>,
+    server: &str,
+    route: Route,
+    via: &Via,
+    step: &mut Step,
+) -> Result<Dialled, Cause> {
     let plan = plan(route, via)?;
     let addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     *step = Step::Connect;
-    let mut tcp = first_that_answers(&addresses).await?;
+    let mut tcp = first_that_answers(source, &addresses).await?;
     tcp.set_nodelay(true)?;
     let peer = tcp.peer_addr()?;
     if let Some(byte) = plan.first {
@@ -209,15 +230,26 @@ async fn connect(server: &str, route: Route, via: &Via, step: &mut Step) -> Resu
     Ok(Dialled { io: Io::Tls(io), peer })
 }
 
-async fn first_that_answers(addresses: &[SocketAddr]) -> Result<TcpStream, Cause> {
+async fn first_that_answers(source: Option<IpAddr>, addresses: &[SocketAddr]) -> Result<TcpStream, Cause> {
     let mut last = Cause::NoAddress;
     for address in addresses {
-        match TcpStream::connect(address).await {
+        match connect_from(source, *address).await {
             Ok(tcp) => return Ok(tcp),
             Err(error) => last = Cause::Io(error),
         }
     }
     Err(last)
+}
+
+async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(source) = source.filter(|source| !source.is_unspecified())
+        && source.is_ipv4() == address.is_ipv4()
+        && (!source.is_loopback() || address.ip().is_loopback())
+    {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    socket.connect(address).await
 }
 
 impl Dialled {
