@@ -2,7 +2,7 @@
 use std::{fmt, io, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{DecodeError, EncodeError};
-use proconsul_mux::driver::dial::DialError;
+use proconsul_mux::driver::dial::{Cause as DialCause, DialError};
 use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
@@ -65,10 +65,19 @@ pub enum Cause {
     /// The answer breaks the protocol.
     #[error("the response is invalid: {0}")]
     Nonsense(Arc<client::CallError>),
+    /// The server has no leader, while another server has one. Only calls that may be made again end with this.
+    #[error("the server is cut off from its leader")]
+    CutOff,
 }
 
 /// Endings of an error text which say that another server's connection closed. Go's pool takes the same ones for a lost connection.
 const LOST_ELSEWHERE: &[&str] = &[": EOF", "stream closed", "session shutdown"];
+
+/// Words that a server puts before the error of a call that it has forwarded.
+const FORWARDED: &str = "rpc error making call: ";
+
+/// Start of the error of a server that could not connect to the server to which it had to forward a call.
+const NOT_CONNECTED: &str = "rpc error getting client: ";
 
 impl Cause {
     /// Advice on a retry. A write is not repeated once a server may have applied it.
@@ -81,7 +90,12 @@ impl Cause {
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
             (Self::Open(_) | Self::Dial(_), _) => Advice::AskAnother,
             (
-                Self::Lost(_) | Self::Stream(_) | Self::Connection(_) | Self::ClosedByPeer | Self::Frozen(_),
+                Self::Lost(_)
+                | Self::Stream(_)
+                | Self::Connection(_)
+                | Self::ClosedByPeer
+                | Self::Frozen(_)
+                | Self::CutOff,
                 Operation::Read,
             ) => Advice::AskAnother,
             _ => Advice::Report,
@@ -101,6 +115,41 @@ impl Cause {
                 | Self::Closed
                 | Self::Encode(_)
         )
+    }
+
+    /// Returns true if the server, or a server to which it forwarded the call, found no leader. The call was not applied, so even a write
+    /// may be made again. The whole text must match, because other errors quote names that a user chose.
+    pub fn is_no_leader(&self) -> bool {
+        self.original_text() == Some(WireText::NO_LEADER.as_str())
+    }
+
+    /// Returns true if the server knows that the datacenter of the request is down. It probes that datacenter itself, so a retry within
+    /// the hold time would only delay the caller's failover.
+    pub fn is_datacenter_down(&self) -> bool {
+        self.original_text() == Some(WireText::DATACENTER_NOT_AVAILABLE.as_str())
+    }
+
+    /// Returns true if the server refused the connection or its certificate, rather than letting the dial time out.
+    pub fn is_refused(&self) -> bool {
+        matches!(self, Self::Dial(error) if !matches!(error.cause, DialCause::TimedOut(_)))
+    }
+
+    /// Returns true if the server that was called has no leader itself.
+    pub(crate) fn is_own_lack_of_leader(&self) -> bool {
+        matches!(self, Self::Answered(text) if *text == WireText::NO_LEADER)
+    }
+
+    /// Returns true if the server that was called could not forward the call. Another server may have a route that it lacks.
+    pub fn is_not_forwarded(&self) -> bool {
+        let Self::Answered(text) = self else { return false };
+        [WireText::NO_LEADER, WireText::LEADER_NOT_TRACKED, WireText::DATACENTER_NOT_AVAILABLE].contains(text)
+            || text.as_str().starts_with(NOT_CONNECTED)
+    }
+
+    /// Returns a server's error without the words of the servers that forwarded the call.
+    fn original_text(&self) -> Option<&str> {
+        let Self::Answered(text) = self else { return None };
+        Some(text.as_str().trim_start_matches(FORWARDED))
     }
 
     /// Returns whether the session must not be used for further calls.
@@ -155,7 +204,7 @@ impl std::error::Error for ConnectError {}
 #[cfg(test)]
 mod tests {
     use Advice::{AskAnother, Report, TryLater};
-    use proconsul_mux::driver::dial::{Cause as DialCause, Step};
+    use proconsul_mux::driver::dial::Step;
 
     use super::*;
 

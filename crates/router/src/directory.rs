@@ -1,5 +1,6 @@
 //! Servers of all datacenters, and the choice of one for a call.
 mod distance; // datacenters by distance, and their coordinates
+mod leaders; // leader checks, and servers that are cut off
 mod members; // servers out of gossip members
 mod rebalance; // new random orders of the lists, and pings
 mod view; // facts for people
@@ -38,6 +39,8 @@ pub struct Directory {
     has_breaker: bool,
     /// Reads go to the first server of the list too.
     is_sticky: bool,
+    /// Servers that are in use get routine leader checks.
+    checks_leaders: bool,
     random: Rng,
     /// Lists of each datacenter, in the order in which its areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
@@ -71,6 +74,7 @@ impl Directory {
             order,
             has_breaker: order == Order::Balanced,
             is_sticky: false,
+            checks_leaders: false,
             random: Rng::with_seed(seed),
             // The node's own datacenter is known before its first server.
             datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan)])]),
@@ -131,7 +135,7 @@ impl Directory {
     /// Chooses a server for a call. `any_server`: the call need not go to the first of the list. `avoid`: servers that failed this call.
     ///
     /// # Errors
-    /// The datacenter is unknown, or has no server.
+    /// The datacenter is unknown, has no server, or [is down](Self::is_down). In the last case trials of its servers become due.
     pub fn pick(
         &mut self,
         datacenter: &str,
@@ -139,20 +143,42 @@ impl Directory {
         avoid: &[ServerId],
         now: Instant,
     ) -> Result<Pick, NoRoute> {
-        let any_server = any_server && !self.is_sticky;
-        let wanted = Wanted { order: self.order, has_breaker: self.has_breaker, any_server, avoid, now };
+        let wanted = Wanted { any_server: any_server && !self.is_sticky, ..self.wanted(datacenter, avoid, now) };
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         let (fitness, list) = best_list(lists, wanted).ok_or(NoRoute::NoServer)?;
+        if wanted.fails_fast && fitness >= Fitness::LeftOut {
+            list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
+        }
+        if fitness == Fitness::Down {
+            return Err(NoRoute::NoServer);
+        }
         let area = list.area;
         let listed = list.choose(fitness, wanted, &mut self.random).ok_or(NoRoute::NoServer)?;
+        listed.usage.is_recent = true;
         Ok(Pick::new(area, listed, now))
     }
 
     /// Returns whether there is a server that this call has not tried and that may work.
     pub fn has_other(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
-        let wanted = Wanted { order: self.order, has_breaker: self.has_breaker, any_server: true, avoid, now };
-        let best = self.datacenters.get_mut(datacenter).and_then(|lists| best_list(lists, wanted));
-        best.is_some_and(|(fitness, _)| matches!(fitness, Fitness::Fresh | Fitness::LeftOut))
+        matches!(self.best_fitness(datacenter, avoid, now), Some(Fitness::Fresh | Fitness::Behind | Fitness::LeftOut))
+    }
+
+    /// Returns true if a call that has tried the servers in `avoid` should fail now: each server of the datacenter refuses connections,
+    /// has been silent for [`SILENT_AFTER`](crate::SILENT_AFTER), or is silent and has failed in gossip.
+    ///
+    /// The node's own datacenter is never down, because its callers have no other datacenter to turn to.
+    pub fn is_down(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
+        self.best_fitness(datacenter, avoid, now) == Some(Fitness::Down)
+    }
+
+    fn best_fitness(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> Option<Fitness> {
+        let wanted = self.wanted(datacenter, avoid, now);
+        Some(best_list(self.datacenters.get_mut(datacenter)?, wanted)?.0)
+    }
+
+    fn wanted<'a>(&self, datacenter: &str, avoid: &'a [ServerId], now: Instant) -> Wanted<'a> {
+        let fails_fast = self.has_breaker && *datacenter != *self.datacenter;
+        Wanted { order: self.order, has_breaker: self.has_breaker, fails_fast, any_server: true, avoid, now }
     }
 
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
@@ -161,6 +187,7 @@ impl Directory {
             && let Some(listed) = self.list_of(pick).and_then(|list| list.by_id(pick.id))
         {
             listed.health.in_flight -= 1;
+            listed.usage.waiting += 1;
         }
     }
 
@@ -168,9 +195,10 @@ impl Directory {
     pub fn ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
         let has_breaker = self.has_breaker;
         let list = self.list_of(pick)?;
-        let health = &mut list.by_id(pick.id)?.health;
+        let Listed { health, usage, .. } = list.by_id(pick.id)?;
         let was_left_out = health.is_left_out();
         if pick.waits {
+            usage.waiting -= 1;
             match outcome {
                 Outcome::Answered(_) => health.answers(now),
                 other => health.end(other, pick.began, pick.is_trial, now),
@@ -178,6 +206,9 @@ impl Directory {
         } else {
             health.in_flight -= 1;
             health.end(outcome, pick.began, pick.is_trial, now);
+        }
+        if health.in_flight == 0 {
+            usage.busy_since = None;
         }
         let change = match (was_left_out, health.is_left_out()) {
             (false, true) => Some(BreakerChange::LeftOut),
@@ -188,7 +219,17 @@ impl Directory {
             Outcome::Busy | Outcome::Failed | Outcome::Frozen => list.cycle(pick.id),
             Outcome::Answered(_) | Outcome::Abandoned => {}
         }
+        if change.is_some() {
+            list.mark_behind();
+        }
         change.filter(|_| has_breaker)
+    }
+
+    /// Learns, after [`ended`](Self::ended), that the call failed because the server refused the connection or its certificate.
+    pub fn refused(&mut self, pick: &Pick) {
+        if let Some(listed) = self.list_of(pick).and_then(|list| list.by_id(pick.id)) {
+            listed.health.refused();
+        }
     }
 
     /// Name of the node's own datacenter.

@@ -9,6 +9,8 @@ pub const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 pub const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Time that a trial may take. After it, another one may begin.
 pub const TRIAL_TIME: Duration = Duration::from_secs(5);
+/// Time for which every attempt must have failed before a server counts as silent. A shorter pause or loss of packets is waited out.
+pub const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
 /// Time after which an answer's latency has lost most of its weight.
 const LATENCY_MEMORY: Duration = Duration::from_secs(5);
@@ -61,9 +63,26 @@ pub(crate) struct Health {
     pub(crate) failures: u32,
     /// Time of the last answer.
     answered: Option<Instant>,
+    /// The failures since the last answer.
+    failing: Option<Failing>,
     breaker: Option<Breaker>,
     /// Calls so far, raised to the counts of other servers.
     calls: u64,
+}
+
+/// An unbroken series of failures.
+#[derive(Clone, Copy, Debug)]
+struct Failing {
+    since: Instant,
+    latest: Instant,
+    /// The latest failure was a refused connection, which costs a caller one round trip rather than a timeout.
+    is_refused: bool,
+}
+
+impl Failing {
+    fn is_long(self) -> bool {
+        self.since + SILENT_AFTER <= self.latest
+    }
 }
 
 /// State of a server that is left out.
@@ -73,11 +92,22 @@ struct Breaker {
     pause: Duration,
     /// Time of the next ping. An ordinary call is the trial if no ping has told anything for another pause.
     trial_at: Instant,
+    /// A trial is in flight.
+    is_on_trial: bool,
 }
 
 impl Health {
     pub(crate) fn new() -> Self {
-        Self { latency: 0.0, measured: None, in_flight: 0, failures: 0, answered: None, breaker: None, calls: 0 }
+        Self {
+            latency: 0.0,
+            measured: None,
+            in_flight: 0,
+            failures: 0,
+            answered: None,
+            failing: None,
+            breaker: None,
+            calls: 0,
+        }
     }
 
     /// Returns whether an ordinary call may go to the server.
@@ -87,6 +117,36 @@ impl Health {
 
     pub(crate) fn is_left_out(&self) -> bool {
         self.breaker.is_some()
+    }
+
+    /// Returns true if the server refused the latest connection.
+    pub(crate) fn refuses(&self) -> bool {
+        self.failing.is_some_and(|failing| failing.is_refused)
+    }
+
+    /// Returns true if a call to the server would only wait for a timeout. Gossip's verdict (`has_failed`) needs one failed attempt to
+    /// confirm it, because gossip's packets may be lost where the server port is reachable.
+    pub(crate) fn is_silent(&self, has_failed: bool) -> bool {
+        self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
+    }
+
+    /// Records that the failure which was just reported was a refused connection.
+    pub(crate) fn refused(&mut self) {
+        if let Some(failing) = &mut self.failing {
+            failing.is_refused = true;
+        }
+    }
+
+    /// Lets calls try a silent server again, because gossip has heard from it.
+    pub(crate) fn forget_silence(&mut self) {
+        self.failing = None;
+    }
+
+    /// Makes the next trial due now, because callers need the server.
+    pub(crate) fn hasten_trial(&mut self, now: Instant) {
+        if let Some(breaker) = self.breaker.as_mut().filter(|breaker| !breaker.is_on_trial) {
+            breaker.trial_at = breaker.trial_at.min(now);
+        }
     }
 
     /// Time of the next ping of a server that is left out.
@@ -100,6 +160,7 @@ impl Health {
         self.calls += 1;
         if let Some(breaker) = &mut self.breaker {
             breaker.trial_at = now + TRIAL_TIME;
+            breaker.is_on_trial = true;
         }
         self.breaker.is_some()
     }
@@ -116,7 +177,12 @@ impl Health {
             Outcome::Failed | Outcome::Frozen if self.answered.is_some_and(|answered| answered > began) => {}
             Outcome::Failed | Outcome::Frozen => {
                 self.failures = self.failures.saturating_add(1);
-                if self.failures >= FAILURES_MAX || outcome == Outcome::Frozen {
+                // Trials watch a server that is left out. Any other server may have worked between two failures that are far apart.
+                let series = self.failing.filter(|failing| self.is_left_out() || began <= failing.latest + TRIAL_TIME);
+                let failing =
+                    Failing { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
+                self.failing = Some(failing);
+                if self.failures >= FAILURES_MAX || outcome == Outcome::Frozen || failing.is_long() {
                     self.leave_out(is_trial, now);
                 }
             }
@@ -128,6 +194,7 @@ impl Health {
     pub(crate) fn answers(&mut self, now: Instant) {
         self.failures = 0;
         self.answered = Some(now);
+        self.failing = None;
         self.breaker = None;
     }
 
@@ -139,13 +206,13 @@ impl Health {
             // The call began before the server was left out.
             Some(_) => return,
         };
-        self.breaker = Some(Breaker { pause, trial_at: now + pause });
+        self.breaker = Some(Breaker { pause, trial_at: now + pause, is_on_trial: false });
     }
 
     /// Asks for a trial at once: gossip has reported a change of a server that was left out.
     pub(crate) fn try_soon(&mut self, now: Instant) {
         if let Some(breaker) = &mut self.breaker {
-            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now };
+            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now, is_on_trial: false };
         }
     }
 

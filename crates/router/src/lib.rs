@@ -10,6 +10,7 @@ mod cause; // causes of failed calls, with advice on a retry
 mod directory; // servers of all datacenters, and the choice of one
 mod error_chain; // errors with their sources in one line
 mod health; // health of one server
+mod leader_status; // leader checks of one server
 mod no_route; // reasons why no server can be chosen
 mod order; // order in which servers are asked
 mod peer; // servers as targets of calls
@@ -30,19 +31,21 @@ pub use directory::{
     rebalance_delay,
 };
 pub use error_chain::ErrorChain;
-pub use health::{BreakerChange, FAILURES_MAX, Outcome, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME};
+pub use health::{BreakerChange, FAILURES_MAX, Outcome, SILENT_AFTER, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME};
+pub use leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderStatus};
 pub use no_route::NoRoute;
 pub use order::Order;
 pub use peer::Peer;
 #[cfg(feature = "tokio")]
 pub use pool::{
     Call, Connect, Gateways, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView,
-    TcpConnect, TimeLimits, call_alone, dial_through, waits_for_news,
+    TcpConnect, TimeLimits, call_alone, dial_through, dial_through_from, waits_for_news,
 };
 pub use proconsul_gossip::consul::{BuildVersion, ServerMeta};
 #[cfg(feature = "tokio")]
 pub use router::{
-    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Persistence, RouteError, Router, RouterOptions,
+    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, LEADER_CHECK, Outgoing, Persistence, RouteError, Router,
+    RouterOptions, has_leader,
 };
 pub use server_list::ServerId;
 #[cfg(feature = "tokio")]

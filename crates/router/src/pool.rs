@@ -29,7 +29,7 @@ use proconsul_yamux::OpenError;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub use silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE};
 use table::{Dial, Dialled, Pooled, Table};
-pub use tcp::{Gateways, TcpConnect, dial_through};
+pub use tcp::{Gateways, TcpConnect, dial_through, dial_through_from};
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
@@ -42,7 +42,8 @@ use crate::{Cause, Peer};
 pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "AutoEncrypt.Sign"];
 
 /// The call that a server has to answer after it was given up, and its empty request.
-const PING: Call<'_> = Call { method: "Status.Ping", body: &[0x80], timeout: None, repeatable: true, caller: None };
+pub(crate) const PING: Call<'_> =
+    Call { method: "Status.Ping", body: &[0x80], timeout: None, repeatable: true, caller: None };
 
 /// Sessions with servers. Clones are the same pool.
 ///
@@ -81,13 +82,28 @@ impl Pool {
     /// # Errors
     /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
     pub async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.send(to, call, call.repeatable).await
+    }
+
+    /// As [`call`](Self::call), but even a write waits no longer than [`PoolOptions::dial_patience`] for its connection. This is for a
+    /// caller that tries again, and may know a better server by then.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn try_call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.send(to, call, true).await
+    }
+
+    pub(crate) async fn send(&self, to: &Arc<Peer>, call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
         match call.timeout {
-            None => self.attempt(to, call).await,
-            Some(limit) => timeout(limit, self.attempt(to, call)).await.unwrap_or(Err(Cause::TimedOut(limit))),
+            None => self.attempt(to, call, is_impatient).await,
+            Some(limit) => {
+                timeout(limit, self.attempt(to, call, is_impatient)).await.unwrap_or(Err(Cause::TimedOut(limit)))
+            }
         }
     }
 
-    async fn attempt(&self, to: &Arc<Peer>, mut call: Call<'_>) -> Result<Bytes, Cause> {
+    async fn attempt(&self, to: &Arc<Peer>, mut call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
         let (_place, mut ready) = self.0.enter(to)?;
         if INSECURE_METHODS.contains(&call.method) {
             // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
@@ -99,7 +115,7 @@ impl Pool {
                 Some(pooled) => pooled,
                 None => {
                     let began = Instant::now();
-                    let pooled = Box::pin(Inner::session(&self.0, to, call.repeatable)).await?;
+                    let pooled = Box::pin(Inner::session(&self.0, to, is_impatient)).await?;
                     call.timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
                     pooled
                 }
@@ -172,7 +188,7 @@ impl Inner {
     }
 
     /// Waits for a session with a server: from a dial in progress, or from a new dial.
-    async fn session(this: &Arc<Self>, to: &Arc<Peer>, repeatable: bool) -> Result<Arc<Pooled>, Cause> {
+    async fn session(this: &Arc<Self>, to: &Arc<Peer>, is_impatient: bool) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
             if let Some(pooled) = table.session(to).filter(|pooled| !pooled.session.is_over()) {
@@ -183,7 +199,7 @@ impl Inner {
                 None => Self::begin_dial(this, &mut table, to)?,
             }
         };
-        let limit = if repeatable { this.options.dial_patience } else { this.options.connect_timeout };
+        let limit = if is_impatient { this.options.dial_patience } else { this.options.connect_timeout };
         let dialled = timeout(limit, dial).await.map_err(|_| late(to, limit))?;
         dialled.unwrap_or(Err(Cause::Closed)) // with the runtime
     }

@@ -1,6 +1,7 @@
 //! Calls servers of any datacenter.
 mod attempts; // retry policy of a call
 mod calling; // attempts of a call, one after the other
+mod cut_off; // leader checks, and moves away from a server that is cut off
 mod exchange; // a call or a connection, as the retries see it
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
@@ -15,8 +16,13 @@ use parking_lot::Mutex;
 use proconsul_gossip::{Coordinate, Member, MemberChange, consul::ServerMeta};
 use proconsul_mux::Route;
 
-use self::{exchange::OpenRoute, metrics::Metrics};
+use self::{
+    cut_off::{CutOffs, UntilCutOff},
+    exchange::OpenRoute,
+    metrics::Metrics,
+};
 pub use self::{
+    cut_off::{LEADER_CHECK, has_leader},
     exchange::{Destination, Outgoing},
     metrics::LABELLED_SERVERS_MAX,
     options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions},
@@ -36,6 +42,7 @@ struct Inner {
     options: RouterOptions,
     random: Mutex<Rng>,
     metrics: Metrics,
+    cut_offs: CutOffs,
 }
 
 impl Router {
@@ -46,11 +53,12 @@ impl Router {
             directory: Mutex::new(directory),
             pool: Pool::new(connect, options.pool),
             random: Mutex::new(Rng::with_seed(options.seed)),
+            cut_offs: CutOffs::default(),
             options,
         }))
     }
 
-    /// Calls a method. A call that is not [repeatable](Outgoing::repeatable) is made again only if no server can have received it.
+    /// Calls a method. A call that is not [repeatable](Outgoing::repeatable) is made again only if no server can have applied it.
     /// Must be used within a tokio runtime. Dropping the future cancels the call.
     ///
     /// # Errors
@@ -77,10 +85,34 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or none can be connected to.
     pub async fn open(&self, to: Destination<'_>, route: Route) -> Result<Opened, RouteError> {
-        self.0.make(to, &OpenRoute(route), Persistence::Hold).await
+        self.open_with(to, route, Persistence::Hold).await
     }
 
-    /// Rebalances, pings servers that are left out, and closes idle sessions until dropped.
+    /// As [`open`](Self::open), with a choice of the attempts.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub async fn open_with(
+        &self,
+        to: Destination<'_>,
+        route: Route,
+        persistence: Persistence,
+    ) -> Result<Opened, RouteError> {
+        // A caller on the insecure route has no certificate for the session of a ping.
+        let pings = route != Route::RpcInsecure
+            && matches!(to, Destination::Datacenter(_))
+            && self.0.directory.lock().checks_leaders();
+        self.0.make(to, &OpenRoute { route, pings }, persistence).await
+    }
+
+    /// Makes the reads of a connection fail once its server is cut off from its leader while another server has one, so that its
+    /// streams start again elsewhere. This needs a directory [with leader checks](Directory::with_leader_checks).
+    pub fn until_cut_off(&self, mut opened: Opened) -> Opened {
+        opened.io = Box::new(UntilCutOff::new(opened.io, Arc::clone(&self.0), Arc::clone(&opened.server)));
+        opened
+    }
+
+    /// Rebalances, pings servers that are left out, checks leaders, and closes idle sessions until dropped.
     pub async fn run(&self) {
         maintenance::run(&self.0).await;
     }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 use fastrand::Rng;
 use proconsul_gossip::consul::ServerMeta;
 
-use crate::{Area, Order, Peer, health::Health};
+use crate::{Area, LeaderStatus, Order, Peer, health::Health};
 
 /// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,6 +21,21 @@ pub(crate) struct Listed {
     pub(crate) has_failed: bool,
     /// It failed, and another server has its address now: a node with a new name.
     pub(crate) is_replaced: bool,
+    pub(crate) leader: LeaderStatus,
+    /// It has no leader, and another server of the list has one.
+    pub(crate) is_behind: bool,
+    pub(crate) usage: Usage,
+}
+
+/// Use of a server by callers, which decides how often its leader is checked.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    /// Blocking queries and streams.
+    pub(crate) waiting: u32,
+    /// A call has begun since the last check.
+    pub(crate) is_recent: bool,
+    /// Time at which a look for due checks found calls in flight. It is cleared when no call is in flight.
+    pub(crate) busy_since: Option<Instant>,
 }
 
 /// Servers of one datacenter in one area.
@@ -40,6 +55,8 @@ pub(crate) struct Wanted<'a> {
     pub(crate) order: Order,
     /// Servers that failed several times are left out.
     pub(crate) has_breaker: bool,
+    /// Servers that are known to be down get no call, even if no other server is left.
+    pub(crate) fails_fast: bool,
     /// Any server may answer.
     pub(crate) any_server: bool,
     /// Servers that the call has tried.
@@ -54,10 +71,16 @@ pub(crate) enum Fitness {
     Fresh,
     /// It works, and this call has tried it.
     Tried,
+    /// It lacks the leader that another server has, and this call has not tried it.
+    Behind,
+    /// It lacks the leader that another server has, and this call has tried it.
+    BehindAndTried,
     /// It is left out, and this call has not tried it.
     LeftOut,
     /// It is left out, and this call has tried it.
     LeftOutAndTried,
+    /// It is known to be down, and gets no attempt.
+    Down,
 }
 
 impl ServerList {
@@ -81,6 +104,7 @@ impl ServerList {
                 if listed.has_failed {
                     listed.health.try_soon(now);
                 }
+                listed.health.forget_silence();
                 (listed.peer, listed.server, listed.has_failed) = (peer_of(&server), server, false);
             }
             Some(at) => self.servers[at] = Listed::new(server, next_id),
@@ -93,6 +117,7 @@ impl ServerList {
     pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<Peer>> {
         let removed = self.servers.remove(self.position(name)?);
         self.mark_replaced();
+        self.mark_behind();
         Some(removed.peer)
     }
 
@@ -110,6 +135,22 @@ impl ServerList {
         if self.servers.first().is_some_and(|first| first.id == id) {
             self.servers.rotate_left(1);
         }
+    }
+
+    /// Marks the servers that lack the leader which another server has. Such a server loses the first place, so that callers do not
+    /// return to it all at once when it recovers.
+    pub(crate) fn mark_behind(&mut self) {
+        for at in 0..self.servers.len() {
+            let own = self.servers[at].leader;
+            self.servers[at].is_behind = own.lacks_leader() && self.alternatives().any(|other| own.is_behind(other));
+        }
+        let behind = self.servers.iter().take_while(|listed| listed.is_behind).count();
+        self.servers.rotate_left(behind);
+    }
+
+    /// Returns the leader status of the servers that callers could move to.
+    pub(crate) fn alternatives(&self) -> impl Iterator<Item = &LeaderStatus> {
+        self.servers.iter().filter(|listed| !listed.health.is_left_out()).map(|listed| &listed.leader)
     }
 
     fn mark_replaced(&mut self) {
@@ -173,12 +214,33 @@ fn peer_of(server: &ServerMeta) -> Arc<Peer> {
 impl Listed {
     fn new(server: ServerMeta, id: ServerId) -> Self {
         let peer = peer_of(&server);
-        Self { id, server, peer, health: Health::new(), has_failed: false, is_replaced: false }
+        Self {
+            id,
+            server,
+            peer,
+            health: Health::new(),
+            has_failed: false,
+            is_replaced: false,
+            leader: LeaderStatus::default(),
+            is_behind: false,
+            usage: Usage::default(),
+        }
     }
 
     pub(crate) fn fitness(&self, wanted: Wanted<'_>) -> Fitness {
         let is_usable = !wanted.has_breaker || (!self.is_replaced && self.health.is_usable(wanted.now));
-        match (is_usable, wanted.avoid.contains(&self.id)) {
+        let is_tried = wanted.avoid.contains(&self.id);
+        if wanted.fails_fast {
+            // A refused connection costs little, so a call gets one attempt even if all servers have been refusing. The datacenter is then
+            // in use again with the first call after its return.
+            let is_refused = self.health.refuses() && (is_tried || !is_usable && !wanted.avoid.is_empty());
+            if is_refused || self.is_replaced || !is_usable && self.health.is_silent(self.has_failed) {
+                return Fitness::Down;
+            }
+        }
+        match (is_usable, is_tried) {
+            (true, false) if self.is_behind => Fitness::Behind,
+            (true, true) if self.is_behind => Fitness::BehindAndTried,
             (true, false) => Fitness::Fresh,
             (true, true) => Fitness::Tried,
             (false, false) => Fitness::LeftOut,

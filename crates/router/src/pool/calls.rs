@@ -34,11 +34,16 @@ struct State {
     in_progress: usize,
     /// The next look at the server's silence is too late for a call that begins now.
     late: bool,
+    /// Number of times that a call has asked for an earlier look.
+    round: u64,
+    /// Calls that began in this round and have had no response.
+    unanswered: usize,
 }
 
 /// A call in progress. Dropping it resets its stream, which tells the server at once.
 pub(super) struct InProgress<'c> {
     calls: &'c Calls,
+    round: u64,
     pub(super) stream: Option<Client<CallStream>>,
 }
 
@@ -48,6 +53,12 @@ impl Calls {
         let mut state = self.state.lock();
         state.in_progress += 1;
         let late = std::mem::take(&mut state.late);
+        if late {
+            state.round += 1;
+            state.unanswered = 0;
+        }
+        state.unanswered += 1;
+        let round = state.round;
         let mut stream = state.idle.pop();
         // A stream that is not silent was closed by the server meanwhile.
         while stream.as_mut().is_some_and(|stream| !stream.get_mut().is_silent()) {
@@ -57,7 +68,7 @@ impl Calls {
         if late {
             self.begun.notify_one();
         }
-        InProgress { calls: self, stream }
+        InProgress { calls: self, round, stream }
     }
 
     pub(super) fn is_given_up(&self) -> bool {
@@ -112,6 +123,9 @@ impl Calls {
     fn look(&self, silence: &mut Silence, last_input: Instant) -> Look {
         let now = now();
         let mut state = self.state.lock();
+        if state.unanswered == 0 {
+            silence.new_calls_answered();
+        }
         let look = silence.look(now, last_input, state.in_progress);
         state.late = look.is_late(now);
         look
@@ -125,6 +139,9 @@ impl InProgress<'_> {
             stream.get_mut().ended();
         }
         let mut state = self.calls.state.lock();
+        if state.round == self.round {
+            state.unanswered -= 1;
+        }
         if state.idle.len() < max {
             state.idle.extend(self.stream.take());
         }

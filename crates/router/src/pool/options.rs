@@ -13,7 +13,7 @@ pub const CLIENT_IDLE_STREAMS_MAX: usize = 32;
 /// Time limit for making a connection. [`TcpConnect`](crate::TcpConnect) has a shorter one, whose error says more.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Longest wait of a repeatable call for a connection in the making. The dial goes on for later calls.
+/// Longest wait for a connection in the making, of a call that can have another attempt. The dial goes on for later calls.
 pub const DIAL_PATIENCE: Duration = Duration::from_millis(900);
 
 /// Number of calls to one datacenter that are in progress at once. One more is refused.

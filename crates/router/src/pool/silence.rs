@@ -18,6 +18,8 @@ pub(super) struct Silence {
     since: Instant,
     /// Length of the silence that leads to the next ping.
     allowed: Duration,
+    /// The value of `allowed` before new calls shortened it.
+    allowed_before: Duration,
     /// Time of the ping that is not answered yet.
     pinged: Option<Instant>,
 }
@@ -37,14 +39,21 @@ pub(super) enum Look {
 
 impl Silence {
     pub(super) fn new(now: Instant, ping_timeout: Duration) -> Self {
-        Self { ping_timeout, since: now, allowed: SILENCE, pinged: None }
+        Self { ping_timeout, since: now, allowed: SILENCE, allowed_before: SILENCE, pinged: None }
     }
 
     /// Begins anew: a call has begun, for which the next look would be too late.
     pub(super) fn call_began(&mut self, now: Instant) {
         if self.pinged.is_none() {
+            self.allowed_before = self.allowed;
             (self.since, self.allowed) = (now, SILENCE);
         }
+    }
+
+    /// Returns to the earlier interval, because only the calls from before [`call_began`](Self::call_began) still wait. Otherwise each
+    /// short call beside a blocking query would cost a series of pings.
+    pub(super) fn new_calls_answered(&mut self) {
+        self.allowed = self.allowed.max(self.allowed_before);
     }
 
     /// Decides at `now`, when the last bytes came at `last_input` and so many calls wait. Any bytes are an answer to a ping.
@@ -144,6 +153,16 @@ mod tests {
         silence.call_began(begin + MS * 100);
         let look = silence.look(begin + MS * 100, begin, 2);
         assert!(look == Look::At(begin + MS * 350) && !look.is_late(begin + MS * 100));
+    }
+
+    #[test]
+    fn a_short_call_beside_a_blocking_query_causes_no_pings() {
+        let begin = Instant::now();
+        let mut silence = Silence::new(begin, PING_TIMEOUT);
+        silence.allowed = PING_INTERVAL_MAX;
+        silence.call_began(begin);
+        silence.new_calls_answered();
+        assert_eq!(silence.look(begin + MS * 300, begin + MS, 1), Look::At(begin + MS + PING_INTERVAL_MAX));
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Connections to servers over TCP: in clear, in TLS, or through mesh gateways.
-use std::{fmt, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use proconsul_mux::{
     Route,
     driver::{
         InWords,
-        dial::{Cause, DialError, Dialled, Step, Via, dial},
+        dial::{Cause, DialError, Dialled, Step, Via, dial_from},
     },
     row_of,
 };
@@ -45,19 +45,27 @@ pub struct TcpConnect {
     datacenter: Arc<str>,
     tls: Option<Tls>,
     gateways: Option<Arc<dyn Gateways>>,
+    source: Option<IpAddr>,
     options: RpcSessionOptions,
 }
 
 impl TcpConnect {
     /// Connects from this datacenter; `tls`: `None` for connections in clear.
     pub fn new(datacenter: impl Into<Arc<str>>, tls: Option<Tls>) -> Self {
-        Self { datacenter: datacenter.into(), tls, gateways: None, options: RpcSessionOptions::default() }
+        Self { datacenter: datacenter.into(), tls, gateways: None, source: None, options: RpcSessionOptions::default() }
     }
 
     /// Reaches other datacenters through mesh gateways. Only servers may do so.
     #[must_use]
     pub fn through(mut self, gateways: impl Gateways) -> Self {
         self.gateways = Some(Arc::new(gateways));
+        self
+    }
+
+    /// Connects from this local address, as Consul does from its `bind_addr`. See [`dial_from`] for the exceptions.
+    #[must_use]
+    pub fn with_source(mut self, source: IpAddr) -> Self {
+        self.source = Some(source);
         self
     }
 
@@ -73,11 +81,11 @@ impl TcpConnect {
         let dialled = match self.gateways.as_ref().filter(|_| to.datacenter != self.datacenter) {
             Some(gateways) => {
                 let tls = self.tls.as_ref().ok_or_else(|| failed(&server, NO_TLS))?;
-                dial_through(&**gateways, tls, &to.datacenter, &to.name, route).await?
+                dial_through_from(self.source, &**gateways, tls, &to.datacenter, &to.name, route).await?
             }
             None => {
                 let via = self.via(to, route).map_err(|cause| failed(&server, cause))?;
-                dial(&server, route, &via, DIAL_TIMEOUT).await?
+                dial_from(self.source, &server, route, &via, DIAL_TIMEOUT).await?
             }
         };
         Ok(InWords(dialled))
@@ -108,6 +116,21 @@ pub async fn dial_through(
     node: &str,
     route: Route,
 ) -> Result<Dialled, DialError> {
+    dial_through_from(None, gateways, tls, datacenter, node, route).await
+}
+
+/// As [`dial_through`], from the local address `source` if there is one.
+///
+/// # Errors
+/// As [`dial_through`].
+pub async fn dial_through_from(
+    source: Option<IpAddr>,
+    gateways: &dyn Gateways,
+    tls: &Tls,
+    datacenter: &str,
+    node: &str,
+    route: Route,
+) -> Result<Dialled, DialError> {
     let server = format!("{node}.{datacenter}");
     let by_name = || {
         let name = row_of(route).and_then(|row| row.alpn).ok_or(Cause::NoWay("ALPN name"))?;
@@ -119,7 +142,7 @@ pub async fn dial_through(
         let server = format!("a mesh gateway that leads to {datacenter}");
         return Err(DialError { server, step: Step::Resolve, cause: Cause::NoAddress });
     };
-    let dialled = dial(&gateway, route, &via, DIAL_TIMEOUT).await;
+    let dialled = dial_from(source, &gateway, route, &via, DIAL_TIMEOUT).await;
     gateways.dialled(datacenter, dialled.is_ok());
     dialled
 }
@@ -147,12 +170,13 @@ impl Connect for TcpConnect {
 
 impl fmt::Debug for TcpConnect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { datacenter, tls, gateways, options: _ } = self;
+        let Self { datacenter, tls, gateways, source, options: _ } = self;
         let (tls, gateways) = (tls.is_some(), gateways.is_some());
         f.debug_struct("TcpConnect")
             .field("datacenter", datacenter)
             .field("tls", &tls)
             .field("gateways", &gateways)
+            .field("source", source)
             .finish()
     }
 }

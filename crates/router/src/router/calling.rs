@@ -8,11 +8,11 @@ use tokio::time::sleep;
 
 use super::{
     Inner, Persistence, RouteError,
-    attempts::{Attempts, Next, Rules, outcome_of},
-    exchange::{Destination, Exchange, Plan},
+    attempts::{Attempts, Next, Remaining, outcome_of},
+    exchange::{Destination, Exchange, Limits, Plan},
     now,
 };
-use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick};
+use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick, ServerId};
 
 impl Inner {
     /// Makes a call or a connection, with as many attempts as it may have.
@@ -22,18 +22,40 @@ impl Inner {
         exchange: &E,
         persistence: Persistence,
     ) -> Result<E::Output, RouteError> {
-        let (plan, began) = (exchange.plan(), now());
-        let (mut attempts, mut made) = (Attempts::new(began), 0);
+        let plan = exchange.plan();
+        let began = now();
+        let mut attempts = Attempts::new(began);
+        let mut made = 0;
+        let holds = persistence == Persistence::Hold && !self.options.hold.is_zero();
         loop {
             made += 1;
-            let attempt = self.begin(to, &attempts, plan)?;
-            let (id, server) = (attempt.pick.id, Arc::clone(&attempt.pick.server));
-            let cause = match attempt.run(exchange, plan.time_left(began, now())).await {
+            let mut attempt = self.begin(to, &attempts, plan)?;
+            let server = Arc::clone(&attempt.pick.server);
+            let is_impatient = match to {
+                _ if plan.is_repeatable => true,
+                Destination::Datacenter(name) if persistence == Persistence::EachServerOnce => {
+                    self.directory.lock().has_other(name, &[&attempts.tried[..], &[attempt.pick.id]].concat(), now())
+                }
+                Destination::Datacenter(_) => holds,
+                Destination::Server { .. } => false,
+            };
+            let limits = Limits { timeout: plan.time_left(began, now()), is_impatient, is_movable: plan.is_repeatable };
+            let cause = match attempt.run(exchange, limits).await {
                 Ok(output) => return Ok(output),
                 Err(cause) => cause,
             };
-            attempts.tried.push(id);
-            let pause = match self.next(to, &mut attempts, &cause, plan.rules(&self.options)) {
+            let Destination::Datacenter(datacenter) = to else {
+                // The caller has chosen this server, and chooses the next one.
+                return Err(RouteError::Call { server, attempts: made, cause });
+            };
+            attempts.tried.push(attempt.pick.id);
+            let remaining = self.remaining(datacenter, attempt.pick.id, &attempts.tried);
+            // Peers repeat a read after the text of a lost connection, so they are told that the whole datacenter is down.
+            if remaining == Remaining::Nothing && !cause.is_refused() && (plan.is_repeatable || cause.is_unsent()) {
+                return Err(self.no_route(datacenter, NoRoute::NoServer).into());
+            }
+            let random = self.random.lock().u64(..);
+            let pause = match attempts.failed(&cause, plan.rules(&self.options), remaining, now(), random) {
                 Next::AskAnother if persistence != Persistence::Once => Duration::ZERO,
                 Next::TryLater(pause) if persistence == Persistence::Hold => pause,
                 _ => return Err(RouteError::Call { server, attempts: made, cause }),
@@ -52,7 +74,9 @@ impl Inner {
     fn begin(&self, to: Destination<'_>, attempts: &Attempts, plan: Plan) -> Result<Attempt<'_>, NoRoute> {
         let mut directory = self.directory.lock();
         let mut pick = match to {
-            Destination::Datacenter(name) => directory.pick(name, plan.any_server, &attempts.tried, now())?,
+            Destination::Datacenter(name) => directory
+                .pick(name, plan.any_server, &attempts.tried, now())
+                .map_err(|reason| self.no_route(name, reason))?,
             Destination::Server { datacenter, address } => directory.pick_at(datacenter, address, now())?,
         };
         if plan.waits {
@@ -61,19 +85,34 @@ impl Inner {
         Ok(Attempt::new(self, pick))
     }
 
-    fn next(&self, to: Destination<'_>, attempts: &mut Attempts, cause: &Cause, rules: Rules) -> Next {
-        let Destination::Datacenter(datacenter) = to else {
-            // Whoever knows this server knows when it is another one.
-            return Next::GiveUp;
-        };
-        let random = self.random.lock().u64(..);
-        let has_other = |tried: &[_]| self.directory.lock().has_other(datacenter, tried, now());
-        attempts.failed(cause, rules, has_other, now(), random)
+    fn no_route(&self, datacenter: &str, reason: NoRoute) -> NoRoute {
+        if reason == NoRoute::NoServer {
+            self.metrics.unavailable();
+            tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
+        }
+        reason
+    }
+
+    fn remaining(&self, datacenter: &str, failed: ServerId, tried: &[ServerId]) -> Remaining {
+        let mut directory = self.directory.lock();
+        match directory.has_other(datacenter, tried, now()) {
+            true if directory.is_behind(datacenter, failed) => Remaining::ServerWithLeader,
+            true => Remaining::Untried,
+            false if directory.is_down(datacenter, tried, now()) => Remaining::Nothing,
+            false => Remaining::Tried,
+        }
     }
 
     /// Tells the directory how a call ended.
-    fn ended(&self, pick: &Pick, outcome: Outcome) {
-        let change = self.directory.lock().ended(pick, outcome, now());
+    fn ended(&self, pick: &Pick, outcome: Outcome, cause: Option<&Cause>) {
+        let mut directory = self.directory.lock();
+        let change = directory.ended(pick, outcome, now());
+        match cause {
+            Some(cause) if cause.is_refused() => directory.refused(pick),
+            Some(cause) if cause.is_own_lack_of_leader() => directory.reported_no_leader(pick, now()),
+            _ => {}
+        }
+        drop(directory);
         match change {
             Some(BreakerChange::LeftOut) => {
                 tracing::info!(server = %pick.server, "a server does not answer and gets no calls until it does");
@@ -87,7 +126,7 @@ impl Inner {
 /// Attempt in progress. Dropping it tells the directory that the caller gave up.
 pub(super) struct Attempt<'r> {
     inner: &'r Inner,
-    pick: Pick,
+    pub(super) pick: Pick,
     began: Instant,
     has_ended: bool,
 }
@@ -97,19 +136,20 @@ impl<'r> Attempt<'r> {
         Self { inner, pick, began: now(), has_ended: false }
     }
 
-    pub(super) async fn run<E: Exchange>(
-        mut self,
-        exchange: &E,
-        timeout: Option<Duration>,
-    ) -> Result<E::Output, Cause> {
-        let result = exchange.run(&self.inner.pool, &self.pick.server, timeout).await;
+    /// Makes the attempt, and reports its outcome to the directory. It must be called once only.
+    pub(super) async fn run<E: Exchange>(&mut self, exchange: &E, limits: Limits) -> Result<E::Output, Cause> {
+        let result = tokio::select! {
+            biased;
+            result = exchange.run(&self.inner.pool, &self.pick.server, limits) => result,
+            () = self.inner.cut_offs.wait(self.pick.id), if limits.is_movable => Err(Cause::CutOff),
+        };
         let latency = now().saturating_duration_since(self.began);
         let outcome = match &result {
             Ok(_) => Outcome::Answered(latency),
             Err(cause) => outcome_of(cause, latency),
         };
         self.has_ended = true;
-        self.inner.ended(&self.pick, outcome);
+        self.inner.ended(&self.pick, outcome, result.as_ref().err());
         self.inner.metrics.attempted(&self.pick.server, outcome);
         result
     }
@@ -118,7 +158,7 @@ impl<'r> Attempt<'r> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.inner.ended(&self.pick, Outcome::Abandoned);
+            self.inner.ended(&self.pick, Outcome::Abandoned, None);
         }
     }
 }

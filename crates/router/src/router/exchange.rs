@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proconsul_mux::Route;
 
 use super::{RouterOptions, attempts::Rules};
-use crate::{Call, Cause, Opened, Peer, Pool};
+use crate::{Call, Cause, Opened, Peer, Pool, pool::PING};
 
 /// Target of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,26 @@ pub struct Outgoing<'a> {
 }
 
 /// Opens a connection on a route.
-pub(super) struct OpenRoute(pub(super) Route);
+pub(super) struct OpenRoute {
+    pub(super) route: Route,
+    /// The server must respond to a ping first. A frozen server would accept the connection.
+    pub(super) pings: bool,
+}
+
+/// Reasons for which one attempt is given up.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub(super) timeout: Option<Duration>,
+    /// Another attempt can follow, so this attempt does not wait long for its connection.
+    pub(super) is_impatient: bool,
+    /// The attempt fails when its server turns out to be cut off.
+    pub(super) is_movable: bool,
+}
+
+impl Limits {
+    /// The limits of a ping or a leader check.
+    pub(super) const PROBE: Self = Self { timeout: Some(crate::TRIAL_TIME), is_impatient: true, is_movable: false };
+}
 
 /// Facts of an exchange that decide on its servers and attempts.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +84,7 @@ pub(super) trait Exchange: Sync {
         &self,
         pool: &Pool,
         to: &Arc<Peer>,
-        timeout: Option<Duration>,
+        limits: Limits,
     ) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
 }
 
@@ -90,9 +109,9 @@ impl Exchange for Outgoing<'_> {
         Plan { any_server: repeatable, is_repeatable: repeatable, waits, timeout }
     }
 
-    async fn run(&self, pool: &Pool, to: &Arc<Peer>, timeout: Option<Duration>) -> Result<Bytes, Cause> {
+    async fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> Result<Bytes, Cause> {
         let Self { method, body, repeatable, caller, .. } = *self;
-        pool.call(to, Call { method, body, timeout, repeatable, caller }).await
+        pool.send(to, Call { method, body, timeout: limits.timeout, repeatable, caller }, limits.is_impatient).await
     }
 }
 
@@ -101,10 +120,16 @@ impl Exchange for OpenRoute {
 
     fn plan(&self) -> Plan {
         // Connections last, so that they are no load of calls. Only the connecting is repeated.
-        Plan { any_server: true, is_repeatable: false, waits: true, timeout: None }
+        Plan { any_server: true, is_repeatable: true, waits: true, timeout: None }
     }
 
-    async fn run(&self, pool: &Pool, to: &Arc<Peer>, _timeout: Option<Duration>) -> Result<Opened, Cause> {
-        pool.open(to, self.0).await
+    async fn run(&self, pool: &Pool, to: &Arc<Peer>, _limits: Limits) -> Result<Opened, Cause> {
+        if self.pings {
+            match pool.call(to, Call { timeout: Limits::PROBE.timeout, ..PING }).await {
+                Ok(_) | Err(Cause::Answered(_)) => {}
+                Err(cause) => return Err(cause),
+            }
+        }
+        pool.open(to, self.route).await
     }
 }

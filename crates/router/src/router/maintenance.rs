@@ -1,8 +1,8 @@
-//! Work beside the calls: pings of servers that are left out, rebalances, idle sessions.
+//! Work beside the calls: pings of servers that are left out, leader checks, rebalances, idle sessions.
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Inner, Outgoing, calling::Attempt, now};
+use super::{Inner, Outgoing, calling::Attempt, cut_off, exchange::Limits, now};
 use crate::{Pick, Rebalance, TRIAL_TIME, pool::REAP_INTERVAL};
 
 /// The call by which a server shows that it answers, with its empty request.
@@ -17,7 +17,7 @@ const PING: Outgoing<'_> = Outgoing {
 
 /// Does what is due until dropped.
 pub(super) async fn run(inner: &Inner) {
-    // The directory bounds them: each server is tried once in five seconds, each list rebalanced once in two minutes.
+    // The directory bounds them: each server has one trial and one leader check at a time, and each list is rebalanced once in two minutes.
     let mut jobs: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let mut ticks = interval(REAP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -27,6 +27,7 @@ pub(super) async fn run(inner: &Inner) {
             Some(()) = jobs.next() => {}
             _ = ticks.tick() => {
                 inner.pool.reap();
+                inner.cut_offs.prune();
                 let (trials, rebalances) = {
                     let mut directory = inner.directory.lock();
                     (directory.trials(now()), directory.rebalances(now()))
@@ -35,14 +36,17 @@ pub(super) async fn run(inner: &Inner) {
                 jobs.extend(rebalances.into_iter().map(|due| rebalance(inner, due).boxed()));
             }
         }
+        // The result of one check can make checks of the other servers due.
+        let checks = inner.directory.lock().leader_checks(now());
+        jobs.extend(checks.into_iter().map(|pick| cut_off::check(inner, pick).boxed()));
     }
 }
 
 /// Pings a server, and returns whether it answers. A server need not ask itself.
 async fn answers(inner: &Inner, pick: Pick) -> bool {
     let is_own = inner.directory.lock().is_own(&pick.server);
-    let attempt = Attempt::new(inner, pick);
-    is_own || attempt.run(&PING, PING.timeout).await.is_ok()
+    let mut attempt = Attempt::new(inner, pick);
+    is_own || attempt.run(&PING, Limits::PROBE).await.is_ok()
 }
 
 /// Pings the servers of a list in their new order until one answers. That one comes first.

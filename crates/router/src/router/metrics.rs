@@ -21,6 +21,8 @@ pub(super) struct Metrics {
     own_datacenter: Arc<str>,
     by_server: Mutex<BTreeMap<ServerName, Arc<Series>>>,
     others: OnceLock<Arc<Series>>,
+    unavailable: Counter,
+    moved: Counter,
 }
 
 /// Series of one server.
@@ -32,7 +34,13 @@ struct Series {
 
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
-        Self { own_datacenter: Arc::clone(own_datacenter), by_server: Mutex::default(), others: OnceLock::new() }
+        Self {
+            own_datacenter: Arc::clone(own_datacenter),
+            by_server: Mutex::default(),
+            others: OnceLock::new(),
+            unavailable: metrics::counter!(metric::ROUTER_UNAVAILABLE.name),
+            moved: metrics::counter!(metric::ROUTER_MOVED.name),
+        }
     }
 
     /// Counts an attempt.
@@ -46,6 +54,16 @@ impl Metrics {
             Outcome::Busy | Outcome::Failed | Outcome::Frozen => series.failures.increment(1),
             Outcome::Abandoned => {}
         }
+    }
+
+    /// Counts a call that fails because its datacenter has no reachable server.
+    pub(super) fn unavailable(&self) {
+        self.unavailable.increment(1);
+    }
+
+    /// Counts the reads and connections that leave a server which is cut off.
+    pub(super) fn moved(&self, count: usize) {
+        self.moved.increment(count as u64);
     }
 
     fn series(&self, server: &Peer) -> Arc<Series> {

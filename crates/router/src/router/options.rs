@@ -10,11 +10,12 @@ pub const HOLD: Duration = Duration::from_secs(7);
 /// Pauses between attempts of one call.
 pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), most: Duration::from_secs(2) };
 
-/// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have received it.
+/// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have applied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Persistence {
-    /// Attempts go on, with pauses, for the [hold time](RouterOptions::hold).
+    /// Attempts go on, with pauses, for the [hold time](RouterOptions::hold), or until the datacenter
+    /// [is down](crate::Directory::is_down).
     Hold,
     /// Each server is tried once, without a pause.
     EachServerOnce,

@@ -47,9 +47,12 @@ fn text_of(server: &Peer, cause: &Cause) -> WireText {
         }
         Cause::Open(error) => WireText::error_getting_client(&format!("failed to start stream: {}", open_text(error))),
         // Peers repeat a read after this text.
-        Cause::Lost(_) | Cause::Stream(_) | Cause::Connection(_) | Cause::ClosedByPeer | Cause::Frozen(_) => {
-            failed("EOF")
-        }
+        Cause::Lost(_)
+        | Cause::Stream(_)
+        | Cause::Connection(_)
+        | Cause::ClosedByPeer
+        | Cause::Frozen(_)
+        | Cause::CutOff => failed("EOF"),
         Cause::TimedOut(_) => failed("i/o deadline reached"),
         other => failed(&ErrorChain(other).to_string()),
     }

@@ -148,7 +148,13 @@ fn metrics_are_those_of_the_table() {
             router.call(Destination::Datacenter("dc2"), READ).await.expect("it works");
         });
     });
-    let rows = [metric::ROUTER_CALL, metric::ROUTER_FAILED, metric::RPC_CROSS_DC];
+    let rows = [
+        metric::ROUTER_CALL,
+        metric::ROUTER_FAILED,
+        metric::ROUTER_MOVED,
+        metric::ROUTER_UNAVAILABLE,
+        metric::RPC_CROSS_DC,
+    ];
     for row in rows {
         let labels = row.labels.iter().map(ToString::to_string).collect();
         assert!(seen.0.lock().unwrap().contains(&(row.name.to_owned(), row.kind, labels)), "{}", row.name);

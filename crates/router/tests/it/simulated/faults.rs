@@ -53,6 +53,8 @@ enum Fault {
     SlowLink,
     /// A server answers this to every call.
     Refusal(&'static str),
+    /// A server is cut off from its leader.
+    NoLeader,
     /// Gossip takes a server for failed, whether it is or not.
     GossipFailed,
     /// A node has the id and the address of another one, and one contradicts itself.
@@ -63,7 +65,7 @@ enum Fault {
 
 impl Fault {
     fn any(random: &mut Rng) -> Self {
-        match random.u32(..14) {
+        match random.u32(..15) {
             0 | 1 => Self::Machine(Condition::Down),
             2 | 3 => Self::Machine(Condition::Frozen),
             4 => Self::Machine(Condition::CutOff),
@@ -74,6 +76,7 @@ impl Fault {
             10 => Self::Refusal(REFUSALS[random.usize(..REFUSALS.len())]),
             11 => Self::GossipFailed,
             12 => Self::Duplicate,
+            13 => Self::NoLeader,
             _ => Self::ClockJump(MS * random.u32(1000..30_000)),
         }
     }
@@ -111,6 +114,7 @@ fn happen(fault: Fault, datacenter: usize, node: usize, network: &Network, route
         Fault::Refusal(text) => {
             with_machine(network, address, |machine| machine.refusal = Some(WireText::other(text)));
         }
+        Fault::NoLeader => with_machine(network, address, |machine| machine.has_leader = false),
         Fault::GossipFailed => router.member_changed(Area::Wan, MemberChange::Failed, &member(datacenter, node)),
         Fault::Duplicate => {
             router.member_changed(Area::Wan, MemberChange::Joined, &renamed(datacenter, node, "new"));
@@ -121,7 +125,7 @@ fn happen(fault: Fault, datacenter: usize, node: usize, network: &Network, route
     }
 }
 
-fn with_machine(network: &Network, address: SocketAddr, change: impl FnOnce(&mut super::network::Machine)) {
+pub(super) fn with_machine(network: &Network, address: SocketAddr, change: impl FnOnce(&mut super::network::Machine)) {
     if let Some(machine) = network.world().machines.get_mut(&address) {
         change(machine);
     }
@@ -135,6 +139,7 @@ pub(crate) fn heal(network: &Network, router: &Router) {
             network.world().set(address, Condition::Up);
             with_machine(network, address, |machine| {
                 (machine.round_trip, machine.refusal) = (round_trip(datacenter), None);
+                machine.has_leader = true;
             });
             router.member_changed(Area::Wan, MemberChange::Joined, &member(datacenter, node));
         }

@@ -1,4 +1,5 @@
 //! One run of the simulation: a router and 25 servers in 5 datacenters, on virtual time, with faults that a seed decides.
+mod bad_days;
 mod faults;
 mod network;
 
@@ -108,9 +109,13 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, mutant: Option<Mutant>, is_logged: bool) -> Self {
-        let network = Network::new(mutant, is_logged);
         let directory = Directory::new("dc1", "own", Order::Balanced, seed);
         let directory = if mutant == Some(Mutant::NoBreaker) { directory.without_breaker() } else { directory };
+        let directory = if seed % 2 == 1 { directory.with_leader_checks() } else { directory };
+        Self::over(directory, Network::new(mutant, is_logged), seed)
+    }
+
+    fn over(directory: Directory, network: Network, seed: u64) -> Self {
         let router = Router::new(directory, network.clone(), RouterOptions { seed, ..RouterOptions::default() });
         for datacenter in 0..DATACENTERS.len() {
             for node in 0..NODES.len() {

@@ -14,7 +14,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
-use proconsul_router::{Call, Cause, Connect, Io, Peer, Session};
+use proconsul_router::{Call, Cause, Connect, HOLD, Io, LEADER_CHECK, Peer, Session};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 use tokio::{
@@ -28,6 +28,9 @@ use super::Mutant;
 pub(crate) const WRITE: &str = "KVS.Apply";
 /// Method of a call that reads.
 pub(crate) const READ: &str = "KVS.Get";
+
+/// Method of a stale blocking query. It returns once a write was applied and its server has a leader.
+pub(crate) const WATCH: &str = "KVS.List";
 
 /// Silence after which a session gives a server up, for calls that may be made again.
 const SILENCE_MAX: Duration = Duration::from_millis(750);
@@ -53,6 +56,10 @@ pub(crate) struct Machine {
     pub(crate) round_trip: Duration,
     /// Its answer to every call but pings, if it is an error.
     pub(crate) refusal: Option<WireText>,
+    /// Without a leader, it holds reads and writes for the hold time, and then rejects them.
+    pub(crate) has_leader: bool,
+    /// Number of blocking queries that have arrived.
+    pub(crate) watches: u64,
     /// Number of reads that were answered.
     pub(crate) reads: u64,
     /// Number of calls and connections that were tried.
@@ -86,6 +93,8 @@ impl World {
             condition: Condition::Up,
             round_trip,
             refusal: None,
+            has_leader: true,
+            watches: 0,
             reads: 0,
             attempts: 0,
             epoch: 0,
@@ -186,7 +195,9 @@ impl Connect for Network {
     fn open<'a>(&'a self, to: &'a Peer, _route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
             self.dial(to).await?;
-            Ok(Box::new(tokio::io::duplex(1).0) as Box<dyn Io>)
+            // A connection on which nothing arrives.
+            let (reader, writer) = tokio::io::simplex(1);
+            Ok(Box::new(tokio::io::join(reader, writer)) as Box<dyn Io>)
         })
     }
 }
@@ -237,6 +248,7 @@ impl Connection {
     }
 
     async fn exchange(&self, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.hold(call.method).await?;
         let deadline = Instant::now() + if call.repeatable { SILENCE_MAX } else { KEEPALIVE };
         let write = (call.method == WRITE).then(|| u64::from_be_bytes(call.body.try_into().expect("a number")));
         let round_trip = self.network.with(self.address, |machine| {
@@ -253,9 +265,31 @@ impl Connection {
         if call.method == READ {
             self.network.with(self.address, |machine| machine.reads += 1);
         }
+        if call.method == LEADER_CHECK.method {
+            return Ok(Bytes::from_static(if self.has_leader() { b"\xa6leader" } else { b"\xa0" }));
+        }
         refusal
             .filter(|_| call.method == READ || write.is_some())
             .map_or(Ok(Bytes::new()), |text| Err(Cause::Answered(text)))
+    }
+
+    fn has_leader(&self) -> bool {
+        self.network.with(self.address, |machine| machine.has_leader).unwrap_or_default()
+    }
+
+    /// Holds a call that needs a leader, or that waits for a change.
+    async fn hold(&self, method: &str) -> Result<(), Cause> {
+        let began = Instant::now();
+        self.network.with(self.address, |machine| machine.watches += u64::from(method == WATCH));
+        loop {
+            match method {
+                WATCH if !self.has_leader() || self.network.world().applied.is_empty() => {}
+                READ | WRITE if !self.has_leader() && began.elapsed() < HOLD => {}
+                READ | WRITE if !self.has_leader() => return Err(Cause::Answered(WireText::NO_LEADER)),
+                _ => return Ok(()),
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
     }
 
     /// Hands a call to the machine, and returns the error that it answers.

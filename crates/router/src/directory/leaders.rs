@@ -1,0 +1,87 @@
+//! Leader checks of the listed servers. [`LeaderStatus`](crate::LeaderStatus) has the rules for one server.
+use std::time::{Duration, Instant};
+
+use super::{Directory, Pick};
+use crate::{
+    ServerId,
+    server_list::{Listed, ServerList},
+};
+
+/// Time with calls in flight after which a server's checks are urgent. A server without a leader holds its calls.
+const HELD_AFTER: Duration = Duration::from_millis(500);
+
+impl Directory {
+    /// Checks the leader of every server that is in use, so that stale reads, blocking queries and streams leave a server that is cut off.
+    /// The servers must have Consul's method `Status.Leader`. Without this, checks begin only when a call fails with `No cluster leader`.
+    #[must_use]
+    pub fn with_leader_checks(self) -> Self {
+        Self { checks_leaders: true, ..self }
+    }
+
+    /// Returns true if the directory was made [with leader checks](Self::with_leader_checks).
+    pub fn checks_leaders(&self) -> bool {
+        self.checks_leaders
+    }
+
+    /// Chooses every server whose leader check is due. Report each result to [`ended`](Self::ended), and then to
+    /// [`leader_checked`](Self::leader_checked). The only server of a datacenter is never checked.
+    pub fn leader_checks(&mut self, now: Instant) -> Vec<Pick> {
+        let mut due = Vec::new();
+        for list in self.datacenters.values_mut().flatten().filter(|list| list.servers.len() > 1) {
+            list.leader_checks(self.checks_leaders, now, &mut due);
+        }
+        due
+    }
+
+    /// Learns the result of a check, as [`LeaderStatus::checked`](crate::LeaderStatus::checked) takes it. Returns true if the server is
+    /// cut off, so that the reads and streams that wait there should move.
+    pub fn leader_checked(&mut self, pick: &Pick, has_leader: Option<bool>, now: Instant) -> bool {
+        let Some(list) = self.list_of(pick) else { return false };
+        let Some(listed) = list.by_id(pick.id) else { return false };
+        listed.leader.checked(has_leader, now);
+        let own = listed.leader;
+        list.mark_behind();
+        list.alternatives().any(|other| own.is_cut_off(other))
+    }
+
+    /// Learns that a server has failed a call because it has no leader.
+    pub fn reported_no_leader(&mut self, pick: &Pick, now: Instant) {
+        if let Some(list) = self.list_of(pick).filter(|list| list.servers.len() > 1)
+            && let Some(listed) = list.by_id(pick.id)
+        {
+            listed.leader.reported_no_leader(now);
+            list.mark_behind();
+        }
+    }
+
+    /// Returns true if this server has no leader while another server of its datacenter has one.
+    pub fn is_behind(&self, datacenter: &str, id: ServerId) -> bool {
+        let lists = self.datacenters.get(datacenter).into_iter().flatten();
+        lists.flat_map(|list| &list.servers).any(|listed| listed.id == id && listed.is_behind)
+    }
+}
+
+impl ServerList {
+    fn leader_checks(&mut self, has_routine_checks: bool, now: Instant, due: &mut Vec<Pick>) {
+        // Trials watch a server that is left out. Its leader matters only to the streams that are still there.
+        let matters = |listed: &Listed| !listed.health.is_left_out() || listed.usage.waiting > 0;
+        let stranded = || {
+            self.servers
+                .iter()
+                .filter(|listed| matters(listed) && listed.leader.needs_alternative() && !listed.is_behind)
+        };
+        let is_searching = stranded().next().is_some();
+        let is_search_urgent = stranded().any(|listed| listed.leader.is_urgent(now));
+        for listed in self.servers.iter_mut().filter(|listed| matters(listed)) {
+            let Listed { health, leader, usage, .. } = listed;
+            let is_busy = health.in_flight > 0;
+            let holds_calls = is_busy && *usage.busy_since.get_or_insert(now) + HELD_AFTER <= now;
+            let is_in_use = has_routine_checks && (is_busy || usage.is_recent || usage.waiting > 0);
+            let is_urgent = is_search_urgent || leader.is_urgent(now) || holds_calls && !leader.lacks_leader();
+            if (is_in_use || is_searching || leader.lacks_leader()) && leader.begin_check(is_urgent, now) {
+                usage.is_recent = false;
+                due.push(Pick::new(self.area, listed, now));
+            }
+        }
+    }
+}

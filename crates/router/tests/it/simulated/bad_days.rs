@@ -1,0 +1,205 @@
+//! Single incidents on the virtual clock: a datacenter that dies, a server that is cut off, an election.
+use proconsul_gossip::MemberChange;
+use proconsul_mux::Route;
+use proconsul_router::{Area, HOLD, NoRoute};
+use tokio::{io::AsyncReadExt, task::JoinHandle};
+
+use super::{
+    faults::{member, with_machine},
+    network::WATCH,
+    *,
+};
+
+impl Run {
+    /// Starts the router of a server, or with `is_sticky` the router of a client agent.
+    fn start(is_sticky: bool) -> Self {
+        let directory = Directory::new("dc1", "own", Order::Balanced, 1).with_leader_checks();
+        let run = Self::over(if is_sticky { directory.sticky() } else { directory }, Network::new(None, false), 1);
+        let router = run.router.clone();
+        tokio::spawn(async move { router.run().await });
+        run
+    }
+
+    fn set_dc2(&self, condition: Condition) {
+        (0..NODES.len()).for_each(|node| self.network.world().set(address(1, node), condition));
+    }
+
+    /// Changes the first `count` servers of the router's own datacenter.
+    fn set_leader(&self, count: usize, has_leader: bool) {
+        (0..count).for_each(|node| with_machine(&self.network, address(0, node), |it| it.has_leader = has_leader));
+    }
+
+    async fn fails(&self, write: Option<u64>, within: Duration) -> RouteError {
+        timeout(within, call(&self.router, "dc2", write)).await.expect("it ends in time").expect_err("dc2 is down")
+    }
+
+    fn watch(&self) -> JoinHandle<bool> {
+        let router = self.router.clone();
+        let query = Outgoing { method: WATCH, repeatable: true, waits: true, ..Outgoing::default() };
+        tokio::spawn(async move { router.call(Destination::Datacenter("dc1"), query).await.is_ok() })
+    }
+
+    /// Opens a stream. Its task finishes when the stream fails.
+    async fn stream(&self) -> (Arc<str>, JoinHandle<bool>) {
+        let opened = self.router.open(Destination::Datacenter("dc1"), Route::InternalGrpc).await.unwrap();
+        let mut stream = self.router.until_cut_off(opened);
+        (Arc::clone(&stream.server.name), tokio::spawn(async move { stream.read_u8().await.is_err() }))
+    }
+
+    fn total(&self, count: fn(&network::Machine) -> u64) -> u64 {
+        self.network.world().machines.values().map(count).sum()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_datacenter_that_refuses_connections_fails_at_once_and_serves_the_first_call_after_its_return() {
+    let run = Run::start(false);
+    run.read_at_once(1).await.unwrap();
+    run.set_dc2(Condition::Down);
+    for number in 0..20 {
+        // At first each server is tried, and later only one.
+        let round_trips = if number < 3 { 6 } else { 2 };
+        let error = run.fails((number % 2 == 0).then_some(number), round_trip(1) * round_trips).await;
+        assert!(error.wire_text().as_str().ends_with("connection refused"), "{error:?}");
+        sleep(SEC).await;
+    }
+    run.set_dc2(Condition::Up);
+    run.succeeds("dc2", Some(99), SEC).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_datacenter_fails_at_once_and_is_probed_in_the_background() {
+    for condition in [Condition::Frozen, Condition::CutOff] {
+        let run = Run::start(false);
+        run.read_at_once(1).await.unwrap();
+        run.set_dc2(condition);
+        run.fails(None, HOLD + SEC * 2).await;
+        sleep(SEC * 3).await;
+        for number in 0..300 {
+            let error = run.fails((number % 2 == 0).then_some(number), MS).await;
+            assert!(matches!(error, RouteError::NoRoute(NoRoute::NoServer)), "{error:?}");
+            run.succeeds("dc3", None, MS * 100).await.unwrap();
+            sleep(MS * 500).await;
+        }
+        run.network.world().set(address(1, 3), Condition::Up);
+        let back = async {
+            while call(&run.router, "dc2", None).await.is_err() {
+                sleep(MS * 50).await;
+            }
+        };
+        timeout(SEC * 2, back).await.expect("one server is enough");
+        assert!(run.network.world().applied.is_empty(), "no rejected write was sent");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_silence_of_a_datacenter_costs_no_error() {
+    let run = Run::start(false);
+    for _ in 0..3 {
+        run.read_at_once(1).await.unwrap();
+        run.set_dc2(Condition::CutOff);
+        let reads = join_all((0..20).map(|_| run.succeeds("dc2", None, HOLD)));
+        let heal = async {
+            sleep(SEC * 3).await;
+            run.set_dc2(Condition::Up);
+        };
+        assert_eq!(tokio::join!(reads, heal).0, vec![Ok(()); 20]);
+        sleep(SEC * 60).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_verdict_of_gossip_counts_once_a_probe_confirms_it() {
+    for condition in [Condition::Up, Condition::CutOff] {
+        let run = Run::start(false);
+        run.set_dc2(condition);
+        (0..NODES.len()).for_each(|node| run.router.member_changed(Area::Wan, MemberChange::Failed, &member(1, node)));
+        if condition == Condition::Up {
+            run.succeeds("dc2", None, SEC).await.unwrap();
+        } else {
+            sleep(SEC * 2).await;
+            run.fails(None, MS).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_leave_a_server_without_a_leader_and_its_write_is_applied_once() {
+    for is_sticky in [false, true] {
+        let run = Run::start(is_sticky);
+        run.set_leader(2, false);
+        let reads = join_all((0..10).map(|_| run.succeeds("dc1", None, SEC * 5)));
+        let (write, reads) = tokio::join!(run.succeeds("dc1", Some(0), HOLD + SEC), reads);
+        assert_eq!((write, reads), (Ok(()), vec![Ok(()); 10]));
+        // The list is rebalanced several times meanwhile.
+        for number in 1..600 {
+            run.succeeds("dc1", (number % 2 == 0).then_some(number), MS * 100).await.unwrap();
+            sleep(SEC).await;
+        }
+        run.check_writes(&[0, 2]).unwrap();
+        assert_eq!(run.router.view().iter().filter(|server| server.remark.is_some()).count(), 2);
+        run.set_leader(2, true);
+        sleep(SEC * 5).await;
+        assert!(run.router.view().iter().all(|server| server.remark.is_none()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_wait_for_the_dial_of_a_lost_machine() {
+    let run = Run::start(true);
+    run.network.world().set(address(0, 0), Condition::CutOff);
+    run.succeeds("dc1", Some(1), SEC).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocking_queries_and_streams_leave_a_server_that_is_cut_off() {
+    for quarter_seconds in 0..24 {
+        for is_stream in [false, true] {
+            let run = Run::start(true);
+            let waiter = if is_stream { run.stream().await.1 } else { run.watch() };
+            sleep(SEC * 10 + MS * 250 * quarter_seconds).await;
+            run.set_leader(1, false);
+            run.network.world().applied.insert(1, 1);
+            // At default timing, a server takes up to 6.25 s more to notice that it has no leader.
+            assert!(timeout(SEC * 7, waiter).await.expect("it has moved").unwrap());
+            assert_ne!(&*run.stream().await.0, NODES[0]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_costs_no_error_and_moves_nothing() {
+    for tenths in (1..65).step_by(3) {
+        let run = Run::start(true);
+        let watch = run.watch();
+        let (_, stream) = run.stream().await;
+        sleep(SEC * 3).await;
+        run.set_leader(NODES.len(), false);
+        let elect = async {
+            sleep(MS * 100 * tenths).await;
+            run.set_leader(NODES.len(), true);
+        };
+        let (read, write, ()) =
+            tokio::join!(run.succeeds("dc1", None, HOLD), run.succeeds("dc1", Some(1), HOLD), elect);
+        assert_eq!((read, write, run.check_writes(&[1])), (Ok(()), Ok(()), Ok(())));
+        sleep(SEC * 10).await;
+        assert!(watch.await.unwrap() && !stream.is_finished());
+        assert_eq!(run.total(|machine| machine.watches), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_leader_anywhere_streams_stay_and_checks_become_rare() {
+    let run = Run::start(true);
+    let watch = run.watch();
+    let (_, stream) = run.stream().await;
+    run.set_leader(NODES.len(), false);
+    let error = timeout(HOLD + SEC, call(&run.router, "dc1", Some(1))).await.unwrap().unwrap_err();
+    assert!(error.wire_text().as_str().ends_with("No cluster leader"));
+    sleep(SEC * 40).await;
+    let before = run.total(|machine| machine.attempts);
+    sleep(SEC * 40).await;
+    assert!(run.total(|machine| machine.attempts) - before <= 11 * NODES.len() as u64);
+    assert!(!watch.is_finished() && !stream.is_finished());
+    assert_eq!(run.total(|machine| machine.watches), 1);
+}
