@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Next, Options, Retries, Transport, Watch, WatchOptions,
     cluster::{Failed, Found},
-    gate::Gate,
+    gate::Gates,
     lifetime, retried_as,
     servers::Servers,
 };
@@ -27,7 +27,7 @@ pub struct Client(Arc<Inner>);
 
 struct Inner {
     way: Way,
-    gate: Gate,
+    gates: Gates,
     options: Arc<Options>,
 }
 
@@ -69,13 +69,13 @@ impl Client {
     ) -> Self {
         let names = servers.into_iter().map(|server| Arc::from(server.into())).collect();
         let options = Arc::new(options);
-        let servers = Servers::new(names, Box::new(dialler), Arc::clone(&options));
-        Self(Arc::new(Inner { way: Way::Given(servers), gate: Gate::new(&options), options }))
+        let servers = Servers::new(names, Arc::new(dialler), Arc::clone(&options));
+        Self(Arc::new(Inner { way: Way::Given(servers), gates: Gates::new(&options), options }))
     }
 
     /// The client of a cluster.
     pub(crate) fn of(cluster: Found, options: Options) -> Self {
-        Self(Arc::new(Inner { way: Way::Found(cluster), gate: Gate::new(&options), options: Arc::new(options) }))
+        Self(Arc::new(Inner { way: Way::Found(cluster), gates: Gates::new(&options), options: Arc::new(options) }))
     }
 
     /// Calls a method.
@@ -160,7 +160,8 @@ impl Client {
         options: CallOptions,
     ) -> Result<Bytes, CallError> {
         let refused = |cause| CallError { method: row.name, peer: Arc::clone(cluster.name()), attempts: 0, cause };
-        let _place = self.0.gate.enter().await.map_err(refused)?;
+        let gate = self.0.gates.of(body);
+        let _place = gate.enter().await.map_err(refused)?;
         let answer = cluster.call(row, body, limit, options).await;
         answer.map_err(|Failed { cause, peer, attempts }| CallError { method: row.name, peer, attempts, cause })
     }
@@ -195,7 +196,7 @@ impl Client {
 
     /// Ends this client and all its clones: the connection is closed, calls in flight fail, later ones are refused.
     pub async fn close(&self) {
-        self.0.gate.close();
+        self.0.gates.close();
         match &self.0.way {
             Way::Given(servers) => servers.close().await,
             Way::Found(cluster) => cluster.close().await,
@@ -215,7 +216,8 @@ impl Client {
         options: CallOptions,
         attempts: &mut Attempts,
     ) -> Result<Bytes, Cause> {
-        let _place = self.0.gate.enter().await?;
+        let gate = self.0.gates.of(body);
+        let _place = gate.enter().await?;
         let told = options.timeout.filter(|limit| !limit.is_zero());
         let mut retries = Retries::new(&self.0.options, servers.count());
         let began = Instant::now();
@@ -226,8 +228,13 @@ impl Client {
                 Ok(reply) => return Ok(reply),
                 Err(cause) => cause,
             };
-            if options.once || self.0.gate.is_closed() {
+            if options.once || gate.is_closed() || cause.is_datacenter_down() {
                 return Err(cause);
+            }
+            if matches!(cause, Cause::CutOff) && !self.0.options.hold.is_zero() {
+                // The next connection goes to a server that has a leader, so the call gets a new hold time.
+                retries = Retries::new(&self.0.options, servers.count());
+                continue;
             }
             let Next::Again { after, elsewhere } =
                 retries.failed(cause.advice(retried_as(row)), began.elapsed(), (self.0.options.random)())
@@ -269,7 +276,7 @@ async fn attempt(
     }
     let connection = servers.connection().await?;
     attempts.peer = Arc::clone(&connection.server);
-    let answer = connection.session.call(call).await;
+    let answer = connection.call(call).await;
     if let Err(cause) = &answer
         && cause.ends_the_session()
     {

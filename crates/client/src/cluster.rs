@@ -6,8 +6,8 @@ use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_router::{
-    Destination, Directory, NoRoute, Order, Outgoing, PoolOptions, RouteError, Router, RouterOptions, ServerView,
-    waits_for_news,
+    Destination, Directory, NoRoute, Order, Outgoing, Persistence, PoolOptions, RouteError, Router, RouterOptions,
+    ServerView, waits_for_news,
 };
 use proconsul_types::MethodRow;
 
@@ -46,7 +46,7 @@ impl Default for ClusterOptions {
 /// A client of a cluster whose servers come and go. It has all methods of [`Client`]. Clones are the same cluster.
 ///
 /// It starts with a few addresses, and learns of all other servers from these. Reads go to the better of two servers picked at random, and
-/// to another one at once when a server fails. A write is made again only if no server can have received it.
+/// to another one at once when a server fails. A write is made again only if no server can have applied it.
 #[derive(Clone)]
 pub struct Cluster {
     client: Client,
@@ -102,9 +102,10 @@ impl Cluster {
         dialler: impl Dialler,
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
-        let directory = Directory::new(HERE, "", options.order, (options.client.random)());
+        let directory = Directory::new(HERE, "", options.order, (options.client.random)()).with_leader_checks();
         let router_options = RouterOptions {
-            pool: PoolOptions { calls_max: options.client.calls_max, ..PoolOptions::default() },
+            // The client's gates limit the calls.
+            pool: PoolOptions { calls_max: usize::MAX, ..PoolOptions::default() },
             hold: options.client.hold,
             backoff: options.client.backoff,
             seed: (options.client.random)(),
@@ -118,7 +119,7 @@ impl Cluster {
     }
 
     /// A channel for generated clients of gRPC on the server port. It leads to the server that suits best, and to another one when its
-    /// connection is lost.
+    /// connection is lost or that server is cut off from its leader.
     #[cfg(feature = "grpc")]
     pub fn grpc(&self, options: crate::grpc::GrpcOptions) -> crate::grpc::GrpcChannel {
         crate::grpc::GrpcChannel::new(HERE, crate::grpc::AnyServer::new(self.found.router.clone()), options)
@@ -172,7 +173,8 @@ impl Found {
         let repeatable = !options.once && changes_nothing(row);
         let waits = waits_for_news(row, body);
         let call = Outgoing { method: row.name, body, repeatable, waits, timeout, caller: None };
-        self.router.call(Destination::Datacenter(HERE), call).await.map_err(|error| match error {
+        let persistence = if options.once { Persistence::EachServerOnce } else { Persistence::Hold };
+        self.router.call_with(Destination::Datacenter(HERE), call, persistence).await.map_err(|error| match error {
             RouteError::Call { server, attempts, cause } => {
                 Failed { cause, peer: server.address.to_string().into(), attempts }
             }

@@ -1,9 +1,65 @@
 //! Limit on concurrent calls.
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
+use parking_lot::Mutex;
+use proconsul_msgpack::{GoStr, Wire, from_slice};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{Cause, Options};
+
+/// Datacenters that have limits of their own at one time. Calls for further ones share the limits of the calls that name none.
+pub(crate) const DATACENTER_GATES_MAX: usize = 64;
+
+/// A gate for each datacenter that requests name, so that the calls for a slow datacenter do not keep out the calls for the others.
+#[derive(Debug)]
+pub(crate) struct Gates {
+    unnamed: Arc<Gate>,
+    named: Mutex<HashMap<GoStr, Arc<Gate>>>,
+    options: Options,
+}
+
+/// The destination of any request; all other fields are skipped.
+#[derive(Wire, Clone, Debug, Default)]
+struct Addressed {
+    datacenter: GoStr,
+}
+
+impl Gates {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self { unnamed: Arc::new(Gate::new(options)), named: Mutex::default(), options: options.clone() }
+    }
+
+    /// Returns the gate of an encoded request.
+    pub(crate) fn of(&self, body: &[u8]) -> Arc<Gate> {
+        let Addressed { datacenter } = from_slice(body).unwrap_or_default();
+        if datacenter.is_empty() {
+            return Arc::clone(&self.unnamed);
+        }
+        let mut named = self.named.lock();
+        if let Some(gate) = named.get(&datacenter) {
+            return Arc::clone(gate);
+        }
+        if named.len() >= DATACENTER_GATES_MAX {
+            named.retain(|_, gate| Arc::strong_count(gate) > 1);
+        }
+        if named.len() >= DATACENTER_GATES_MAX || self.unnamed.is_closed() {
+            return Arc::clone(&self.unnamed);
+        }
+        Arc::clone(named.entry(datacenter).or_insert_with(|| Arc::new(Gate::new(&self.options))))
+    }
+
+    /// Refuses all calls from now on, waiting ones included.
+    pub(crate) fn close(&self) {
+        self.unnamed.close();
+        self.named.lock().values().for_each(|gate| gate.close());
+    }
+}
 
 /// Admits a limited number of calls, queues a limited number of others, and refuses the rest.
 #[derive(Debug)]
@@ -81,6 +137,21 @@ mod tests {
         let waits = gate.enter();
         let (entered, ()) = join(waits, async { drop(inside) }).await;
         drop(entered.expect("its turn"));
+    }
+
+    #[tokio::test]
+    async fn calls_for_one_datacenter_do_not_keep_out_calls_for_another() {
+        let gates = Gates::new(&Options { calls_max: 1, waiting_max: 0, ..Options::default() });
+        let of = |name: &str| gates.of(&proconsul_msgpack::to_vec(&Addressed { datacenter: name.into() }).unwrap());
+        let slow = of("slow");
+        let _inside = slow.enter().await.expect("a place");
+        for name in (0..200).map(|number| format!("dc{number}")).chain([String::new()]) {
+            assert!(of(&name).enter().await.is_ok(), "{name}");
+        }
+        assert!(matches!(of("slow").enter().await, Err(Cause::Busy(0))));
+        assert!(gates.named.lock().len() <= DATACENTER_GATES_MAX);
+        gates.close();
+        assert!(of("slow").is_closed() && of("new").is_closed());
     }
 
     #[tokio::test]

@@ -8,6 +8,7 @@
 mod ask; // traits that set a request's token, datacenter and query options
 mod client; // the client
 mod cluster; // servers of a cluster, found and followed
+mod cut_off; // leader checks of servers that were given by name
 mod dialling; // connections within a time limit
 mod error; // errors of calls, with advice on a retry
 mod gate; // limit on concurrent calls

@@ -12,7 +12,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
 /// Longest wait of a blocking query. Consul's `max_query_time`.
 pub const MAX_QUERY_TIME: Duration = Duration::from_secs(600);
-/// Number of calls of a client that are in progress at once; each has a stream.
+/// Number of calls of a client that are in progress at once for each datacenter that its requests name; each has a stream.
 pub const CALLS_MAX: usize = 4096;
 /// Number of further calls that wait for a call in flight to finish. Any call beyond that is rejected at once.
 pub const WAITING_MAX: usize = 16_384;

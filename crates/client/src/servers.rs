@@ -1,26 +1,50 @@
 //! Servers of a cluster, and the connection in use.
 use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+    Arc, Weak,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_router::{RpcSession, RpcSessionOptions, pool::PING_TIMEOUT};
+use proconsul_router::{Call, RpcSession, RpcSessionOptions, pool::PING_TIMEOUT};
+use tokio::sync::SetOnce;
 
-use crate::{ConnectError, Dialler, Io, Options, dialling::dial_within};
+use crate::{Cause, ConnectError, Dialler, Io, Options, cut_off, dialling::dial_within, task::Task};
 
 /// Session with one server.
 pub(crate) struct ServerConnection {
     /// The server, as the client was given it.
     pub(crate) server: Arc<str>,
-    pub(crate) session: RpcSession,
+    session: Arc<RpcSession>,
+    /// A call has begun since the leader checks last looked.
+    was_used: AtomicBool,
+    /// Position of a server that has a leader, once this server is cut off.
+    successor: SetOnce<usize>,
+    /// `None`: there is no other server to move to.
+    _leader_checks: Option<Task>,
+}
+
+impl ServerConnection {
+    /// Makes a call. If the server is cut off, a read fails at once, and a write when the server has rejected it.
+    pub(crate) async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.was_used.store(true, Relaxed);
+        let session = Arc::clone(&self.session);
+        tokio::select! {
+            biased;
+            reply = session.call(call) => match reply {
+                Err(cause) if cause.is_no_leader() && self.successor.initialized() => Err(Cause::CutOff),
+                reply => reply,
+            },
+            _ = self.successor.wait(), if call.repeatable => Err(Cause::CutOff),
+        }
+    }
 }
 
 /// Servers of a cluster, with a connection to one server.
 pub(crate) struct Servers {
-    names: Vec<Arc<str>>,
-    dialler: Box<dyn Dialler>,
+    names: Arc<[Arc<str>]>,
+    dialler: Arc<dyn Dialler>,
     options: Arc<Options>,
     session_options: RpcSessionOptions,
     /// The connection in use.
@@ -40,7 +64,7 @@ struct Dialling {
 }
 
 impl Servers {
-    pub(crate) fn new(names: Vec<Arc<str>>, dialler: Box<dyn Dialler>, options: Arc<Options>) -> Self {
+    pub(crate) fn new(names: Arc<[Arc<str>]>, dialler: Arc<dyn Dialler>, options: Arc<Options>) -> Self {
         let session_options = RpcSessionOptions {
             yamux: Arc::new(options.yamux.clone()),
             idle_streams_max: options.idle_streams_max,
@@ -88,7 +112,7 @@ impl Servers {
         for at in (0..self.count()).map(|i| (first + i) % self.count()) {
             match RpcSession::dial(self.dial(&self.names[at], Route::RpcMulti), &self.session_options).await {
                 Ok(session) => {
-                    let connection = Arc::new(ServerConnection { server: Arc::clone(&self.names[at]), session });
+                    let connection = self.with_leader_checks(at, Arc::new(session));
                     *self.first.lock() = at;
                     *self.current.lock() = Some(Arc::clone(&connection));
                     dialling.failed = None;
@@ -105,6 +129,39 @@ impl Servers {
         Err(error)
     }
 
+    fn with_leader_checks(&self, at: usize, session: Arc<RpcSession>) -> Arc<ServerConnection> {
+        Arc::new_cyclic(|connection| ServerConnection {
+            server: Arc::clone(&self.names[at]),
+            was_used: AtomicBool::new(false),
+            successor: SetOnce::new(),
+            _leader_checks: (self.count() > 1).then(|| self.check_leader(at, Arc::clone(&session), connection.clone())),
+            session,
+        })
+    }
+
+    /// Starts the task that gives a connection its successor.
+    fn check_leader(&self, current: usize, session: Arc<RpcSession>, connection: Weak<ServerConnection>) -> Task {
+        let names = Arc::clone(&self.names);
+        let dialler = Arc::clone(&self.dialler);
+        let dial_timeout = self.options.dial_timeout;
+        Task(tokio::spawn(async move {
+            // Each call holds a reference to the session, besides those of the connection and of this task.
+            let is_in_use = || {
+                Arc::strong_count(&session) > 2
+                    || connection.upgrade().is_some_and(|it| it.was_used.swap(false, Relaxed))
+            };
+            let check = async |at: usize| match at == current {
+                true => cut_off::check_on(&session).await,
+                false => cut_off::check_on(&*cut_off::connect(&*dialler, &names[at], dial_timeout).await?).await,
+            };
+            let successor = cut_off::until_cut_off(names.len(), current, is_in_use, |at| check(at)).await;
+            tracing::info!(server = %names[current], successor = %names[successor], "leaving a server that is cut off from its leader");
+            if let Some(connection) = connection.upgrade() {
+                let _only_set_here = connection.successor.set(successor);
+            }
+        }))
+    }
+
     /// Connects to the server that is tried first, for one call on this route.
     pub(crate) async fn alone(&self, route: Route) -> Result<Box<dyn Io>, Arc<ConnectError>> {
         let unreachable = |tried| Arc::new(ConnectError { tried });
@@ -119,7 +176,13 @@ impl Servers {
     }
 
     fn alive(&self) -> Option<Arc<ServerConnection>> {
-        self.current.lock().clone().filter(|connection| !connection.session.is_over())
+        let connection = self.current.lock().clone()?;
+        if let Some(successor) = connection.successor.get() {
+            *self.first.lock() = *successor;
+            self.forget(&connection);
+            return None;
+        }
+        (!connection.session.is_over()).then_some(connection)
     }
 
     /// Takes this connection out of use, if it is the current connection; calls on it go on.

@@ -6,6 +6,8 @@ use proconsul_router::{Destination, Router};
 use crate::{Dialler, Io, dialling::unreached};
 
 /// Dials the server of a datacenter that suits best. For a [`GrpcChannel`](super::GrpcChannel) whose server is the name of the datacenter.
+///
+/// A connection fails when its server [is cut off](Router::until_cut_off).
 pub struct AnyServer(Router);
 
 impl AnyServer {
@@ -19,7 +21,7 @@ impl Dialler for AnyServer {
     fn dial<'a>(&'a self, datacenter: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
         Box::pin(async move {
             match self.0.open(Destination::Datacenter(datacenter), route).await {
-                Ok(io) => Ok(Box::new(io) as Box<dyn Io>),
+                Ok(io) => Ok(Box::new(self.0.until_cut_off(io)) as Box<dyn Io>),
                 Err(error) => Err(unreached(datacenter.to_owned(), &error)),
             }
         })

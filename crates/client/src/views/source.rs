@@ -1,22 +1,24 @@
 //! Subscriptions over gRPC.
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    fmt,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
+use parking_lot::Mutex;
 use proconsul_proto::pbsubscribe::{SubscribeRequest, state_change_subscription_client::StateChangeSubscriptionClient};
+use proconsul_router::RpcSession;
 use proconsul_stream::Message;
 use proconsul_types::{Advice, WireText};
+use tokio::sync::SetOnce;
 use tonic::{Code, Status};
 
 use super::update::{Updates, decode};
 use crate::{
-    Backoff, Dialler,
+    Backoff, Dialler, cut_off,
     grpc::{GrpcChannel, GrpcOptions, MESSAGE_BYTES_MAX, is_answer},
+    task::Task,
 };
 
 /// Pauses between attempts to connect to a server port for subscriptions. All views share them.
@@ -46,15 +48,29 @@ impl Source for GrpcChannel {
 /// Subscribes on the server ports of a cluster: all views on one server, and on the next one when it fails.
 ///
 /// A server has failed when it cannot be reached, when its connection is lost, and when it ends a subscription with `UNAVAILABLE`,
-/// `RESOURCE_EXHAUSTED` or `UNIMPLEMENTED`, without an error, or because it stops.
+/// `RESOURCE_EXHAUSTED` or `UNIMPLEMENTED`, without an error, or because it stops. Subscriptions also leave a server that is cut off
+/// from its leader while another server has one; a second connection, for net/rpc, checks that.
 #[derive(Clone, Debug)]
 pub struct ServerPorts(Arc<Ports>);
 
-#[derive(Debug)]
 struct Ports {
     channels: Vec<GrpcChannel>,
-    /// Number of times that a server was left; it selects the server in use.
-    turn: AtomicUsize,
+    dialler: Box<dyn Dialler>,
+    dial_timeout: Duration,
+    turn: Mutex<Turn>,
+}
+
+/// The server in use.
+struct Turn {
+    /// It grows whenever a server is left, and selects the server.
+    number: usize,
+    checks: Weak<LeaderChecks>,
+}
+
+/// Leader checks of one server. They run for as long as a subscription there holds them.
+struct LeaderChecks {
+    cut_off: Arc<SetOnce<()>>,
+    _task: Task,
 }
 
 impl ServerPorts {
@@ -64,11 +80,13 @@ impl ServerPorts {
         dialler: impl Dialler + Clone,
         options: GrpcOptions,
     ) -> Self {
-        let turn = AtomicUsize::new(usize::try_from((options.random)() >> 32).unwrap_or_default());
+        let number = usize::try_from((options.random)() >> 32).unwrap_or_default();
+        let turn = Mutex::new(Turn { number, checks: Weak::new() });
         // A view subscribes again by itself, and on another server.
         let options = GrpcOptions { retries: false, ..options };
         let channel = |server: S| GrpcChannel::new(server.into(), dialler.clone(), options.clone());
-        Self(Arc::new(Ports { channels: servers.into_iter().map(channel).collect(), turn }))
+        let channels = servers.into_iter().map(channel).collect();
+        Self(Arc::new(Ports { channels, dialler: Box::new(dialler), dial_timeout: options.dial_timeout, turn }))
     }
 
     /// The settings of [`GrpcOptions`] with [`SUBSCRIBE_REDIAL`].
@@ -80,7 +98,56 @@ impl ServerPorts {
 impl Ports {
     /// Uses the next server from now on, unless another subscription has caused that already.
     fn leave(&self, turn: usize) {
-        let _already_left = self.turn.compare_exchange(turn, turn.wrapping_add(1), Relaxed, Relaxed);
+        self.advance(turn, 1);
+    }
+
+    fn advance(&self, from: usize, steps: usize) {
+        let mut turn = self.turn.lock();
+        if turn.number == from {
+            *turn = Turn { number: from.wrapping_add(steps), checks: Weak::new() };
+        }
+    }
+
+    /// Returns the current turn, and the leader checks of its server.
+    fn enter(self: &Arc<Self>) -> (usize, Arc<LeaderChecks>) {
+        let mut turn = self.turn.lock();
+        let checks = turn.checks.upgrade().unwrap_or_else(|| {
+            let cut_off = Arc::new(SetOnce::new());
+            let task = tokio::spawn(Arc::clone(self).check_leader(turn.number, Arc::clone(&cut_off)));
+            Arc::new(LeaderChecks { cut_off, _task: Task(task) })
+        });
+        turn.checks = Arc::downgrade(&checks);
+        (turn.number, checks)
+    }
+
+    /// Waits until the server of a turn is cut off, and then moves to a server that has a leader.
+    async fn check_leader(self: Arc<Self>, turn: usize, signal: Arc<SetOnce<()>>) {
+        let count = self.channels.len();
+        if count < 2 {
+            return;
+        }
+        let current = turn % count;
+        let kept = Mutex::new(None::<Arc<RpcSession>>);
+        let check = async |at: usize| {
+            let open = kept.lock().clone().filter(|session| at == current && !session.is_over());
+            let session = match open {
+                Some(session) => session,
+                None => cut_off::connect(&*self.dialler, self.channels[at].server(), self.dial_timeout).await?,
+            };
+            if at == current {
+                *kept.lock() = Some(Arc::clone(&session));
+            }
+            cut_off::check_on(&session).await
+        };
+        let successor = cut_off::until_cut_off(count, current, || true, |at| check(at)).await;
+        self.advance(turn, (successor + count - current) % count);
+        let _only_set_here = signal.set(());
+    }
+}
+
+impl fmt::Debug for Ports {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ports").field("channels", &self.channels).finish_non_exhaustive()
     }
 }
 
@@ -88,7 +155,7 @@ impl Source for ServerPorts {
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
         let ports = Arc::clone(&self.0);
         Box::pin(async move {
-            let turn = ports.turn.load(Relaxed);
+            let (turn, checks) = ports.enter();
             let at = turn.checked_rem(ports.channels.len());
             let Some(channel) = at.and_then(|at| ports.channels.get(at)) else {
                 return Err(Status::unavailable("there is no server to subscribe on"));
@@ -99,7 +166,8 @@ impl Source for ServerPorts {
                     ports.leave(turn);
                 }
             })?;
-            Ok(until_failure(subscribed, ports, turn))
+            let cut_off = async move { *checks.cut_off.wait().await };
+            Ok(until_failure(subscribed.take_until(cut_off).boxed(), ports, turn))
         })
     }
 }

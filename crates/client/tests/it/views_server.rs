@@ -1,8 +1,10 @@
 //! Views of our own server, over its server port.
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use proconsul_client::{
-    Client, Transport,
+    Client, Dialler, Io, Transport,
+    grpc::GrpcOptions,
     structs::{
         catalog::{RegisterRequest, ServiceSpecificRequest},
         methods::{catalog::Register, health::ServiceNodes},
@@ -11,10 +13,14 @@ use proconsul_client::{
     views::{HealthView, ServerPorts, ServiceHealth, ViewOptions, Views},
 };
 use proconsul_convert::Mirror;
+use proconsul_mux::{Route, driver::dial::DialError};
 use proconsul_proto::pbservice::CheckServiceNode as Message;
 use proconsul_server::{Config, Server};
 
-use crate::support::{config, promptly, start};
+use crate::{
+    fake_cluster::{FakeCluster, World},
+    support::{config, promptly, start},
+};
 
 async fn register(client: &Client, node: &str, port: i64) {
     let service = NodeService { id: "w".into(), service: "web".into(), port, ..NodeService::default() };
@@ -67,4 +73,36 @@ async fn a_view_equals_health_and_follows_a_restart() {
     };
     promptly("the new state", moved).await;
     compare(&view, &client).await;
+}
+
+/// Dials real servers, but the leader checks of one address reach a fake server.
+#[derive(Clone)]
+struct FakeChecks(String, FakeCluster);
+
+impl Dialler for FakeChecks {
+    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        let is_faked = server == self.0 && route == Route::RpcMulti;
+        if is_faked { self.1.dial(server, route) } else { Transport::Plain.dial(server, route) }
+    }
+}
+
+#[tokio::test]
+async fn a_view_leaves_a_server_that_is_cut_off() {
+    let (stale, _) = start().await;
+    let (current, client) = start().await;
+    let addresses = [&stale, &current].map(|server| server.rpc_address().to_string());
+    let checked = FakeCluster::new(World { index: 1, content: 1 });
+    let dialler = FakeChecks(addresses[0].clone(), checked.clone());
+    let ports = ServerPorts::new(addresses, dialler, GrpcOptions { random: || 0, ..ServerPorts::options() });
+    let views = Views::new(ports, ViewOptions::default());
+    let view = views.get(&ServiceHealth::new("web")).unwrap();
+    register(&client, "a", 1).await;
+    assert!(promptly("a snapshot", view.newer_than(0)).await.unwrap().value.is_empty());
+    checked.cut_off();
+    let moved = async {
+        while view.now().is_none_or(|now| now.value.is_empty()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    promptly("the state of the other server", moved).await;
 }

@@ -63,6 +63,7 @@ struct State {
     once: Option<Fault>,
     waits: bool,
     leaves_out: bool,
+    is_cut_off: bool,
     asked: Vec<u64>,
     written: usize,
     dialled: Vec<String>,
@@ -86,6 +87,11 @@ impl FakeCluster {
 
     pub(crate) fn once(&self, fault: Fault) {
         self.0.state.lock().once = Some(fault);
+    }
+
+    /// Makes leader checks find no leader.
+    pub(crate) fn cut_off(&self) {
+        self.0.state.lock().is_cut_off = true;
     }
 
     pub(crate) fn does_not_wait(&self) {
@@ -155,6 +161,16 @@ impl FakeCluster {
             let Some(header) = value(&mut stream, &mut input).await else { return };
             let Some(body) = value(&mut stream, &mut input).await else { return };
             let (header, _) = read_request_header(&header).expect("a header").expect("all of it");
+            if &*header.method == b"Status.Leader" {
+                let mut out = Vec::new();
+                write_response_header(&mut out, b"", header.seq, &header.method);
+                let is_cut_off = self.0.state.lock().is_cut_off;
+                out.extend_from_slice(if is_cut_off { b"\xa0" } else { b"\xa6leader" });
+                match stream.write_all(&out).await {
+                    Ok(()) => continue,
+                    Err(_) => return,
+                }
+            }
             let is_write = &*header.method == b"KVS.Apply";
             let request: KeyRequest = match is_write {
                 true => KeyRequest::default(),
