@@ -38,7 +38,12 @@ impl EncodedCall {
 
     /// Wraps a request of the method `M` that is encoded already.
     pub fn from_bytes<M: Method>(origin: Origin, body: Bytes) -> Self {
-        Self { method: M::ROW, method_index: M::INDEX, origin, body, cache_report: None }
+        Self::from_row(M::ROW, M::INDEX, origin, body)
+    }
+
+    /// Wraps an encoded request of the method that has this row at this position of the method table.
+    pub fn from_row(method: &'static MethodRow, method_index: u16, origin: Origin, body: Bytes) -> Self {
+        Self { method, method_index, origin, body, cache_report: None }
     }
 }
 

@@ -1,16 +1,24 @@
 //! Chooses the path of a call by its method and its query options.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_client::changes_nothing;
+use proconsul_client::{changes_nothing, views::Source};
 use proconsul_msgpack::from_slice;
 use proconsul_router::Persistence;
-use proconsul_structs::query::QueryOptions;
+use proconsul_structs::{GoDuration, query::QueryOptions};
 use proconsul_types::MethodRow;
 use tokio::time::Instant;
 
-use crate::{Remote, cache::Read, encoded::QueryKey, remote::Parts, servers::Request};
+use crate::{
+    RateLimit, Remote,
+    cache::{Cache, Read},
+    encoded::QueryKey,
+    flights::Flights,
+    servers::Request,
+    tokens::Tokens,
+    upstream::Upstream,
+};
 
 /// The method that a subscription can serve.
 pub(crate) const HEALTH: &str = "Health.ServiceNodes";
@@ -32,7 +40,7 @@ const CACHEABLE: [&str; 11] = [
 
 /// Path of a query that is not simply sent to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Path {
+pub(crate) enum Path {
     /// A cache entry that is kept current.
     Followed,
     /// A cache entry that expires by the caller's `max-age`.
@@ -46,6 +54,11 @@ enum Path {
 }
 
 impl Path {
+    /// Returns true if the caller has asked for the cache.
+    pub(crate) fn is_cached(self) -> bool {
+        matches!(self, Self::Followed | Self::Expiring | Self::OrLastReply)
+    }
+
     fn of(method: &MethodRow, options: &QueryOptions) -> Option<Self> {
         let blocks = method.blocking && options.min_query_index > 0;
         let may_cache = options.allow_stale && !options.require_consistent && CACHEABLE.contains(&method.name);
@@ -65,13 +78,13 @@ impl EncodedBackend for RemoteBackend {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         let parts = &*self.0.0;
         match special_path(&call) {
-            Some((path, key, options)) => Box::pin(parts.query(path, key, options, call)),
-            None => Box::pin(async move { parts.send(&call).await }),
+            Some((path, key, options)) => Box::pin(parts.queries.query(path, key, options, call)),
+            None => Box::pin(async move { Ok(parts.servers.call(plain_request(&call)).await?) }),
         }
     }
 }
 
-fn special_path(call: &EncodedCall) -> Option<(Path, QueryKey, QueryOptions)> {
+pub(crate) fn special_path(call: &EncodedCall) -> Option<(Path, QueryKey, QueryOptions)> {
     if !changes_nothing(call.method) {
         return None;
     }
@@ -79,15 +92,32 @@ fn special_path(call: &EncodedCall) -> Option<(Path, QueryKey, QueryOptions)> {
     Some((Path::of(call.method, &options)?, QueryKey::of(call.method, &call.body, &options)?, options))
 }
 
-impl Parts {
-    async fn send(&self, call: &EncodedCall) -> Result<Bytes, CallError> {
-        let (method, deadline) = (call.method, call.origin.deadline.map(Instant::from_std));
-        let request = Request { method, body: &call.body, waits: false, persistence: Persistence::Hold, deadline };
-        Ok(self.servers.call(request).await?)
+fn plain_request(call: &EncodedCall) -> Request<'_> {
+    let deadline = call.origin.deadline.map(Instant::from_std);
+    Request { method: call.method, body: &call.body, waits: false, persistence: Persistence::Hold, deadline }
+}
+
+/// The cache and the shared blocking queries in front of one source of replies.
+pub(crate) struct Queries {
+    upstream: Arc<dyn Upstream>,
+    flights: Arc<Flights>,
+    pub(crate) cache: Cache,
+}
+
+impl Queries {
+    pub(crate) fn new(
+        upstream: Arc<dyn Upstream>,
+        tokens: &Arc<Tokens>,
+        subscriptions: Option<Arc<dyn Source>>,
+        fetch_rate: RateLimit,
+    ) -> Self {
+        let flights = Flights::new(&upstream);
+        let cache = Cache::new(&upstream, &flights, tokens, subscriptions, fetch_rate);
+        Self { upstream, flights, cache }
     }
 
     /// The parts are boxed, so that a query that waits holds only the state of its own path.
-    async fn query(
+    pub(crate) async fn query(
         &self,
         path: Path,
         key: QueryKey,
@@ -99,7 +129,7 @@ impl Parts {
         let cached = match path {
             Path::Followed => Box::pin(self.cache.followed(read)).await?,
             Path::Expiring => Box::pin(self.cache.expiring(read)).await?,
-            Path::OrLastReply => Some(Box::pin(self.cache.call_or_last_reply(read)).await?),
+            Path::OrLastReply => Box::pin(self.cache.call_or_last_reply(read)).await?,
             Path::Streamed => Box::pin(self.cache.streamed(read)).await,
             Path::Shared => None,
         };
@@ -108,8 +138,10 @@ impl Parts {
             return Ok(reply);
         }
         call.cache_report.iter().for_each(|report| report.set(proconsul_backend::CacheStatus::Miss));
+        // On a server, a request that still asked for the cache would come back here.
+        let options = QueryOptions { use_cache: false, stale_if_error: GoDuration::ZERO, ..options };
         if !call.method.blocking || options.min_query_index == 0 {
-            return Box::pin(self.send(&call)).await;
+            return Ok(self.upstream.send(Request { body: &key.request(&options), ..plain_request(&call) }).await?);
         }
         drop(call);
         // A wait of zero would mean the server's default.
@@ -119,7 +151,7 @@ impl Parts {
 
     /// Returns the time for which a blocking query may wait.
     fn wait_of(&self, options: &QueryOptions, call: &EncodedCall) -> Duration {
-        let limits = self.servers.time_limits();
+        let limits = self.upstream.time_limits();
         let wait = options.max_query_time.positive().unwrap_or(limits.default_query_time).min(limits.max_query_time);
         let left = |deadline| Instant::from_std(deadline).saturating_duration_since(Instant::now());
         call.origin.deadline.map_or(wait, |deadline| wait.min(left(deadline)))
@@ -128,7 +160,7 @@ impl Parts {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_structs::{GoDuration, METHODS};
+    use proconsul_structs::METHODS;
 
     use super::*;
 

@@ -26,8 +26,8 @@ use crate::{
     RateLimit,
     encoded::QueryKey,
     flights::Flights,
-    servers::Servers,
     tokens::{Standing, Tokens},
+    upstream::Upstream,
 };
 
 /// Number of entries that are kept current. Each holds one blocking query or one subscription at a server.
@@ -64,7 +64,7 @@ pub(crate) type Served = (Bytes, CacheStatus);
 pub(crate) struct Cache(Arc<State>);
 
 struct State {
-    servers: Arc<Servers>,
+    upstream: Arc<dyn Upstream>,
     flights: Arc<Flights>,
     tokens: Arc<Tokens>,
     /// `None`: `use_streaming_backend` is off.
@@ -80,7 +80,7 @@ struct State {
 
 impl Cache {
     pub(crate) fn new(
-        servers: &Arc<Servers>,
+        upstream: &Arc<dyn Upstream>,
         flights: &Arc<Flights>,
         tokens: &Arc<Tokens>,
         subscriptions: Option<Arc<dyn Source>>,
@@ -88,7 +88,7 @@ impl Cache {
     ) -> Self {
         let entries: Gauge = metrics::gauge!(metric::CACHE_ENTRIES_COUNT.name);
         Self(Arc::new(State {
-            servers: Arc::clone(servers),
+            upstream: Arc::clone(upstream),
             flights: Arc::clone(flights),
             tokens: Arc::clone(tokens),
             subscriptions,

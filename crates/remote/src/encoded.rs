@@ -48,6 +48,13 @@ impl QueryKey {
         self.arguments.with(&to_vec(&options).unwrap_or_default())
     }
 
+    /// Returns the encoded name of the datacenter that the query reads.
+    pub(crate) fn datacenter(&self) -> &[u8] {
+        let mut rest = &*self.arguments.bytes;
+        let mut fields = std::iter::from_fn(|| Some((next_value(&mut rest)?, next_value(&mut rest)?)));
+        fields.find(|(key, _)| *key == b"\xaaDatacenter").map_or(&[], |(_, name)| name)
+    }
+
     /// Returns the bytes that the key holds on the heap.
     pub(crate) fn bytes(&self) -> usize {
         self.token.reveal().len() + self.filter.len() + self.arguments.bytes.len()

@@ -22,7 +22,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     encoded::{QueryKey, index_of},
-    servers::{Failure, Request, Servers},
+    servers::{Failure, Request},
+    upstream::Upstream,
 };
 
 /// A call in flight. It is cancelled, at the server too, when its last caller drops it.
@@ -48,7 +49,7 @@ struct FlightKey {
 
 /// The calls in flight. There are no more such calls than callers that wait.
 pub(crate) struct Flights {
-    servers: Arc<Servers>,
+    upstream: Arc<dyn Upstream>,
     in_flight: Mutex<HashMap<FlightKey, Listed>>,
     next_id: AtomicU64,
     shared: Counter,
@@ -67,9 +68,9 @@ struct Listing {
 }
 
 impl Flights {
-    pub(crate) fn new(servers: &Arc<Servers>) -> Arc<Self> {
+    pub(crate) fn new(upstream: &Arc<dyn Upstream>) -> Arc<Self> {
         Arc::new(Self {
-            servers: Arc::clone(servers),
+            upstream: Arc::clone(upstream),
             in_flight: Mutex::default(),
             next_id: AtomicU64::new(0),
             shared: metrics::counter!(metric::CLIENT_RPC_SHARED.name),
@@ -86,7 +87,7 @@ impl Flights {
         options: &QueryOptions,
         wait: Duration,
     ) -> Result<Bytes, Failure> {
-        let deadline = Instant::now() + self.servers.with_jitter(wait);
+        let deadline = Instant::now() + self.upstream.with_jitter(wait);
         let options = QueryOptions { max_query_time: wait.into(), ..options.clone() };
         let (mut flight, is_new) = self.join(query, &options, Persistence::Hold);
         if is_new {
@@ -154,7 +155,7 @@ impl Flights {
         persistence: Persistence,
     ) -> Result<Bytes, Failure> {
         let (body, waits) = (query.request(options), options.min_query_index > 0);
-        self.servers.call(Request { method: query.method, body: &body, waits, persistence, deadline: None }).await
+        self.upstream.send(Request { method: query.method, body: &body, waits, persistence, deadline: None }).await
     }
 }
 

@@ -32,7 +32,7 @@ const READ_ATTEMPTS_MAX: u32 = 3;
 /// Channels to the servers.
 pub(crate) struct Grpc {
     servers: Arc<Servers>,
-    /// Channel of subscriptions and of calls that only read. It moves to another server when its server freezes.
+    /// Channel of subscriptions and of calls that only read. It moves to another server when its server freezes or is cut off.
     reads: GrpcChannel,
 }
 
@@ -92,7 +92,8 @@ impl Dialler for RespondingServer {
                 cause: Cause::Io(io::Error::other(failure.error)),
             })?;
             Ok(match self.is_watched {
-                true => Box::new(Watched::new(io, Arc::clone(&self.servers))) as Box<dyn Io>,
+                true => Box::new(Watched::new(self.servers.router.until_cut_off(io), Arc::clone(&self.servers)))
+                    as Box<dyn Io>,
                 false => Box::new(io),
             })
         })

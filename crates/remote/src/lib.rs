@@ -12,6 +12,7 @@
 //! Not here: gossip, which tells the [router](Remote::router) of the servers, and the HTTP API.
 mod backend; // the choice of a path for each call
 mod cache; // replies that are kept, and kept current
+mod datacenters; // a server's cache of other datacenters
 mod encoded; // requests and replies, read and edited as msgpack
 mod flights; // identical queries that share one call
 mod grpc; // unary calls and subscriptions on the server port
@@ -22,9 +23,12 @@ mod snapshot; // saving and restoring snapshots
 #[cfg(test)]
 mod tests;
 mod tokens; // token resolution
+mod upstream; // the source of cached replies
 mod watched; // connections that end when their server freezes
 
 pub use cache::{ENTRY_IDLE_TTL, FOLLOWED_BYTES_MAX, FOLLOWED_MAX, LAST_REPLIES_BYTES_MAX, LAST_REPLIES_MAX};
+#[doc(hidden)]
+pub use datacenters::OtherDatacenters;
 pub use remote::Remote;
 pub use settings::{RateLimit, RemoteSettings};
 #[doc(hidden)]

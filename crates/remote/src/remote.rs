@@ -9,8 +9,12 @@ use proconsul_structs::{Token, query::QueryMeta, snapshot::SnapshotRequest};
 use proconsul_tls::Tls;
 
 use crate::{
-    RateLimit, RemoteSettings, backend::RemoteBackend, cache::Cache, flights::Flights, grpc::Grpc, servers::Servers,
-    snapshot, tokens::Tokens,
+    RateLimit, RemoteSettings,
+    backend::{Queries, RemoteBackend},
+    grpc::Grpc,
+    servers::Servers,
+    snapshot,
+    tokens::Tokens,
 };
 
 /// A client agent's link to the servers of its datacenter. Clones are the same link.
@@ -21,8 +25,7 @@ pub struct Remote(pub(crate) Arc<Parts>);
 
 pub(crate) struct Parts {
     pub(crate) servers: Arc<Servers>,
-    pub(crate) flights: Arc<Flights>,
-    pub(crate) cache: Cache,
+    pub(crate) queries: Queries,
     tokens: Arc<Tokens>,
     grpc: Grpc,
 }
@@ -35,9 +38,8 @@ impl Remote {
         let grpc = Grpc::new(&servers);
         let subscriptions = settings.use_streaming_backend.then(|| grpc.subscriptions());
         let tokens = Arc::new(Tokens::new(settings, &servers));
-        let flights = Flights::new(&servers);
-        let cache = Cache::new(&servers, &flights, &tokens, subscriptions, settings.entry_fetch_rate);
-        Self(Arc::new(Parts { servers, flights, cache, tokens, grpc }))
+        let queries = Queries::new(Arc::clone(&servers) as _, &tokens, subscriptions, settings.entry_fetch_rate);
+        Self(Arc::new(Parts { servers, queries, tokens, grpc }))
     }
 
     /// Returns the dialler of a client agent of this datacenter. Without `tls`, connections are in clear.
@@ -109,19 +111,19 @@ impl Remote {
 
     /// Replaces `cache.entry_fetch_rate` and `cache.entry_fetch_max_burst`.
     pub fn set_entry_fetch_rate(&self, limit: RateLimit) {
-        self.0.cache.set_fetch_rate(limit);
+        self.0.queries.cache.set_fetch_rate(limit);
     }
 
     /// Rebalances, probes servers that failed, renews tokens and expires cache entries, until the future is dropped.
     pub async fn run(&self) {
-        let Parts { servers, cache, tokens, .. } = &*self.0;
+        let Parts { servers, queries, tokens, .. } = &*self.0;
         let (routing, tokens) = (Box::pin(servers.router.run()), Box::pin(tokens.resolver.run_on_client()));
-        tokio::join!(routing, Box::pin(servers.probe_during_outages()), tokens, cache.expire());
+        tokio::join!(routing, Box::pin(servers.probe_during_outages()), tokens, queries.cache.expire());
     }
 
     /// Empties the cache and closes the connections. Calls in flight fail, and later calls are refused.
     pub async fn close(&self) {
-        self.0.cache.clear();
+        self.0.queries.cache.clear();
         self.router().pool().close().await;
     }
 }

@@ -9,11 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use fastrand::Rng;
+use futures_util::future::BoxFuture;
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::CallError;
 use proconsul_client::changes_nothing;
-use proconsul_mux::{Route, driver::dial::Cause as DialCause};
+use proconsul_mux::Route;
 use proconsul_router::{
     Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
     PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TRIAL_TIME, TimeLimits,
@@ -25,7 +26,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{RateLimit, RemoteSettings};
+use crate::{RateLimit, RemoteSettings, upstream::Upstream};
 
 /// Agents a second that return to the servers after a long outage.
 const RETURNING_PER_SECOND: u32 = 50;
@@ -97,7 +98,7 @@ impl Servers {
             seed: random.u64(..),
         };
         Self {
-            router: Router::new(directory.sticky(), connect, options),
+            router: Router::new(directory.sticky().with_leader_checks(), connect, options),
             datacenter: datacenter.into(),
             limits: Mutex::new(Limits { times: settings.time_limits, bucket: settings.rpc_rate.bucket() }),
             random: Mutex::new(random),
@@ -119,10 +120,6 @@ impl Servers {
 
     pub(crate) fn set_cluster_size(&self, members: usize) {
         self.cluster_size.store(members, Relaxed);
-    }
-
-    pub(crate) fn time_limits(&self) -> TimeLimits {
-        self.limits.lock().times
     }
 
     pub(crate) fn any(&self) -> Destination<'_> {
@@ -194,15 +191,8 @@ impl Servers {
 
     /// Connects on a route of the port to a server that has just responded to a ping. A frozen server would accept the connection.
     pub(crate) async fn open(&self, route: Route) -> Result<Opened, Failure> {
-        let opened = async {
-            self.ping(self.any()).await?;
-            self.router.open(self.any(), route).await
-        };
+        let opened = self.router.open_with(self.any(), route, Persistence::EachServerOnce);
         opened.await.map_err(|error| Failure::of(&error))
-    }
-
-    pub(crate) fn is_outage(&self) -> bool {
-        *self.is_outage.borrow()
     }
 
     fn set_outage(&self, is_outage: bool) {
@@ -239,31 +229,48 @@ impl Servers {
         Backoff { first: spread / 32, most: spread.min(most) }.pause(failures, self.random())
     }
 
-    /// Returns a wait with the jitter that a server adds to it: up to a sixteenth.
-    pub(crate) fn with_jitter(&self, wait: Duration) -> Duration {
-        wait + (wait / 16).mul_f64(self.random.lock().f64())
-    }
-
     fn random(&self) -> u64 {
         self.random.lock().u64(..)
     }
 }
 
+impl Upstream for Servers {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>> {
+        Box::pin(self.call(request))
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        self.limits.lock().times
+    }
+
+    fn refresh_wait(&self) -> Duration {
+        self.time_limits().max_query_time
+    }
+
+    fn is_outage(&self) -> bool {
+        *self.is_outage.borrow()
+    }
+
+    fn retry_pause(&self, failures: u32) -> Duration {
+        self.pause_after(failures, Duration::MAX)
+    }
+
+    fn random_fraction(&self) -> f64 {
+        self.random.lock().f64()
+    }
+}
+
 /// True if a call that every server has failed is made again after a pause.
 ///
-/// A refused connection or certificate is reported at once, as Consul's agent does. A write is sent again only if it was never sent, or
-/// if a server's rate limiter rejected it unread.
+/// A refused connection or certificate is reported at once, as Consul's agent does. A write is sent again only if it was never sent, if a
+/// server's rate limiter rejected it unread, or if it found no leader.
 fn is_worth_a_round(cause: &Cause, is_repeatable: bool) -> bool {
     match cause {
-        Cause::Dial(error) => matches!(error.cause, DialCause::TimedOut(_)),
+        _ if cause.is_refused() || cause.is_datacenter_down() => false,
         Cause::Answered(text) if *text == WireText::RATE_LIMITED => true,
         // No other server of this datacenter would do better.
-        Cause::Answered(text)
-            if [WireText::DATACENTER_NOT_AVAILABLE, WireText::RATE_LIMITED_AT_LEADER].contains(text) =>
-        {
-            false
-        }
-        _ => (is_repeatable || cause.is_unsent()) && cause.advice(Operation::Read).may_retry(),
+        Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER => false,
+        _ => (is_repeatable || cause.is_unsent() || cause.is_no_leader()) && cause.advice(Operation::Read).may_retry(),
     }
 }
 
@@ -277,15 +284,20 @@ impl Failure {
     pub(crate) fn of(error: &RouteError) -> Self {
         match error {
             RouteError::NoRoute(_) => Self::transient(WireText::NO_SERVERS),
-            RouteError::Call { cause: cause @ Cause::Answered(text), .. } => {
-                let is_transient = cause.advice(Operation::Read).may_retry()
-                    || NOT_FORWARDED.iter().any(|phrase| text.as_str().contains(phrase));
-                let failure = Self::transient(error.wire_text());
-                // An ACL error quotes names that a user chose, which may contain any phrase.
-                Self { is_transient: is_transient && !failure.error.kind().is_acl_error(), ..failure }
+            RouteError::Call { cause: Cause::Answered(_), .. } => {
+                Self::of_forwarded(Self::transient(error.wire_text()).error)
             }
             RouteError::Call { .. } => Self::transient(error.wire_text()),
         }
+    }
+
+    /// Classifies the error of a server, which may have forwarded the call.
+    pub(crate) fn of_forwarded(error: CallError) -> Self {
+        let text = error.to_string();
+        let is_transient = NOT_FORWARDED.iter().any(|phrase| text.contains(phrase))
+            || Cause::Answered(WireText::other(text)).advice(Operation::Read).may_retry();
+        // An ACL error quotes names that a user chose, which may contain any phrase.
+        Self { is_transient: is_transient && !error.kind().is_acl_error(), error }
     }
 }
 

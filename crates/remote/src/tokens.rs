@@ -13,6 +13,7 @@ use proconsul_types::WireText;
 use crate::{
     RemoteSettings,
     servers::{Failure, Request, Servers},
+    upstream::Upstream,
 };
 
 /// The agent's view of tokens.
@@ -30,17 +31,19 @@ pub(crate) enum Standing {
     Valid(Option<u64>),
     /// The token does not exist.
     Revoked,
-    /// No server resolves the token, and `acl.down_policy` is `deny`.
+    /// The lookup of the token was rejected, or no server resolves it and `acl.down_policy` is `deny`.
     Denied,
 }
 
 impl Tokens {
     pub(crate) fn new(settings: &RemoteSettings, servers: &Arc<Servers>) -> Self {
-        let (acl, down_policy) = (&settings.acl, settings.acl.down_policy);
-        let extends_cache = matches!(down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
+        let extends_cache = matches!(settings.acl.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
         let lookups = SharedBackend::new(Lookups { servers: Arc::clone(servers), extends_cache });
-        let resolver = Resolver::of_client(acl, &settings.node, &settings.datacenter, lookups);
-        Self { resolver, is_enabled: acl.enabled, down_policy }
+        Self::with_resolver(settings, Resolver::of_client(&settings.acl, &settings.node, &settings.datacenter, lookups))
+    }
+
+    pub(crate) fn with_resolver(settings: &RemoteSettings, resolver: Arc<Resolver>) -> Self {
+        Self { resolver, is_enabled: settings.acl.enabled, down_policy: settings.acl.down_policy }
     }
 
     pub(crate) async fn rights(&self, token: &Token) -> Result<Rights, CallError> {
@@ -56,17 +59,14 @@ impl Tokens {
 
     pub(crate) async fn standing(&self, token: &Token) -> Standing {
         match self.rights(token).await {
-            // The permissions of the down policy have no rules, and so the version zero.
-            Ok(rights) if rights.version() != Some(0) => Standing::Valid(rights.version()),
+            Ok(rights) if rights.accessor().is_none_or(|id| id != Resolver::DOWN_ACCESSOR) => {
+                Standing::Valid(rights.version())
+            }
+            // A token that no server can vouch for still gets the replies that it got before.
+            Ok(_) if self.down_policy != DownPolicy::Deny => Standing::Valid(None),
             Err(error) if error.kind() == ErrorKind::UnknownToken => Standing::Revoked,
-            _ if self.serves_unresolved() => Standing::Valid(None),
             _ => Standing::Denied,
         }
-    }
-
-    /// True if a token that no server can vouch for still gets the replies that it got before.
-    pub(crate) fn serves_unresolved(&self) -> bool {
-        !self.is_enabled || self.down_policy != DownPolicy::Deny
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) mod reads; // deprecated catalog reads
 mod routing; // choice of the server
 pub(crate) mod services; // the context of every handler
 
-pub use backend::{Forwarding, ServerBackend};
+pub use backend::{DatacenterCache, Forwarding, ServerBackend};
 pub(crate) use handler::{Admitted, Form, Response, write_with};
 pub use handler::{Handler, Refused, Route, Servable, future, immediate, write};
 pub use methods::Methods;

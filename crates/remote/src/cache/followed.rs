@@ -82,7 +82,7 @@ impl State {
         let Some(version) = self.version_of(&read.key.token).await else { return Ok(None) };
         let Some(mut reader) = self.enter(read.key, version, cached) else { return Ok(None) };
         let (after, now) = (read.options.min_query_index, Instant::now());
-        let deadline = now + self.servers.with_jitter(read.until.saturating_duration_since(now));
+        let deadline = now + self.upstream.with_jitter(read.until.saturating_duration_since(now));
         let resets = reader.current.borrow().resets;
         let (mut has_waited, mut is_late) = (false, false);
         loop {
@@ -126,7 +126,7 @@ impl State {
         let mut store = self.followed.lock();
         if store.read(key).is_none_or(|entry| !version.accepts(entry.version)) {
             store.remove(key);
-            if !store.reserve() {
+            if !store.reserve(key) {
                 metrics::counter!(metric::CACHE_BYPASS.name).increment(1);
                 return None;
             }

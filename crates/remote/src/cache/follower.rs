@@ -3,6 +3,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use proconsul_backend::ErrorKind;
 use proconsul_client::views::{Reading, ServiceHealth, View, ViewOptions};
 use proconsul_msgpack::to_vec;
 use proconsul_router::Persistence;
@@ -63,7 +64,9 @@ impl<'a> Follower<'a> {
     pub(super) async fn run(mut self) {
         loop {
             let Err(failure) = self.follow().await;
-            let is_fatal = !failure.is_transient || self.index().is_none();
+            // A server that was restarted during the outage of another datacenter does not know that datacenter.
+            let may_pass = failure.is_transient || failure.error.kind() == ErrorKind::UnknownDatacenter;
+            let is_fatal = !may_pass || self.index().is_none();
             metrics::counter!(metric::CACHE_FETCH_ERROR.name, "fatal" => label(is_fatal)).increment(1);
             tracing::debug!(method = self.key.method.name, error = %failure.error, is_fatal, "a cache entry was not refreshed");
             if is_fatal {
@@ -76,7 +79,7 @@ impl<'a> Follower<'a> {
             }
             self.lose_contact();
             self.failures = self.failures.saturating_add(1);
-            sleep(self.state.servers.pause_after(self.failures, Duration::MAX)).await;
+            sleep(self.state.upstream.retry_pause(self.failures)).await;
         }
     }
 
@@ -122,7 +125,7 @@ impl<'a> Follower<'a> {
     /// Runs one query, publishes its reply, and returns the index to wait on next.
     async fn query(&mut self, min_query_index: u64) -> Result<u64, Failure> {
         self.wait_for_fetch_rate().await;
-        let max_query_time = self.state.servers.time_limits().max_query_time.into();
+        let max_query_time = self.state.upstream.refresh_wait().into();
         let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
         let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::Once };
         let reply = self.state.flights.call(self.key, &options, persistence).await?;

@@ -23,6 +23,8 @@ pub(super) struct LastReply {
     reply: Bytes,
     received: Instant,
     version: Version,
+    /// A call for a new reply has outlasted [`PATIENCE`]. Callers that find such a call in flight do not wait for it.
+    is_overdue: bool,
 }
 
 impl Evictable for LastReply {
@@ -46,13 +48,15 @@ impl Cache {
         Ok(Some(self.0.counted(self.0.fetch(read, version, last).await?)))
     }
 
-    /// Reads from a server. If none responds, the last reply is served with its age in `LastContact`.
-    pub(crate) async fn call_or_last_reply(&self, read: Read<'_>) -> Result<Served, CallError> {
-        let last = self.0.last_replies.lock().read(read.key).filter(|_| self.0.tokens.serves_unresolved()).cloned();
-        Ok(match self.0.fetch(read, Version(None), last).await? {
+    /// Reads from a server. If none responds, the last reply is served with its age in `LastContact`. `None`: the cache must not serve the
+    /// token.
+    pub(crate) async fn call_or_last_reply(&self, read: Read<'_>) -> Result<Option<Served>, CallError> {
+        let Some(version) = self.0.version_of(&read.key.token).await else { return Ok(None) };
+        let last = self.0.last_replies.lock().read(read.key).filter(|last| version.accepts(last.version)).cloned();
+        Ok(Some(match self.0.fetch(read, version, last).await? {
             (reply, CacheStatus::Hit(age)) => (aged(&reply, age), CacheStatus::Hit(age)),
             served => served,
-        })
+        }))
     }
 }
 
@@ -74,13 +78,17 @@ impl State {
         let Some(last) = last.filter(is_acceptable) else {
             return Ok((self.keep(key, version, join().0).await?, CacheStatus::Miss));
         };
-        if !self.servers.is_outage() {
+        if !self.upstream.is_outage() {
             let (flight, is_new) = join();
-            match timeout(PATIENCE, self.keep(key, version, flight.clone())).await {
+            let patience = if last.is_overdue && !is_new { Duration::ZERO } else { PATIENCE };
+            match timeout(patience, self.keep(key, version, flight.clone())).await {
                 Ok(Ok(reply)) => return Ok((reply, CacheStatus::Miss)),
                 Ok(Err(failure)) if !failure.is_transient => return Err(failure),
                 // The call goes on, or a datacenter that is merely slow would never be read again.
                 Err(_) if is_new => {
+                    if let Some(last) = self.last_replies.lock().peek(key) {
+                        last.is_overdue = true;
+                    }
                     let (state, key) = (Arc::clone(self), key.clone());
                     self.runtime.spawn(async move { drop(state.keep(&key, version, flight).await) });
                 }
@@ -100,15 +108,16 @@ impl State {
         })?;
         let (reply, received, mut store) = (landed.reply, Instant::now(), self.last_replies.lock());
         // The reply is a slice of the connection's buffer, which the cache must not keep alive.
-        let copy = || LastReply { reply: Bytes::copy_from_slice(&reply), received, version };
+        let copy = || LastReply { reply: Bytes::copy_from_slice(&reply), received, version, is_overdue: false };
         match store.peek(key) {
             Some(last) if last.reply == reply => {
                 (last.received, last.version) = (received, version);
+                last.is_overdue = false;
                 return Ok(reply);
             }
             Some(last) => *last = copy(),
             None => {
-                store.reserve();
+                store.reserve(key);
                 store.insert(key, copy());
             }
         }

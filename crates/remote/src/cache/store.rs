@@ -22,6 +22,9 @@ pub(super) trait Evictable {
 /// Room is made an eighth at a time. The token with the most entries loses them first, so that one client cannot push out the entries of
 /// the others. Among a token's entries, those that were read only once go first, so that a scan of names does not push out the names in
 /// use, and then those that were read longest ago.
+///
+/// Callers pile up on the entries of a datacenter that does not respond, and an entry in use cannot be evicted. So a datacenter whose
+/// entries in use fill half of the store gets no room at the expense of other datacenters.
 pub(super) struct Store<V> {
     slots: HashMap<QueryKey, Slot<V>>,
     bytes: usize,
@@ -54,11 +57,15 @@ impl<V: Evictable> Store<V> {
         Some(&mut slot.value)
     }
 
-    /// Makes room for one more entry. Returns false if the entries in use leave none.
-    pub(super) fn reserve(&mut self) -> bool {
+    /// Makes room for the entry of a query. Returns false if the entries in use leave none.
+    pub(super) fn reserve(&mut self, key: &QueryKey) -> bool {
         let is_full = |store: &Self| store.slots.len() >= store.entries_max || store.bytes >= store.bytes_max;
         if is_full(self) {
-            self.evict();
+            let datacenter = key.datacenter();
+            let in_use =
+                self.slots.iter().filter(|(other, slot)| slot.value.is_in_use() && other.datacenter() == datacenter);
+            let is_greedy = in_use.count() >= self.entries_max / 2;
+            self.evict(|other| !is_greedy || other.datacenter() == datacenter);
         }
         !is_full(self)
     }
@@ -78,7 +85,7 @@ impl<V: Evictable> Store<V> {
         let bytes = SLOT_BYTES + key.bytes() + reply_bytes;
         self.bytes = self.bytes - std::mem::replace(&mut slot.bytes, bytes) + bytes;
         if self.bytes > self.bytes_max {
-            self.evict();
+            self.evict(|_| true);
         }
     }
 
@@ -100,8 +107,8 @@ impl<V: Evictable> Store<V> {
         removed.into()
     }
 
-    fn evict(&mut self) {
-        let mut idle: Vec<_> = self.slots.iter().filter(|(_, slot)| !slot.value.is_in_use()).collect();
+    fn evict(&mut self, may_go: impl Fn(&QueryKey) -> bool) {
+        let mut idle: Vec<_> = self.slots.iter().filter(|(key, slot)| !slot.value.is_in_use() && may_go(key)).collect();
         idle.sort_unstable_by_key(|(_, slot)| Reverse((slot.is_reused, slot.used)));
         // An entry's weight is the share of the store that its token takes with this entry and its more valuable ones.
         let (mut shares, bytes_per_entry) = (HashMap::<&Token, usize>::new(), self.bytes_max / self.entries_max);
@@ -141,7 +148,7 @@ mod tests {
     }
 
     fn add(store: &mut Store<bool>, key: &QueryKey, is_in_use: bool, bytes: usize) -> bool {
-        let has_room = store.reserve();
+        let has_room = store.reserve(key);
         if has_room {
             store.insert(key, is_in_use);
             store.resize(key, bytes);
@@ -165,6 +172,19 @@ mod tests {
             store.retain(|_, _| false);
             assert_eq!(store.bytes, 0);
         }
+    }
+
+    #[test]
+    fn callers_that_wait_for_one_datacenter_evict_no_entries_of_another() {
+        let mut store = Store::new(64, 1 << 20, Gauge::noop());
+        (0..20).for_each(|name| assert!(add(&mut store, &key("", name), false, 0)));
+        for name in 0..100 {
+            let request =
+                KeyRequest { datacenter: "silent".into(), key: name.to_string().into(), ..Default::default() };
+            let key = QueryKey::of(Get::ROW, &to_vec(&request).unwrap(), &QueryOptions::default()).unwrap();
+            assert_eq!(add(&mut store, &key, true, 0), name < 44);
+        }
+        assert!((0..20).all(|name| store.peek(&key("", name)).is_some()));
     }
 
     #[test]

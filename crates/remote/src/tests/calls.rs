@@ -53,9 +53,13 @@ async fn a_read_outlasts_an_election_and_a_pause_of_all_servers() {
 async fn a_write_is_sent_again_only_if_no_server_can_have_applied_it() {
     let limited = Condition::Refuses("rate limit exceeded, try again later or against a different server");
     let lost = Condition::Refuses("leadership lost while committing log");
-    for (condition, succeeds, applied) in
-        [(Condition::Down, true, 1), (limited, true, 1), (Condition::LosesReplies, false, 1), (lost, false, 0)]
-    {
+    for (condition, succeeds, applied) in [
+        (Condition::Down, true, 1),
+        (limited, true, 1),
+        (Condition::Refuses("No cluster leader"), true, 1),
+        (Condition::LosesReplies, false, 1),
+        (lost, false, 0),
+    ] {
         let cluster = Cluster::new();
         let remote = cluster.agent();
         list(&remote, QueryOptions::default()).await.unwrap();

@@ -286,7 +286,7 @@ struct Link {
 impl Session for Link {
     fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         let (cluster, server) = (&self.cluster, self.server);
-        if call.method != "Status.Ping" {
+        if !["Status.Ping", "Status.Leader"].contains(&call.method) {
             cluster.0.last_called.store(server, Relaxed);
         }
         let given_up = async move {

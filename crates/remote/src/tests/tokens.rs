@@ -152,3 +152,37 @@ async fn the_rate_limit_of_a_server_is_no_outage() {
 async fn nothing_is_enforced_in_front_of_servers_without_acls() {
     assert_eq!(reads_web(&agent_of(&Cluster::new(), DownPolicy::Deny), "any").await, Ok(true));
 }
+
+#[tokio::test(start_paused = true)]
+async fn silent_servers_cost_a_cached_token_one_short_wait_and_its_revocation_still_arrives() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    assert_eq!(reads_web(&remote, SECRET).await, Ok(true));
+    cluster.set_all(Condition::Frozen);
+    let mut total = Duration::ZERO;
+    for _ in 0..100 {
+        let (allowed, took) = timed(reads_web(&remote, SECRET)).await;
+        assert_eq!(allowed, Ok(true));
+        total += took;
+        sleep(SECOND).await;
+    }
+    assert!(total < SECOND, "{total:?}");
+    revoke(&cluster);
+    cluster.set_all(Condition::Up);
+    sleep(2 * AFTER_TTL).await;
+    assert_eq!(reads_web(&remote, SECRET).await, Err(ErrorKind::UnknownToken));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_that_has_lost_all_its_policies_gets_no_held_reply() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    for options in [cached(), dns()] {
+        assert_eq!(instances(&remote, SECRET, options).await, Ok(1));
+    }
+    cluster.apply(Entry::AclTokenSet(typed!({"Tokens": [{"AccessorID": ID, "SecretID": SECRET}]})));
+    sleep(AFTER_TTL).await;
+    assert_eq!(reads_web(&remote, SECRET).await, Ok(false));
+    cluster.set_all(Condition::Down);
+    for options in [cached(), dns()] {
+        assert!(instances(&remote, SECRET, options).await.is_err());
+    }
+}

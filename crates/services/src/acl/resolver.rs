@@ -37,7 +37,7 @@ use proconsul_structs::{
     system_metadata::SystemMetadataEntry,
 };
 use proconsul_types::{GoQuoted, WireText, metric};
-use tokio::sync::OnceCell;
+use tokio::sync::{Notify, OnceCell};
 
 use self::{
     cache::{Cache, Fetched, PrimaryLookup},
@@ -78,6 +78,8 @@ pub struct Resolver {
     links: LinkCache,
     /// A cached token has changed since waiting calls were last reviewed.
     cache_changed: AtomicBool,
+    /// A call has left the renewal of its token to the background.
+    renewal_wanted: Notify,
     flights: InUse<Secret, OnceCell<Result<(), Fault>>>,
     link_flights: InUse<Secret, OnceCell<()>>,
     /// The log has told of a primary datacenter that is down.
@@ -178,6 +180,7 @@ impl Resolver {
             cache: Cache::default(),
             links: LinkCache::default(),
             cache_changed: AtomicBool::new(false),
+            renewal_wanted: Notify::new(),
             flights: InUse::default(),
             link_flights: InUse::default(),
             warned: AtomicBool::new(false),
@@ -186,6 +189,10 @@ impl Resolver {
             misses: metrics::counter!(metric::ACL_TOKEN_CACHE_MISS.name),
         }
     }
+
+    /// Accessor ID of the permissions that `acl.down_policy` gives to a token that cannot be resolved.
+    #[doc(hidden)]
+    pub const DOWN_ACCESSOR: &str = "primary-dc-down";
 
     /// Current `acl.tokens`.
     pub fn tokens(&self) -> Arc<AclTokens> {
@@ -304,7 +311,7 @@ impl Resolver {
                     DownPolicy::Deny => Fallback::Deny,
                     DownPolicy::ExtendCache | DownPolicy::AsyncCache => self.default.clone(),
                 };
-                rights(Some("primary-dc-down".into()), Arc::default(), fallback)
+                rights(Some(Self::DOWN_ACCESSOR.into()), Arc::default(), fallback)
             }
         };
         if self.compiler.take_overflow() {

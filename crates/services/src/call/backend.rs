@@ -26,6 +26,13 @@ pub trait Forwarding: Send + Sync {
     ) -> BoxFuture<'static, Result<Answer, Failure>>;
 }
 
+/// A server's cache of the replies of other datacenters. Its own datacenter needs none, because it has the state store.
+#[doc(hidden)]
+pub trait DatacenterCache: Send + Sync {
+    /// Serves a call for another datacenter. `None`: the call does not ask for the cache, and is forwarded as it is.
+    fn serve(self: Arc<Self>, call: &EncodedCall) -> Option<EncodedReply<'static>>;
+}
+
 /// The [`Backend`] of a server. A call that this server handles is not encoded, unless it is a blocking query: those are parked by
 /// their bytes. Clones are cheap.
 #[derive(Clone)]
@@ -38,6 +45,13 @@ impl ServerBackend {
     pub fn connect(methods: &Arc<Methods>, forwarding: Option<&Arc<dyn Forwarding>>) -> Self {
         methods.services().calls.attach(methods, forwarding);
         Self(Arc::clone(methods))
+    }
+
+    /// Puts a cache in front of the other datacenters, for all backends of this server and for as long as its owner keeps it. Only the
+    /// first call counts.
+    #[doc(hidden)]
+    pub fn attach_cache(&self, cache: &Arc<dyn DatacenterCache>) {
+        self.0.services().calls.attach_cache(cache);
     }
 
     /// Returns the backend of the server that `services` belong to. Outside a server it has the methods that need neither gossip nor Raft.
@@ -57,16 +71,17 @@ impl EncodedBackend for ServerBackend {
         let info = call_info(call.method, call.method_index, call.origin);
         Box::pin(async move {
             // Boxed, so that a parked query does not keep the state of the steps before it.
-            let answer = Box::pin(answer_encoded(&self.0, info, call.body)).await?;
+            let answer = Box::pin(answer_encoded(&self.0, info, call)).await?;
             Ok(reply_bytes(answer).await.map_err(Failure::from)?)
         })
     }
 }
 
 /// Tries an encoded call on this server within its budget, and forwards it if it must be.
-async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, body: Bytes) -> Result<Answer, Failure> {
+async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, call: EncodedCall) -> Result<Answer, Failure> {
+    let body = &call.body;
     let mut work = work_of(info.method, info.method_index, body.len());
-    let handled = match work.begin(|| attempt_and_encode(methods, info, &body)) {
+    let handled = match work.begin(|| attempt_and_encode(methods, info, body)) {
         Some(Attempt::Ready(result)) => result,
         begun => {
             let begun = begun.map(Attempt::boxed);
@@ -78,7 +93,9 @@ async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, body: Bytes) -> 
         }
     };
     match handled {
-        Err(Failure::Forward(target)) => methods.services().calls.forward(target, methods, info, &body).outcome().await,
+        Err(Failure::Forward(target)) => {
+            methods.services().calls.forward_through_cache(target, methods, info, &call).outcome().await
+        }
         handled => handled,
     }
 }
@@ -179,7 +196,10 @@ fn start(
             Ok(Response::Typed(reply)) => return Ok(Replied::Typed(reply)),
             Ok(Response::Wire(answer)) => answer,
             Err(Failure::Forward(target)) => {
-                calls.forward(target, &methods, info, &request.encoded()?).outcome().await?
+                let mut origin = Origin::client(info.peer);
+                origin.deadline = info.deadline;
+                let call = EncodedCall::from_row(info.method, info.method_index, origin, request.encoded()?);
+                calls.forward_through_cache(target, &methods, info, &call).outcome().await?
             }
             Err(refused) => return Err(refused),
         };

@@ -2,13 +2,13 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use proconsul_backend::{Callable, Origin};
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, encoded};
+use proconsul_backend::{Callable, EncodedCall, Origin};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
 use proconsul_structs::Method;
 use proconsul_types::{CallInfo, WireText};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Attempt, Failure, ForwardTarget, Forwarding, Methods, backend};
+use super::{Attempt, DatacenterCache, Failure, ForwardTarget, Forwarding, Methods, backend};
 
 /// Handlers of a server's methods with forwarding in front, for a program that assembles a server from a net/rpc registry.
 pub type Entrance = dyn Fn(Call<'_>) -> HandlerFuture + Send + Sync;
@@ -22,6 +22,7 @@ struct Links {
     methods: OnceLock<Weak<Methods>>,
     forwarding: OnceLock<Weak<dyn Forwarding>>,
     entrance: OnceLock<Weak<Entrance>>,
+    cache: OnceLock<Weak<dyn DatacenterCache>>,
 }
 
 impl OwnCalls {
@@ -63,6 +64,28 @@ impl OwnCalls {
 
     pub(super) fn methods(&self) -> Option<Arc<Methods>> {
         self.0.methods.get()?.upgrade()
+    }
+
+    pub(super) fn attach_cache(&self, cache: &Arc<dyn DatacenterCache>) {
+        self.0.cache.get_or_init(|| Arc::downgrade(cache));
+    }
+
+    /// As [`forward`](Self::forward), but a read of another datacenter goes through the cache if its options ask for that.
+    pub(super) fn forward_through_cache(
+        &self,
+        target: ForwardTarget,
+        methods: &Arc<Methods>,
+        info: CallInfo,
+        call: &EncodedCall,
+    ) -> Attempt<Answer> {
+        let cache = self.0.cache.get().filter(|_| target == ForwardTarget::Datacenter).and_then(Weak::upgrade);
+        let Some(reply) = cache.and_then(|cache| cache.serve(call)) else {
+            return self.forward(target, methods, info, &call.body);
+        };
+        Attempt::pending(async move {
+            let reply = reply.await.map_err(|error| Failure::from_text(Fault::answer(error.to_string())))?;
+            Ok(Answer::Now(Reply::Encoded(reply)))
+        })
     }
 
     /// Forwards a call that `methods` could not handle.

@@ -45,6 +45,10 @@ const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same where tokens are replicated, so that an unknown one is most likely wrong.
 const PRIMARY_TIMEOUT_REPLICATED: Duration = Duration::from_secs(1);
 
+/// Time for which a call waits for the renewal of a cached token, if the down policy would keep that token. It is enough to give up one
+/// frozen server and to ask the next.
+const RENEWAL_PATIENCE: Duration = Duration::from_millis(900);
+
 /// Time for which an answer holds that is about to change: the primary datacenter is down, or replication will bring the token.
 pub(super) const PASSING_TTL: Duration = Duration::from_secs(1);
 
@@ -88,9 +92,26 @@ impl Resolver {
             }
         }
         if !self.is_primary() {
-            self.renew(secret).await?;
+            self.renew_or_extend(secret).await?;
         }
         Ok(())
+    }
+
+    /// Renews a token. If its source is silent and the down policy keeps cached tokens, the renewal moves to the background.
+    async fn renew_or_extend(&self, secret: SecretRef<'_>) -> Result<(), Fault> {
+        let is_cached = matches!(self.cache.latest(secret, Duration::ZERO), Some(PrimaryLookup::Token(_)));
+        if !is_cached || !self.extends_cache() || self.has_replicated_tokens() {
+            return self.renew(secret).await;
+        }
+        timeout(RENEWAL_PATIENCE, self.renew(secret)).await.unwrap_or_else(|_| {
+            self.cache.extend(secret, PRIMARY_TIMEOUT);
+            self.renewal_wanted.notify_one();
+            Ok(())
+        })
+    }
+
+    fn extends_cache(&self) -> bool {
+        matches!(self.settings.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache)
     }
 
     /// Asks the primary datacenter and caches its answer. Calls with the same token wait for one answer.
@@ -136,10 +157,9 @@ impl Resolver {
                 if self.is_client() { "no server resolves tokens" } else { "the primary datacenter resolves no token" };
             tracing::warn!(%fault, "{source}: acl.down_policy decides");
         }
-        let extends = matches!(self.settings.down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache);
         self.cache
             .latest(secret, Duration::ZERO)
-            .filter(|told| extends && *told != PrimaryLookup::Missing)
+            .filter(|told| self.extends_cache() && *told != PrimaryLookup::Missing)
             .unwrap_or(PrimaryLookup::Down)
     }
 

@@ -39,6 +39,8 @@ struct Entry {
     ttl: Duration,
     /// The entry is renewed in the background until then, as a query or a stream waits with it.
     needed_until: Instant,
+    /// The source has not responded in time. The token is served until then, while it is renewed in the background.
+    extended_until: Option<Instant>,
 }
 
 impl Entry {
@@ -51,9 +53,20 @@ impl Entry {
 pub(super) struct Cache(Mutex<BySecret<Entry>>);
 
 impl Cache {
-    /// Finds an answer that is within its time.
+    /// Finds a result that is within its TTL, or [extended](Self::extend).
     pub(super) fn fresh(&self, secret: SecretRef<'_>) -> Option<PrimaryLookup> {
-        self.0.lock().get(&secret).filter(|entry| entry.is_fresh()).map(|entry| entry.told.clone())
+        let holds =
+            |entry: &&Entry| entry.is_fresh() || entry.extended_until.is_some_and(|until| Instant::now() < until);
+        self.0.lock().get(&secret).filter(holds).map(|entry| entry.told.clone())
+    }
+
+    /// Makes an outdated token [due](Self::due), and serves it until its renewal has a result, for at most `limit`.
+    pub(super) fn extend(&self, secret: SecretRef<'_>, limit: Duration) {
+        if let Some(entry) = self.0.lock().get_mut(&secret).filter(|entry| !entry.is_fresh()) {
+            let until = Instant::now() + limit;
+            entry.extended_until = Some(until);
+            entry.needed_until = entry.needed_until.max(until);
+        }
     }
 
     /// Finds an answer of any age, and has it renewed for the time that it is `needed`.
@@ -69,6 +82,7 @@ impl Cache {
         let (mut entries, now) = (self.0.lock(), Instant::now());
         if let Some(entry) = entries.get_mut(&secret) {
             (entry.asked, entry.ttl) = (now, ttl);
+            entry.extended_until = None;
             let differs = entry.told != told;
             if differs {
                 entry.told = told;
@@ -77,7 +91,7 @@ impl Cache {
         }
         if told != PrimaryLookup::Missing {
             make_room(&mut entries);
-            entries.insert(secret.to_key(), Entry { told, asked: now, ttl, needed_until: now });
+            entries.insert(secret.to_key(), Entry { told, asked: now, ttl, needed_until: now, extended_until: None });
         }
         false
     }

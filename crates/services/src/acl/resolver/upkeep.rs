@@ -5,7 +5,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Resolver, secrets::SecretRef, token_rights::Fallback};
 use crate::{Context, acl::DownPolicy};
@@ -29,7 +29,7 @@ impl Resolver {
 
     async fn renew_needed(&self, context: &Context) {
         while !self.is_primary() {
-            sleep(RENEW_INTERVAL).await;
+            let _on_time = timeout(RENEW_INTERVAL, self.renewal_wanted.notified()).await;
             self.renew_due().await;
             let has_changed = self.cache_changed.swap(false, Relaxed);
             if has_changed {
@@ -45,12 +45,12 @@ impl Resolver {
     #[doc(hidden)]
     pub async fn run_on_client(&self) {
         let renew = async {
-            // Under the other policies, the call that finds a token outdated renews it.
-            if self.settings.down_policy != DownPolicy::AsyncCache {
-                return;
-            }
             loop {
-                sleep(RENEW_INTERVAL).await;
+                // Under the other policies, the call that finds a token outdated begins its renewal.
+                match self.settings.down_policy {
+                    DownPolicy::AsyncCache => sleep(RENEW_INTERVAL).await,
+                    _ => self.renewal_wanted.notified().await,
+                }
                 self.renew_due().await;
             }
         };

@@ -1,0 +1,104 @@
+//! The agent's cache on a server, where it holds the replies of other datacenters only.
+use std::{fmt, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, Origin, SharedBackend};
+use proconsul_router::{CALL_BACKOFF, TimeLimits};
+use proconsul_services::{acl::Resolver, call::DatacenterCache};
+use proconsul_structs::methods;
+use tokio::time::Instant;
+
+use crate::{
+    RateLimit, RemoteSettings,
+    backend::{Queries, special_path},
+    servers::{Failure, Request},
+    tokens::Tokens,
+    upstream::Upstream,
+};
+
+/// Longest time between two reads of an entry. A policy may apply in the other datacenter only, and this server then cannot see that the
+/// permissions of an entry's token have changed.
+const REFRESH_WAIT: Duration = Duration::from_secs(30);
+
+/// A server's cache of other datacenters, for [`ServerBackend::attach_cache`](proconsul_services::ServerBackend::attach_cache). It has the
+/// rules and limits of a client agent's cache. Dropping it stops its tasks.
+#[doc(hidden)]
+pub struct OtherDatacenters(Queries);
+
+impl OtherDatacenters {
+    /// Creates an empty cache in front of a server's backend and resolver. Must be called within a tokio runtime.
+    pub fn new(settings: &RemoteSettings, backend: SharedBackend, resolver: Arc<Resolver>) -> Self {
+        let upstream = Arc::new(Forwarded { backend, time_limits: settings.time_limits });
+        Self(Queries::new(
+            upstream,
+            &Arc::new(Tokens::with_resolver(settings, resolver)),
+            None,
+            settings.entry_fetch_rate,
+        ))
+    }
+
+    /// Replaces `cache.entry_fetch_rate` and `cache.entry_fetch_max_burst`.
+    pub fn set_entry_fetch_rate(&self, limit: RateLimit) {
+        self.0.cache.set_fetch_rate(limit);
+    }
+
+    /// Expires entries until the future is dropped.
+    pub async fn run(&self) {
+        self.0.cache.expire().await;
+    }
+}
+
+impl DatacenterCache for OtherDatacenters {
+    fn serve(self: Arc<Self>, call: &EncodedCall) -> Option<EncodedReply<'static>> {
+        let (path, key, options) = special_path(call).filter(|(path, ..)| path.is_cached())?;
+        let call = call.clone();
+        Some(Box::pin(async move { self.0.query(path, key, options, call).await }))
+    }
+}
+
+impl fmt::Debug for OtherDatacenters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OtherDatacenters").finish_non_exhaustive()
+    }
+}
+
+/// The server's own backend. It forwards the cache's requests, because their options do not ask for the cache.
+struct Forwarded {
+    backend: SharedBackend,
+    time_limits: TimeLimits,
+}
+
+impl Upstream for Forwarded {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>> {
+        Box::pin(async move {
+            let unknown = || Failure::of_forwarded(CallError::Failed("the method is not in the method table".into()));
+            let index = methods::find(request.method.name).ok_or_else(unknown)?;
+            let mut origin = Origin::local();
+            origin.deadline = request.deadline.map(Instant::into_std);
+            let call = EncodedCall::from_row(request.method, index, origin, Bytes::copy_from_slice(request.body));
+            self.backend.call_encoded(call).await.map_err(Failure::of_forwarded)
+        })
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        self.time_limits
+    }
+
+    fn refresh_wait(&self) -> Duration {
+        REFRESH_WAIT
+    }
+
+    /// The router knows for each datacenter whether it is down, and then fails a call at once.
+    fn is_outage(&self) -> bool {
+        false
+    }
+
+    fn retry_pause(&self, failures: u32) -> Duration {
+        CALL_BACKOFF.pause(failures, fastrand::u64(..))
+    }
+
+    fn random_fraction(&self) -> f64 {
+        fastrand::f64()
+    }
+}

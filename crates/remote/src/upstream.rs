@@ -1,0 +1,32 @@
+//! The source of the replies that are cached and shared.
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use proconsul_router::TimeLimits;
+
+use crate::servers::{Failure, Request};
+
+/// A client agent's servers, or the other datacenters of a server.
+pub(crate) trait Upstream: Send + Sync {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>>;
+
+    fn time_limits(&self) -> TimeLimits;
+
+    /// Returns the wait of the blocking queries that keep a cache entry current.
+    fn refresh_wait(&self) -> Duration;
+
+    /// Returns true while trying takes long and reaches nobody. Callers that have a last reply do not try then.
+    fn is_outage(&self) -> bool;
+
+    /// Returns a random pause for a cache entry whose refresh has failed so many times in a row.
+    fn retry_pause(&self, failures: u32) -> Duration;
+
+    /// Returns a random number from 0 up to 1.
+    fn random_fraction(&self) -> f64;
+
+    /// Returns a wait with the jitter that a server adds to it: up to a sixteenth.
+    fn with_jitter(&self, wait: Duration) -> Duration {
+        wait + (wait / 16).mul_f64(self.random_fraction())
+    }
+}
