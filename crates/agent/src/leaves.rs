@@ -1,7 +1,8 @@
 //! Leaf certificates of services, and their renewal.
 //!
 //! The private key is made here and never leaves the agent except in the response to its client. A leaf is renewed by the requests
-//! for it: by one that finds it due, or by a blocking query that waits until it is due. There is no background task.
+//! for it: by one that finds it due, or by a blocking query that waits until it is due. While the CA is unreachable, they get the
+//! leaf that is held, until it expires.
 mod cache; // leaves by token, datacenter and service
 mod key; // the PEM form of a private key
 #[doc(hidden)]
@@ -24,7 +25,7 @@ use proconsul_structs::{
     query::{DcSpecificRequest, QueryOptions, WriteRequest},
 };
 use renewal::HeldLeaf;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{Agent, host::Access};
 
@@ -33,6 +34,12 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Pause before a blocking query asks for the roots again after a failure.
 const ROOTS_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Time for which a request waits for the servers although a valid leaf is held.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Age up to which the cache may serve the roots while no server responds. They only decide whether a leaf is renewed early.
+const ROOTS_AGE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Characters that Go escapes in the path of a URL.
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -166,10 +173,8 @@ impl LeafRequest<'_> {
         let at_start = slot.held.borrow().as_ref().map(|held| held.certificate.clone());
         // A blocking query in flight follows the roots. Without one, a client that does not block must get a leaf of the current root.
         let revalidates = !is_blocking && !lease.is_shared();
-        if revalidates
-            && at_start.is_some()
-            && let Ok(roots) = Box::pin(self.roots(true, 0)).await
-        {
+        // The first request reads the roots too, so that the agent's cache has them when the servers fail.
+        if revalidates && let Ok(Ok(roots)) = Box::pin(timeout(PATIENCE, self.roots(true, 0))).await {
             slot.update(|held| held.note_roots(&roots, Instant::now(), Duration::ZERO));
         }
         let mut may_be_hit = !revalidates;
@@ -203,26 +208,59 @@ impl LeafRequest<'_> {
     }
 
     /// Replaces a leaf that is missing or due. Concurrent requests share one signature.
-    async fn renew(&self, cache: &LeafCache, slot: &Slot) -> Result<(), LeafError> {
-        let _signing = slot.signing.lock().await;
+    ///
+    /// If the leaf is still valid, the request waits only briefly, and then keeps that leaf while the signature goes on in a task.
+    async fn renew(&self, cache: &LeafCache, slot: &Arc<Slot>) -> Result<(), LeafError> {
+        let Some(due) = slot.held.borrow().clone().filter(|held| Instant::now() < held.expires_at) else {
+            let _signing = slot.signing.lock().await;
+            if slot.held.borrow().as_ref().is_none_or(|held| held.renew_at <= Instant::now()) {
+                slot.held.send_replace(Some(self.sign().await?));
+                cache.enforce_limits();
+            }
+            return Ok(());
+        };
+        let patience = if due.is_overdue { Duration::ZERO } else { PATIENCE };
+        match timeout(patience, self.renew_in_task(slot)).await {
+            Ok(Err(LeafError::Call(error))) if error.kind().is_acl_error() => return Err(error.into()),
+            Ok(Ok(())) => cache.enforce_limits(),
+            _ => {}
+        }
+        slot.update(|held| {
+            if held.renew_at <= Instant::now() {
+                held.retry_soon(Instant::now());
+            }
+        });
+        Ok(())
+    }
+
+    /// Renews a leaf that is due in a task that outlives the request. The lock allows one such task for each leaf.
+    async fn renew_in_task(&self, slot: &Arc<Slot>) -> Result<(), LeafError> {
+        let signing = Arc::clone(&slot.signing).lock_owned().await;
         if slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.renew_at) {
             return Ok(());
         }
-        let error = match self.sign().await {
-            Ok(leaf) => {
-                slot.held.send_replace(Some(leaf));
-                cache.enforce_limits();
-                return Ok(());
+        let slot = Arc::clone(slot);
+        let backend = self.backend.clone();
+        let origin = Origin::client(self.origin.peer);
+        let key = self.key.clone();
+        let token = self.token.clone();
+        let task = tokio::spawn(async move {
+            let _signing = signing;
+            let service = &key.service;
+            match (LeafRequest { backend: &backend, origin, key: &key, token: &token }).sign().await {
+                Ok(leaf) => drop(slot.held.send_replace(Some(leaf))),
+                Err(LeafError::Call(error)) if error.kind() == ErrorKind::SigningRateLimited => {
+                    tracing::debug!(?service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
+                    slot.update(|held| held.postpone(Instant::now()));
+                }
+                Err(error) => {
+                    tracing::warn!(?service, %error, "a leaf certificate was not renewed, and stays in use until it expires");
+                    return Err(error);
+                }
             }
-            Err(error) => error,
-        };
-        let is_rate_limited = matches!(&error, LeafError::Call(error) if error.kind() == ErrorKind::SigningRateLimited);
-        if is_rate_limited && slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.expires_at) {
-            tracing::debug!(service = ?self.key.service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
-            slot.update(|held| held.postpone(Instant::now()));
-            return Ok(());
-        }
-        Err(error)
+            Ok(())
+        });
+        task.await.map_err(|stopped| LeafError::Key(stopped.to_string()))?
     }
 
     async fn sign(&self) -> Result<HeldLeaf, LeafError> {
@@ -253,7 +291,8 @@ impl LeafRequest<'_> {
 
     /// Reads the roots, which need no token. With an index above zero it is a blocking query.
     async fn roots(&self, allow_stale: bool, min_query_index: u64) -> Result<IndexedCaRoots, CallError> {
-        let query_options = QueryOptions { allow_stale, min_query_index, ..Default::default() };
+        let stale_if_error = ROOTS_AGE_MAX.into();
+        let query_options = QueryOptions { allow_stale, min_query_index, stale_if_error, ..Default::default() };
         let request =
             DcSpecificRequest { datacenter: self.key.datacenter.clone(), query_options, ..Default::default() };
         self.backend.call::<Roots>(self.origin, request).await

@@ -31,7 +31,7 @@ pub(super) struct Slot {
     /// Empty until the first signature.
     pub(super) held: watch::Sender<Option<HeldLeaf>>,
     /// Locked while a request has the leaf signed.
-    pub(super) signing: tokio::sync::Mutex<()>,
+    pub(super) signing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Slot {
@@ -97,7 +97,7 @@ impl LeafCache {
 }
 
 impl Lease<'_> {
-    pub(super) fn slot(&self) -> &Slot {
+    pub(super) fn slot(&self) -> &Arc<Slot> {
         &self.slot
     }
 

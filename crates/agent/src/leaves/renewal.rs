@@ -23,6 +23,9 @@ const ROTATION_WINDOW: Duration = Duration::from_secs(30);
 /// Most windows for which a rate-limited renewal is postponed.
 const POSTPONED_WINDOWS_MAX: u32 = 10;
 
+/// Time after which a renewal that has reached no CA is tried again, without its random part.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 /// A leaf in the cache.
 #[derive(Clone, Debug)]
 pub struct HeldLeaf {
@@ -42,6 +45,8 @@ pub struct HeldLeaf {
     is_rotating: bool,
     /// Renewals in a row that the CA's rate limit has refused.
     refusals: u32,
+    /// A renewal has failed or is taking long, so requests do not wait for the next one.
+    pub(super) is_overdue: bool,
 }
 
 impl HeldLeaf {
@@ -61,18 +66,29 @@ impl HeldLeaf {
             issuer: issuer(roots),
             is_rotating: false,
             refusals: 0,
+            is_overdue: false,
         }
     }
 
-    /// Takes note of the current roots. If another key signs now, the leaf is due after `delay` at the latest. A renewal that the rate
-    /// limit has postponed stays postponed.
+    /// Takes note of the current roots. If another key signs now, the leaf is due after `delay` at the latest. A renewal that was
+    /// postponed stays postponed.
     pub fn note_roots(&mut self, roots: &IndexedCaRoots, now: Instant, delay: Duration) {
         self.roots_index = roots.query_meta.index.max(1);
         // Every waiting query reports the change. Only the first draw of the jitter counts, as the least of many would be near zero.
-        if issuer(roots) != self.issuer && self.refusals == 0 && (delay.is_zero() || !self.is_rotating) {
+        if issuer(roots) != self.issuer
+            && self.refusals == 0
+            && !self.is_overdue
+            && (delay.is_zero() || !self.is_rotating)
+        {
             self.is_rotating = true;
             self.renew_at = self.renew_at.min(now + delay);
         }
+    }
+
+    /// Keeps the leaf in use for a few more seconds, and never beyond its expiry, because the CA has not renewed it.
+    pub(super) fn retry_soon(&mut self, now: Instant) {
+        self.is_overdue = true;
+        self.renew_at = self.expires_at.min(now + RETRY_PAUSE.mul_f64(1.0 + fastrand::f64()));
     }
 
     /// Moves the renewal to a random time, later with each refusal, and never beyond the expiry.

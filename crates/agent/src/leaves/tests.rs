@@ -20,6 +20,9 @@ struct Authority {
     rotations: watch::Sender<u64>,
     signed: AtomicU64,
     is_rate_limited: AtomicBool,
+    /// Every call fails after this time.
+    fails_after: parking_lot::Mutex<Option<Duration>>,
+    signing_secs: AtomicU64,
 }
 
 impl Authority {
@@ -53,7 +56,13 @@ impl EncodedBackend for Servers {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         Box::pin(async move {
             tokio::task::yield_now().await;
+            let fails_after = *self.0.fails_after.lock();
+            if let Some(wait) = fails_after {
+                sleep(wait).await;
+                return Err(CallError::NoLeader);
+            }
             if call.method.name == "ConnectCA.Sign" {
+                sleep(Duration::from_secs(self.0.signing_secs.load(SeqCst))).await;
                 return Ok(proconsul_msgpack::to_vec(&self.0.sign()?).unwrap().into());
             }
             let request: DcSpecificRequest = proconsul_msgpack::from_bytes(&call.body).unwrap();
@@ -157,4 +166,35 @@ async fn a_full_cache_drops_leaves_of_the_token_that_has_the_most() {
     let cached = (0..LEAVES_MAX - 1).filter(is_cached).count()
         + usize::from(fixture.cache.lease(&first).slot().held.borrow().is_some());
     assert_eq!(cached, LEAVES_MAX - 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_valid_leaf_is_served_while_the_servers_fail_and_an_expired_one_is_not() {
+    for fails_after in [0, 7, 60] {
+        let fixture = Fixture::default();
+        let web = key("a", "web");
+        let issued = Instant::now();
+        fixture.index(&web).await;
+        *fixture.authority.fails_after.lock() = Some(Duration::from_secs(fails_after));
+        while issued.elapsed().as_secs() < 590 {
+            assert!(matches!(fixture.request(&web, 0, 0).await, Ok((1, ..=2))), "{:?}", issued.elapsed());
+            sleep(Duration::from_secs(7)).await;
+        }
+        sleep(Duration::from_secs(11)).await;
+        assert_eq!(fixture.request(&web, 0, 0).await, Err(CallError::NoLeader.into()));
+        *fixture.authority.fails_after.lock() = None;
+        assert_eq!(fixture.index(&web).await, 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_signature_outlives_the_request_that_began_it() {
+    let fixture = Fixture::default();
+    let web = key("a", "web");
+    fixture.index(&web).await;
+    fixture.authority.signing_secs.store(20, SeqCst);
+    sleep(Duration::from_secs(545)).await;
+    assert_eq!(fixture.request(&web, 0, 0).await, Ok((1, 1)));
+    assert_eq!(fixture.request(&web, 1, 60).await.unwrap().0, 2);
+    assert_eq!(fixture.authority.signed.load(SeqCst), 2);
 }
