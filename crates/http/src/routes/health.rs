@@ -110,8 +110,10 @@ fn instances(request: &Request, instances: Instances) -> Result<Read> {
     }
     let is_streamed = request.settings().use_streaming_backend && is_streamable(&args);
     let translate = translator::<IndexedCheckServiceNodes>(request, &args.datacenter);
-    let query = Query::cacheable::<health::ServiceNodes>(request, args)?;
-    let query = query.with_headers(if is_streamed { Headers::Streaming } else { Headers::OnSuccess });
+    let query = match is_streamed {
+        true => Query::streamed::<health::ServiceNodes>(request, args)?,
+        false => Query::cacheable::<health::ServiceNodes>(request, args)?.with_headers(Headers::OnSuccess),
+    };
     Ok(query.rewrite_and_select(translate, |reply| {
         let instances = Document::reply::<IndexedCheckServiceNodes>(reply).field("Nodes").or_empty();
         instances.never_nil(&["HealthCheck.ServiceTags", "NodeService.Tags", "CheckServiceNode.Checks"])
@@ -119,7 +121,7 @@ fn instances(request: &Request, instances: Instances) -> Result<Read> {
 }
 
 /// Returns true if Consul answers this query from a subscription. A server has no need for one, as it shares the reply among identical
-/// blocking queries, but it sends the same headers.
+/// blocking queries, but it reads its own state store too, and sends the same headers.
 fn is_streamable(args: &ServiceSpecificRequest) -> bool {
     let is_followed = args.query_options.use_cache || args.query_options.min_query_index > 0;
     is_followed

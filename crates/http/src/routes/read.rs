@@ -92,6 +92,18 @@ impl Query {
         Ok(query)
     }
 
+    /// As [`Query::cacheable`], for a query that Consul serves from a subscription. Any server serves a subscription, with or without a
+    /// leader, so this is a stale read unless it asks for `?consistent`. It reports the consistency that the client asked for.
+    pub(super) fn streamed<M>(request: &Request, mut args: M::Request) -> Result<Self>
+    where
+        M: Callable<Request: HasQueryOptions>,
+    {
+        let level = consistency_level(args.options());
+        let options = args.options_mut();
+        options.allow_stale |= !options.require_consistent;
+        Ok(Self { level, headers: Headers::Streaming, ..Self::cacheable::<M>(request, args)? })
+    }
+
     /// A query that is repeated as a stale read if there is no leader, so that the UI works during an outage.
     pub(super) fn or_stale<M>(request: &Request, mut args: M::Request) -> Result<Self>
     where
