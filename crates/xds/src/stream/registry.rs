@@ -130,6 +130,15 @@ impl Streams {
         load.drain_interval()
     }
 
+    /// Closes every stream that another server can take, and returns their number.
+    pub(super) fn drain_all(&self) -> usize {
+        let mut state = self.state.lock();
+        let drained = std::mem::take(&mut state.counted);
+        drained.iter().filter_map(|number| state.open.get(number)).for_each(|record| record.drained.notify_one());
+        metrics::counter!(metric::XDS_SERVER_STREAM_DRAINED.name).increment(drained.len() as u64);
+        drained.len()
+    }
+
     pub(super) fn report_nack(&self, record: &Record, kind: ResourceType, reason: String) {
         metrics::counter!(metric::XDS_SERVER_NACK.name, "type" => kind.as_str()).increment(1);
         let Identity { id, node, .. } = record.identity.get().cloned().unwrap_or_default();

@@ -83,6 +83,12 @@ impl Xds {
         Self(shared)
     }
 
+    /// Closes the streams of all proxies that are not registered at this node's agent, with the status that makes a data plane choose
+    /// another server. Returns their number. A proxy that comes back is served again.
+    pub fn drain_all(&self) -> usize {
+        self.0.streams.drain_all()
+    }
+
     /// Sets `xds.update_max_per_second`, for all proxies together; `None`: no limit. A proxy's first configuration never waits.
     pub fn set_update_rate(&self, per_second: Option<f64>) {
         self.0.pace.lock().set_rate(per_second);
