@@ -20,7 +20,7 @@ use proconsul_server::{
     Config, NodeAcls,
     client::{Client, ClientIdentity, ClientSetup, ServerLinks},
 };
-use proconsul_services::acl::AclTokens;
+use proconsul_services::acl::{AclSettings, AclTokens};
 use proconsul_structs::{Token, query::QuerySource};
 use tokio::task::spawn_blocking;
 
@@ -93,8 +93,9 @@ impl ClientRole {
     ) -> Result<Self, StartError> {
         let (own, tls) = (config.server_config(), certificates.tls().clone());
         let links = ServerLinks::default();
-        let connect = links.track(Remote::tcp(&own.datacenter, Some(tls.clone())), tls.clone());
-        let remote = Remote::new(&remote_settings(config, &identity), connect);
+        let connect =
+            links.track(Remote::tcp(&own.datacenter, Some(tls.clone())).with_source(own.bind_addr), tls.clone());
+        let remote = Remote::new(&remote_settings(config, &identity.acl), connect);
         let setup = ClientSetup {
             identity,
             gossip: config.gossip.clone(),
@@ -165,10 +166,10 @@ impl ClientRole {
     }
 }
 
-fn remote_settings(config: &Loaded, identity: &ClientIdentity) -> RemoteSettings {
+pub(crate) fn remote_settings(config: &Loaded, acl: &AclSettings) -> RemoteSettings {
     let own = &config.server;
     let mut settings = RemoteSettings::new(own.datacenter.as_str(), own.node_name.as_str());
-    settings.acl = identity.acl.clone();
+    settings.acl = acl.clone();
     settings.time_limits.call_timeout = own.rpc_client_timeout;
     settings.time_limits.hold = own.rpc_hold_timeout;
     settings.time_limits.default_query_time = own.query_times.default;
@@ -183,7 +184,7 @@ fn rpc_rate(config: &Loaded) -> RateLimit {
     config.node.rpc_rate.map_or(RateLimit::NONE, |rate| RateLimit::new(rate, config.node.rpc_max_burst))
 }
 
-fn entry_fetch_rate(config: &Loaded) -> RateLimit {
+pub(crate) fn entry_fetch_rate(config: &Loaded) -> RateLimit {
     config.node.entry_fetch_rate.map_or(RateLimit::NONE, |rate| RateLimit::new(rate, config.node.entry_fetch_max_burst))
 }
 

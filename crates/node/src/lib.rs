@@ -9,6 +9,7 @@ mod error; // errors of a start and of a reload
 mod host; // a node as the host of its agent
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node
+mod server; // a server's cache of other datacenters, and its tasks
 mod xds; // Envoy's configuration service
 
 pub use addresses::Addresses;

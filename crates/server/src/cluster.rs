@@ -4,6 +4,7 @@ mod apply_thread; // the state machine apart from Raft
 mod chunks; // large entries in pieces
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
+mod isolation; // finds out that this server is cut off
 mod leader_channel; // gRPC calls for the leader
 mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services

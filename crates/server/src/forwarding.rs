@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{TryFutureExt, future::BoxFuture};
-use proconsul_client::{Cause, Next, Options, Retries, changes_nothing, lifetime};
+use proconsul_client::{Cause, Options, changes_nothing, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
@@ -40,6 +40,9 @@ pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, serv
 
 /// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);
+
+/// Time that a former leader has to respond to a write, once the hold time is over.
+const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
@@ -72,7 +75,11 @@ impl SendError {
         if NOT_LEADING.iter().any(|end| text.ends_with(end)) {
             return Advice::TryLater;
         }
-        Cause::Answered(WireText::other(text)).advice(if is_read { Operation::Read } else { Operation::Write })
+        let cause = Cause::Answered(WireText::other(text));
+        if cause.is_datacenter_down() {
+            return Advice::Report;
+        }
+        cause.advice(if is_read { Operation::Read } else { Operation::Write })
     }
 }
 
@@ -170,10 +177,12 @@ impl Forwarder {
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
     async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
         let options = self.options.read().clone();
-        let (mut retries, began) = (Retries::new(&options, 1), Instant::now());
+        let mut held_until = None;
+        let mut failures = 0;
         let datacenter = self.datacenter.to_str_lossy();
         loop {
             let leader = self.leader();
+            let began = Instant::now();
             let (advice, failure) = match &leader {
                 _ if self.leadership.leads() => {
                     match methods.attempt(Call { info: call.info, body: &call.body }).outcome().await {
@@ -183,19 +192,40 @@ impl Forwarder {
                 }
                 Ok(address) => {
                     let to = Destination::Server { datacenter: &datacenter, address: *address };
-                    match self.servers.send(to, call).await {
+                    let sent = tokio::select! {
+                        biased;
+                        sent = self.servers.send(to, call) => sent,
+                        lost = self.write_lost(&leader, options.hold), if !call.is_read() => Err(lost),
+                    };
+                    match sent {
                         Ok(body) => return Ok(reply(body)),
                         Err(error) => (error.advice(call.is_read()), error.into()),
                     }
                 }
                 Err(unknown) => (Advice::TryLater, unknown.clone()),
             };
-            let Next::Again { after, .. } = retries.failed(advice, began.elapsed(), (options.random)()) else {
+            let now = Instant::now();
+            // A blocking query that has waited at a leader since its last failure gets a new hold time.
+            held_until.take_if(|_| call.waits && now > began + options.hold * 2);
+            let left = held_until.get_or_insert(now + options.hold).saturating_duration_since(now);
+            if advice == Advice::Report || left.is_zero() {
                 return Err(failure);
-            };
+            }
+            // The last pause is cut short, so that an election which ends late in the hold time still serves the call.
+            failures += 1;
+            let after = options.backoff.pause(failures, (options.random)()).min(left);
             tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
             let _unchanged = timeout(after, self.leader_differs_from(&leader)).await;
         }
+    }
+
+    /// Resolves when a write should stop waiting for a leader that has been deposed since. A lost machine closes no connection, so the
+    /// write would otherwise wait for yamux's keepalive. It may have been applied, and gets the error of a broken connection.
+    async fn write_lost(&self, leader: &Result<SocketAddr, Failure>, hold: Duration) -> SendError {
+        sleep(hold).await;
+        Box::pin(self.leader_differs_from(leader)).await;
+        sleep(FORMER_LEADER_GRACE).await;
+        SendError::Failed(WireText::error_making_call(&WireText::other("EOF")).into())
     }
 
     /// Waits until [`leader`](Self::leader) has another result than `known`.

@@ -78,6 +78,14 @@ impl LocalServer {
         self.node.cluster.as_ref().map_or(1, |cluster| ready_servers(&Consensus::state(&*cluster.membership)).count())
     }
 
+    /// Waits until this server loses its leader while the other servers have one, or may have one. It resolves once for each such loss.
+    pub async fn cut_off(&self) {
+        match &self.node.cluster {
+            Some(cluster) => Box::pin(cluster.cut_off()).await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Serves HTTP/2 on `io` for the client at `peer`, with the internal gRPC services or with the services of the gRPC ports.
     pub async fn serve_grpc(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
         self.port.grpc().serve_local(io, peer, is_internal).await;

@@ -17,7 +17,7 @@ use proconsul_mux::{
     Route,
     driver::{
         InWords,
-        dial::{Via, dial},
+        dial::{Via, dial_from},
     },
 };
 use proconsul_proto::{pbautoconf, pbconfig};
@@ -101,6 +101,8 @@ pub(super) struct Enroller {
     hosts: Vec<String>,
     /// `ports.server`.
     server_port: u16,
+    /// `bind_addr`, from which connections come.
+    source: IpAddr,
 }
 
 impl Enroller {
@@ -112,6 +114,7 @@ impl Enroller {
             node: config.server.node_name.clone(),
             hosts: settings.auto_config.as_ref().map_or(retry_join, |it| &it.server_addresses).clone(),
             server_port: config.server.server_port,
+            source: config.server.bind_addr,
         }
     }
 
@@ -221,7 +224,9 @@ impl Enroller {
             // The configuration has warned of this.
             None => Dial::unverified(tls.settings().internal_rpc.min_version, server.ip())?,
         };
-        let connection = dial(&server.to_string(), Route::RpcInsecure, &Via::TypeByte(way), DIAL_TIMEOUT).await?;
+        let connection =
+            dial_from(Some(self.source), &server.to_string(), Route::RpcInsecure, &Via::TypeByte(way), DIAL_TIMEOUT)
+                .await?;
         let call = Call { method, body, timeout: Some(CALL_TIME_MAX), repeatable: false, caller: None };
         Ok(timeout(CALL_TIME_MAX, call_alone(InWords(connection), call)).await??)
     }

@@ -14,11 +14,12 @@ use crate::{
     dns::{Dns, DnsPorts},
     error::text,
     host::Servers,
+    server::ServerParts,
 };
 
 /// A running server or client agent, without the node's own services, HTTP and DNS.
 pub(super) enum Role {
-    Server(Box<Server>),
+    Server(Box<Server>, ServerParts),
     Client(Box<ClientRole>),
 }
 
@@ -38,26 +39,27 @@ impl Role {
         let server = Server::start_with_setup(config.server_config(), setup).await?;
         config.server.restore = None;
         server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
-        Ok(Self::Server(Box::new(server)))
+        let parts = ServerParts::start(&server, config);
+        Ok(Self::Server(Box::new(server), parts))
     }
 
     pub(super) fn server(&self) -> Option<&Server> {
         match self {
-            Self::Server(server) => Some(server),
+            Self::Server(server, _) => Some(server),
             Self::Client(_) => None,
         }
     }
 
     pub(super) fn local(&self) -> LocalNode {
         match self {
-            Self::Server(server) => server.local().node().clone(),
+            Self::Server(server, _) => server.local().node().clone(),
             Self::Client(role) => role.client.local().clone(),
         }
     }
 
     pub(super) fn servers(&self) -> Servers {
         match self {
-            Self::Server(server) => Servers::Own(server.local()),
+            Self::Server(server, _) => Servers::Own(server.local()),
             Self::Client(role) => Servers::Remote(role.remote.clone()),
         }
     }
@@ -66,14 +68,14 @@ impl Role {
     /// `client.rpc`.
     pub(super) fn backend(&self) -> SharedBackend {
         match self {
-            Self::Server(server) => server.local().backend(),
+            Self::Server(server, _) => server.local().backend(),
             Self::Client(role) => role.remote.backend(),
         }
     }
 
     pub(super) fn addresses(&self) -> Addresses {
         match self {
-            Self::Server(server) => Addresses::of_server(server),
+            Self::Server(server, _) => Addresses::of_server(server),
             Self::Client(role) => role.addresses,
         }
     }
@@ -81,7 +83,7 @@ impl Role {
     /// Addresses of the admin listeners, and the file with the admin token.
     pub(super) fn admin(&self) -> (&[Address], Option<&Path>) {
         match self {
-            Self::Server(server) => (server.admin_addresses(), server.admin_token_file()),
+            Self::Server(server, _) => (server.admin_addresses(), server.admin_token_file()),
             Self::Client(role) => (role.client.admin_addresses(), role.client.admin_token_file()),
         }
     }
@@ -89,14 +91,17 @@ impl Role {
     pub(super) fn serve_dns(&self, ports: DnsPorts, config: &Loaded) -> Dns {
         let (acls, settings) = (Arc::clone(self.local().acls()), config.dns.clone());
         match self {
-            Self::Server(server) => ports.serve(Arc::clone(server.dns()), acls, settings),
+            Self::Server(server, _) => ports.serve(Arc::clone(server.dns()), acls, settings),
             Self::Client(role) => ports.serve(Arc::clone(&role.answerer), acls, settings),
         }
     }
 
     pub(super) fn serve_xds(&self, xds: &Arc<Xds>) {
         match self {
-            Self::Server(server) => server.local().serve_xds(xds),
+            Self::Server(server, parts) => {
+                server.local().serve_xds(xds);
+                parts.drain_when_cut_off(server, xds);
+            }
             Self::Client(role) => role.client.serve_xds(xds),
         }
     }
@@ -109,7 +114,8 @@ impl Role {
             (started.node_name.clone(), started.datacenter.clone(), started.domain.clone());
         let settings = proconsul_server::Config { node_name, datacenter, domain, ..config.server.clone() };
         match self {
-            Self::Server(server) => {
+            Self::Server(server, parts) => {
+                parts.reload(config);
                 server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
                 server.registry().set_server_port_limit(config.server.rpc_max_conns_per_client);
                 if let Some((raft, cluster)) = server.raft().zip(config.cluster.as_ref()) {
@@ -124,7 +130,7 @@ impl Role {
     /// Waits until the node has left, or cannot continue.
     pub(super) async fn ended(&self) -> Event {
         let stopped = match self {
-            Self::Server(server) => tokio::select! {
+            Self::Server(server, _) => tokio::select! {
                 biased;
                 cause = server.failed() => Err(format!("the server cannot continue: {cause}")),
                 reason = server.must_stop() => Ok(reason),
@@ -146,14 +152,14 @@ impl Role {
 
     pub(super) async fn leave(&self) {
         match self {
-            Self::Server(server) => server.leave().await,
+            Self::Server(server, _) => server.leave().await,
             Self::Client(role) => role.client.leave().await,
         }
     }
 
     pub(super) async fn stop(self, grace: Duration) {
         match self {
-            Self::Server(server) => Box::pin(server.stop(grace)).await,
+            Self::Server(server, parts) => Box::pin(parts.stop(*server, grace)).await,
             Self::Client(role) => Box::pin(role.stop(grace)).await,
         }
     }

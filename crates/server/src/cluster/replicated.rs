@@ -8,7 +8,6 @@ use proconsul_mux::{
 use proconsul_raft::{Configuration, Options, Raft, RaftRuntime, Server, storage::FileSystem};
 use proconsul_router::TcpConnect;
 use proconsul_state::Store;
-use proconsul_tls::Tls;
 use proconsul_types::metric;
 use rustix::process::{Resource, getrlimit};
 use tokio::{runtime::Handle, task::JoinSet};
@@ -45,14 +44,13 @@ impl Replicated {
         own: Server,
         datacenter: &str,
         store: &Arc<Store>,
-        tls: &Tls,
+        tcp: TcpConnect,
     ) -> Result<Self, StartError> {
         let failed = |source: io::Error| StartError::Raft { source: source.into() };
         let (lane, accepts) =
             (RaftRuntime::start("raft").map_err(failed)?, DedicatedRuntime::start("accept").map_err(failed)?);
         report_saturation(&lane);
         let (machine, addresses) = (Arc::new(StoreMachine::new(Arc::clone(store))), Arc::default());
-        let tcp = TcpConnect::new(datacenter, Some(tls.clone()));
         let transport = Arc::new(Transport { tcp, datacenter: datacenter.into(), addresses: Arc::clone(&addresses) });
         let applier = Arc::new(OnApplyThread::start(Arc::clone(&machine)).map_err(failed)?);
         let starting = Raft::start(options(config, &own), Arc::new(FileSystem), transport, applier);

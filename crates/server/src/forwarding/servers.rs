@@ -18,7 +18,7 @@ impl OtherServers {
     async fn write(&self, datacenter: &str, address: SocketAddr, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
         let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
         let Outgoing { method, body, timeout, repeatable, caller, .. } = call;
-        let answer = self.writes.call(&server, Call { method, body, timeout, repeatable, caller }).await;
+        let answer = self.writes.try_call(&server, Call { method, body, timeout, repeatable, caller }).await;
         answer.map_err(|cause| RouteError::Call { server, attempts: 1, cause })
     }
 }
@@ -42,7 +42,8 @@ impl Servers for OtherServers {
             };
             answer.map_err(|error| match &error {
                 RouteError::NoRoute(NoRoute::NoPath) => SendError::UnknownDatacenter,
-                RouteError::Call { cause: Cause::Dial(_) | Cause::Open(_), .. } => {
+                RouteError::NoRoute(NoRoute::NoServer)
+                | RouteError::Call { cause: Cause::Dial(_) | Cause::Open(_), .. } => {
                     SendError::NotSent(error.wire_text().into())
                 }
                 _ => SendError::Failed(error.wire_text().into()),

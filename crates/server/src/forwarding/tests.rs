@@ -30,6 +30,7 @@ const LEADER: &str = "10.0.0.1:8300";
 struct Script {
     answers: Mutex<VecDeque<Result<Bytes, Fault>>>,
     called: Mutex<Vec<(String, &'static str)>>,
+    is_silent: AtomicBool,
 }
 
 impl Servers for Script {
@@ -39,6 +40,9 @@ impl Servers for Script {
             Destination::Server { address, .. } => address.to_string(),
         };
         self.called.lock().push((to, call.info.method.name));
+        if self.is_silent.load(SeqCst) {
+            return Box::pin(std::future::pending());
+        }
         let answer = self.answers.lock().pop_front().unwrap_or_else(|| Ok(call.body.clone()));
         Box::pin(async move { answer.map_err(SendError::Failed) })
     }
@@ -176,11 +180,11 @@ async fn a_call_waits_for_a_leader_until_the_hold_time_is_over() {
     let began = Instant::now();
     assert_eq!(server.call::<methods::kvs::Apply>(&write("")).await, Err("No cluster leader".to_owned()));
     let waited = began.elapsed();
-    assert!(waited > Duration::from_secs(3) && waited < Options::default().hold, "{waited:?}");
+    assert_eq!(waited, Options::default().hold);
 
     let role = Arc::clone(&server.role);
     tokio::spawn(async move {
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(6900)).await;
         *role.leader.lock() = LEADER.into();
     });
     assert!(server.call::<methods::kvs::Apply>(&write("")).await.is_ok());
@@ -244,4 +248,27 @@ async fn a_costly_read_and_a_large_write_leave_the_turn_and_are_answered_alike()
     filtered.datacenter = "dc2".into();
     server.call::<methods::catalog::ListNodes>(&filtered).await.unwrap();
     assert_eq!(server.called(), [to("dc2", "Catalog.ListNodes")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_for_a_silent_leader_only_until_it_is_deposed() {
+    let mut server = server(false, LEADER);
+    server.others.is_silent.store(true, SeqCst);
+    let role = Arc::clone(&server.role);
+    tokio::spawn(async move {
+        sleep(Duration::from_secs(20)).await;
+        *role.leader.lock() = "10.0.0.2:8300".into();
+    });
+    let began = Instant::now();
+    let lost = timeout(Duration::from_secs(30), server.call::<methods::kvs::Apply>(&write(""))).await.unwrap();
+    assert_eq!((lost, began.elapsed().as_secs()), (Err("rpc error making call: EOF".to_owned()), 21));
+    assert_eq!(server.called(), [to(LEADER, "KVS.Apply")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_is_not_held_if_the_leader_reports_a_datacenter_down() {
+    let mut server = server(false, LEADER);
+    let down = WireText::error_making_call(&WireText::DATACENTER_NOT_AVAILABLE);
+    server.others.answers.lock().push_back(Err(down.clone().into()));
+    assert_eq!(server.call::<methods::kvs::Get>(&read(false)).await, Err(down.to_string()));
 }

@@ -1,7 +1,7 @@
 //! Gossip to the servers of other datacenters through mesh gateways.
 //!
 //! Source: Consul 1.21.4, `agent/consul/wanfed`.
-use std::{collections::HashMap, io, sync::Arc, time::Duration};
+use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use proconsul_gossip::{Connecting, Transport};
@@ -9,7 +9,7 @@ use proconsul_mux::{
     Route,
     driver::{InWords, dial::Dialled},
 };
-use proconsul_router::dial_through;
+use proconsul_router::dial_through_from;
 use proconsul_tls::Tls;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -42,13 +42,14 @@ pub(crate) struct GatewayTransport {
 
 struct Dialler {
     datacenter: String,
+    source: IpAddr,
     tls: Tls,
     locator: Arc<Locator>,
 }
 
 impl GatewayTransport {
-    pub(crate) fn new(datacenter: String, tls: Tls, locator: Arc<Locator>) -> Self {
-        Self { dialler: Arc::new(Dialler { datacenter, tls, locator }), packets: Mutex::default() }
+    pub(crate) fn new(datacenter: String, source: IpAddr, tls: Tls, locator: Arc<Locator>) -> Self {
+        Self { dialler: Arc::new(Dialler { datacenter, source, tls, locator }), packets: Mutex::default() }
     }
 }
 
@@ -86,7 +87,7 @@ impl Dialler {
     /// Connects to a member, which the server name tells the gateways.
     async fn dial(&self, member: &str, route: Route) -> io::Result<InWords<Dialled>> {
         let (node, dc) = member.rsplit_once('.').unwrap_or((member, &self.datacenter));
-        let dialled = dial_through(&self.locator, &self.tls, dc, node, route).await;
+        let dialled = dial_through_from(Some(self.source), &self.locator, &self.tls, dc, node, route).await;
         dialled.map(InWords).map_err(|error| io::Error::other(format!("{error}: {}", error.cause)))
     }
 }

@@ -1,5 +1,10 @@
 //! Start of a server's pools, and of a client agent's pool.
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use proconsul_gossip::{
     Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Tags, Transport,
@@ -34,6 +39,8 @@ pub(crate) struct Own<'s> {
     pub(crate) node: &'s str,
     pub(crate) id: &'s str,
     pub(crate) datacenter: &'s str,
+    /// Source of its connections to other servers.
+    pub(crate) bind_addr: IpAddr,
     /// Numbers of the server port and of the gRPC ports.
     pub(crate) server_port: u16,
     pub(crate) grpc_ports: [Option<u16>; 2],
@@ -135,7 +142,8 @@ impl Pools {
     ) -> Result<Option<(Self, Receiver<Event>)>, StartError> {
         let locator = locator(config, store, tls);
         let gateways = locator.as_ref().map(|locator| {
-            Arc::new(GatewayTransport::new(own.datacenter.to_owned(), tls.clone(), Arc::clone(locator))) as _
+            Arc::new(GatewayTransport::new(own.datacenter.to_owned(), own.bind_addr, tls.clone(), Arc::clone(locator)))
+                as _
         });
         let wan = match &config.wan {
             Some(pool) => start(config, pool, WAN, own.profile(config, None), gateways).await?,

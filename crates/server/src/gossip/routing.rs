@@ -15,8 +15,8 @@ pub(crate) type UserEventListener = Arc<Mutex<Option<Box<dyn Fn(u64, &str, &Byte
 
 /// Creates the router of a server. `locator`: other datacenters are reached through mesh gateways.
 pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, hold: Duration) -> Router {
-    let directory = Directory::new(own.datacenter, own.node, Order::Balanced, fastrand::u64(..));
-    let connect = TcpConnect::new(own.datacenter, Some(tls.clone()));
+    let directory = Directory::new(own.datacenter, own.node, Order::Balanced, fastrand::u64(..)).with_leader_checks();
+    let connect = TcpConnect::new(own.datacenter, Some(tls.clone())).with_source(own.bind_addr);
     let connect = match locator {
         Some(locator) => connect.through(Arc::clone(locator)),
         None => connect,

@@ -8,6 +8,7 @@ mod tasks; // 4: leader tasks and background tasks
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use proconsul_mux::driver::Listener;
+use proconsul_router::TcpConnect;
 use proconsul_services::members::Here;
 use proconsul_tls::Tls;
 use tokio::sync::watch;
@@ -110,6 +111,11 @@ impl Server {
 }
 
 impl Basis {
+    /// Returns a dialler for the other servers of this datacenter.
+    fn connect(&self) -> TcpConnect {
+        TcpConnect::new(self.here.datacenter.as_str(), Some(self.tls.clone())).with_source(self.config.bind_addr)
+    }
+
     /// Loads the certificates, and binds the ports.
     async fn bind(config: Config) -> Result<(Self, Sockets), StartError> {
         let since = Instant::now();

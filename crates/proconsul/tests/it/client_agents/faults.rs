@@ -14,12 +14,12 @@ fn pair(folder: &Folder, acl: &Value) -> (Node, Node) {
     (server, client)
 }
 
-fn add_db(node: &Node, address: &str) {
+pub(super) fn add_db(node: &Node, address: &str) {
     let request = json!({"Node": format!("at-{address}"), "Address": address, "Service": {"Service": "db"}});
     node.send("PUT", "catalog/register", &request.to_string()).unwrap();
 }
 
-fn get(node: &Node, path: &str, token: &str) -> http::Response {
+pub(super) fn get(node: &Node, path: &str, token: &str) -> http::Response {
     let (address, header) = (node.address("http").parse().unwrap(), format!("X-Consul-Token: {token}"));
     http::request(address, "GET", &format!("/v1/{path}"), &[&header], b"").unwrap()
 }

@@ -51,3 +51,20 @@ fn streams_above_a_share_are_drained_and_refused_once_other_servers_can_take_the
     proxies.iter_mut().for_each(|proxy| proxy.run_until_held(Listener, "crawler"));
     assert_eq!((third.proxies().counted, third.proxies().limit), (4, None));
 }
+
+#[test]
+fn a_server_that_is_cut_off_sends_its_data_planes_away_and_serves_those_that_return() {
+    let first =
+        Server::start(&json!({"autopilot": {"last_contact_threshold": "5s", "server_stabilization_time": "0s"}}));
+    let others = ["second", "third"].map(|name| {
+        Server::spawn(&json!({"node_name": name, "bootstrap_expect": 0, "retry_join": [first.address("serf_lan")]}))
+    });
+    let servers = || crate::support::out(&first.running.call("Operator.RaftGetConfiguration", "{}")).replace(' ', "");
+    until("three voters", servers, |servers| servers.matches(r#""Voter":true"#).count() == 3);
+    first.register("web-0", "web", json!({}));
+    let mut proxy = Proxy::configured(&first, "web-0");
+    others.iter().for_each(|server| server.running.signal("STOP"));
+    assert_eq!(proxy.run_to_end().code(), Code::ResourceExhausted);
+    first.running.logged("this server is cut off from its cluster");
+    Proxy::configured(&first, "web-0");
+}

@@ -5,7 +5,7 @@ use proconsul_client::Options as CallOptions;
 use proconsul_grpc::{Deps, OtherDatacenters, Surfaces};
 use proconsul_layers::{RequestLimits, SlowCalls};
 use proconsul_msgpack::GoStr;
-use proconsul_router::{Pool, PoolOptions, TcpConnect};
+use proconsul_router::{Pool, PoolOptions};
 use proconsul_services::{
     Context, ServerBackend, Services,
     call::{Forwarding, Methods},
@@ -43,11 +43,10 @@ impl Backend {
         storage: &Storage,
         membership: &Membership,
     ) -> Result<(Self, Surfaces), StartError> {
-        let Basis { config, here, tls, .. } = basis;
+        let Basis { config, here, .. } = basis;
         let services = Services::new(context(here, storage, membership), setup.features.clone());
         let methods = Arc::new(handlers(basis, setup, storage, membership, &services)?);
-        let write_pool =
-            Pool::new(TcpConnect::new(here.datacenter.as_str(), Some(tls.clone())), PoolOptions::default());
+        let write_pool = Pool::new(basis.connect(), PoolOptions::default());
         let forwarder = membership.router().map(|router| {
             Arc::new(Forwarder {
                 servers: Arc::new(OtherServers { router, writes: write_pool.clone() }),

@@ -34,6 +34,7 @@ impl Membership {
             node: &here.node,
             id: &storage.id,
             datacenter: &here.datacenter,
+            bind_addr: config.bind_addr,
             server_port: basis.rpc_address.port(),
             grpc_ports: basis.grpc_ports(),
             use_tls: config.tls.internal_rpc.ca_file.is_some() || config.tls.internal_rpc.ca_path.is_some(),
