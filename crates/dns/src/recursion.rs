@@ -33,9 +33,19 @@ pub struct RecursorReply {
 impl RecursorReply {
     /// Makes the query for the IPv4 addresses of a name, with id 0; `None`: the name has no wire form.
     pub fn address_query(name: &str) -> Option<(Vec<u8>, Question)> {
-        let question = Question { name: name.to_owned(), record_type: record_type::A, class: CLASS_INTERNET };
+        Self::query(name, record_type::A, bits::RECURSION_DESIRED)
+    }
+
+    /// Makes a query that a recursor answers or refuses without asking any other server.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn root_query() -> Option<(Vec<u8>, Question)> {
+        Self::query(".", record_type::NS, 0)
+    }
+
+    fn query(name: &str, record_type: u16, bits: u16) -> Option<(Vec<u8>, Question)> {
+        let question = Question { name: name.to_owned(), record_type, class: CLASS_INTERNET };
         let request = Request { id: 0, bits: 0, question: Some(question.clone()), edns: None };
-        let query = Message { bits: bits::RECURSION_DESIRED, ..reply(&request, false) };
+        let query = Message { bits, ..reply(&request, false) };
         Some((write(&query).ok()?, question))
     }
 

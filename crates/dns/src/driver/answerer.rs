@@ -12,10 +12,7 @@ use proconsul_backend::Backend;
 use proconsul_structs::{Token, query::QuerySource};
 use proconsul_types::metric;
 
-use super::{
-    lookups::Lookups,
-    recursors::{Recursors, random},
-};
+use super::{exchange::random, lookups::Lookups, recursors::Recursors};
 use crate::{ListenerSettings, Moment, Request, Response, Settings, Transport, respond, respond_or_recurse};
 
 /// Sender of a DNS query.
@@ -41,6 +38,7 @@ impl Client {
 pub(super) struct Configured {
     pub(super) answers: Settings,
     pub(super) listener: ListenerSettings,
+    pub(super) recursors: Recursors,
 }
 
 /// Answers queries from the catalog behind a backend, and from recursors.
@@ -48,7 +46,6 @@ pub struct Answerer<B> {
     backend: B,
     agent: QuerySource,
     configured: ArcSwap<Configured>,
-    recursors: Recursors,
     domain_queries: Histogram,
     reverse_queries: Histogram,
 }
@@ -59,8 +56,11 @@ impl<B: Backend> Answerer<B> {
         Self {
             backend,
             agent,
-            configured: ArcSwap::from_pointee(Configured { answers: settings, listener: ListenerSettings::default() }),
-            recursors: Recursors::new(),
+            configured: ArcSwap::from_pointee(Configured {
+                answers: settings,
+                listener: ListenerSettings::default(),
+                recursors: Recursors::default(),
+            }),
             domain_queries: metrics::histogram!(metric::DNS_DOMAIN_QUERY.name),
             reverse_queries: metrics::histogram!(metric::DNS_PTR_QUERY.name),
         }
@@ -73,22 +73,23 @@ impl<B: Backend> Answerer<B> {
 
     /// Replaces the settings, from the next query on. The addresses in `listener` have no effect here.
     pub fn configure(&self, answers: Settings, listener: ListenerSettings) {
-        self.configured.store(Arc::new(Configured { answers, listener }));
+        let recursors = self.configured.load().recursors.reconfigured(&listener.recursors);
+        self.configured.store(Arc::new(Configured { answers, listener, recursors }));
     }
 
     /// Returns the response to `request`, which was read from `query`. It is empty if it has no wire form.
     pub async fn answer(&self, client: &Client, query: &[u8], request: &Request) -> Vec<u8> {
         let (began, configured, now) = (Instant::now(), self.configured.load_full(), now());
-        let Configured { answers, listener } = &*configured;
+        let Configured { answers, listener, recursors } = &*configured;
         let respond = |catalog: &Lookups<'_, B>| match listener.recursors.is_empty() {
             true => Response::Message(respond(answers, catalog, client.transport, request, now)),
             false => respond_or_recurse(answers, catalog, client.transport, request, now),
         };
-        let lookups = Lookups::new(&self.backend, &configured, &self.recursors, &self.agent, client);
+        let lookups = Lookups::new(&self.backend, &configured, &self.agent, client);
         let response = match lookups.complete(respond).await {
             Response::Message(response) => response,
             Response::Recurse => {
-                return Box::pin(self.recursors.forward(listener, client.transport, query, request)).await;
+                return Box::pin(recursors.forward(listener, client.transport, query, request)).await;
             }
         };
         if let Some(question) = &request.question {

@@ -20,7 +20,7 @@ use proconsul_structs::{
 };
 use proconsul_types::metric;
 
-use super::{Client, answerer::Configured, recursors::Recursors, wan};
+use super::{Client, answerer::Configured, shares::Destination, waiting::waits_for, wan};
 use crate::{Catalog, ExternalRecord, LookupError, NodeLookup, QueryLookup, ServiceLookup};
 
 /// Maximum number of lookups that one response waits for: one for the queried name, and one for each CNAME target.
@@ -40,6 +40,28 @@ enum Lookup {
     External(String),
 }
 
+impl Lookup {
+    /// Returns what the lookup waits for; `None` for recursors, each of which charges the query when its turn comes.
+    fn destination(&self, local: &str) -> Option<Destination> {
+        let (datacenter, peer) = match self {
+            Self::Service(ServiceLookup { datacenter, peer, .. }) | Self::Node(NodeLookup { datacenter, peer, .. }) => {
+                (datacenter.as_str(), peer.as_str())
+            }
+            Self::Query(QueryLookup { datacenter, query, .. }) => {
+                return Some(Destination::PreparedQuery(format!("{query}.{datacenter}").into()));
+            }
+            Self::VirtualIp { peer, .. } => (local, peer.as_str()),
+            Self::Nodes | Self::InstancesAt(_) => (local, ""),
+            Self::External(_) => return None,
+        };
+        Some(match peer {
+            "" if datacenter == local => Destination::Local,
+            "" => Destination::Datacenter(datacenter.into()),
+            _ => Destination::Peer(peer.into()),
+        })
+    }
+}
+
 /// Reply of the method that a lookup calls.
 type AnyReply = Result<Box<dyn Any + Send>, CallError>;
 
@@ -47,7 +69,6 @@ type AnyReply = Result<Box<dyn Any + Send>, CallError>;
 pub(super) struct Lookups<'a, B> {
     backend: &'a B,
     configured: &'a Configured,
-    recursors: &'a Recursors,
     /// The node that received the query.
     agent: &'a QuerySource,
     client: &'a Client,
@@ -58,14 +79,8 @@ pub(super) struct Lookups<'a, B> {
 }
 
 impl<'a, B: Backend> Lookups<'a, B> {
-    pub(super) fn new(
-        backend: &'a B,
-        configured: &'a Configured,
-        recursors: &'a Recursors,
-        agent: &'a QuerySource,
-        client: &'a Client,
-    ) -> Self {
-        Self { backend, configured, recursors, agent, client, awaited: HashMap::new(), pending: Cell::new(None) }
+    pub(super) fn new(backend: &'a B, configured: &'a Configured, agent: &'a QuerySource, client: &'a Client) -> Self {
+        Self { backend, configured, agent, client, awaited: HashMap::new(), pending: Cell::new(None) }
     }
 
     /// Runs the responder until none of its lookups has to wait, and returns its last response.
@@ -79,6 +94,9 @@ impl<'a, B: Backend> Lookups<'a, B> {
         };
         for _ in 0..DEFERRED_MAX {
             let Some((lookup, call)) = self.pending.take() else { break };
+            if let Some(destination) = lookup.destination(&self.configured.answers.datacenter) {
+                waits_for(destination);
+            }
             self.awaited.insert(lookup, call.await);
             response = respond(&self);
         }
@@ -253,7 +271,7 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
     }
 
     fn external(&self, name: &str) -> Vec<ExternalRecord> {
-        let (recursors, settings, name) = (self.recursors, &self.configured.listener, name.to_owned());
+        let (recursors, settings, name) = (&self.configured.recursors, &self.configured.listener, name.to_owned());
         if settings.recursors.is_empty() {
             return Vec::new();
         }

@@ -2,11 +2,16 @@
 use std::{
     io,
     net::{SocketAddr, TcpListener as StdTcpListener, UdpSocket as StdUdpSocket},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt, StreamExt,
+    future::BoxFuture,
+    stream::{self, FuturesUnordered},
+};
 use proconsul_budget::Work;
 use proconsul_types::{backoff::RetryBackoff, metric};
 use tokio::{
@@ -19,13 +24,15 @@ use tokio::{
 
 use super::{
     datagrams::Datagrams,
-    recursors::{framed, read_frame},
+    exchange::{framed, read_frame},
+    shares::Destination,
     slots::Slots,
+    waiting::{Waiter, WaitingSlots},
 };
-use crate::{Accepted, ListenerSettings, Request, Transport, accept};
+use crate::{Accepted, ListenerSettings, RecursorReply, Request, Transport, accept};
 
-/// UDP queries that wait at one time, for the leader, another datacenter or a recursor. Further ones are dropped, and their clients
-/// repeat them. A query that is answered from local data never waits.
+/// UDP queries that wait at one time, for a server, another datacenter or a recursor. Beyond it, a query for the slowest destination is
+/// dropped, and its client repeats it. A query that is answered from local data never waits.
 pub const WAITING_MAX: usize = 4096;
 /// Part of [`WAITING_MAX`] that one client address may use.
 pub const WAITING_PER_CLIENT_MAX: usize = 1024;
@@ -33,12 +40,19 @@ pub const WAITING_PER_CLIENT_MAX: usize = 1024;
 pub const CONNECTIONS_MAX: usize = 1024;
 /// Part of [`CONNECTIONS_MAX`] that one client address may use.
 pub const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
+/// TCP queries that wait at one time. Beyond it, a query for the slowest destination gets SERVFAIL. It is less than
+/// [`CONNECTIONS_MAX`], so that queries for a silent destination cannot hold every connection.
+pub const TCP_WAITING_MAX: usize = CONNECTIONS_MAX / 4 * 3;
+/// Part of [`TCP_WAITING_MAX`] that one client address may use.
+pub const TCP_WAITING_PER_CLIENT_MAX: usize = CONNECTIONS_PER_CLIENT_MAX / 4 * 3;
 /// Time in which a TCP client must send its next query, or take a response.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time in which a new TCP connection must bring its first query.
 const FIRST_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time after which the client of a UDP query is taken to have gone.
+/// Time for which a TCP query holds up the later queries of its connection. After it, responses are sent as they become ready.
+const IN_ORDER_TIMEOUT: Duration = Duration::from_millis(250);
+/// Time after which the client of a query is taken to have gone.
 const WAITING_TIMEOUT: Duration = Duration::from_secs(30);
 const DATAGRAM_BYTES_MAX: usize = 65535;
 /// Tasks that read one UDP socket, if the runtime has as many threads.
@@ -107,19 +121,21 @@ impl Ports {
     /// # Errors
     /// The runtime does not take a socket.
     pub fn serve(self, responder: &Arc<dyn Respond>) -> io::Result<Serving> {
-        let waiting = Slots::new(WAITING_MAX, WAITING_PER_CLIENT_MAX);
+        let udp_waiting = WaitingSlots::new(WAITING_MAX, WAITING_PER_CLIENT_MAX);
+        let tcp_waiting = WaitingSlots::new(TCP_WAITING_MAX, TCP_WAITING_PER_CLIENT_MAX);
         let connections = Slots::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX);
         let mut tasks = JoinSet::new();
         for (udp, tcp) in self.sockets {
             let socket = Arc::new(Datagrams::new(udp)?);
             for _ in 0..Handle::current().metrics().num_workers().min(READERS_MAX) {
-                tasks.spawn(serve_datagrams(Arc::clone(&socket), Arc::clone(responder), Arc::clone(&waiting)));
+                tasks.spawn(serve_datagrams(Arc::clone(&socket), Arc::clone(responder), udp_waiting.clone()));
             }
             tcp.set_nonblocking(true)?;
             tasks.spawn(accept_connections(
                 TcpListener::from_std(tcp)?,
                 Arc::clone(responder),
                 Arc::clone(&connections),
+                tcp_waiting.clone(),
             ));
         }
         Ok(Serving { _tasks: tasks })
@@ -138,7 +154,7 @@ fn bind_both(address: SocketAddr) -> io::Result<(StdUdpSocket, StdTcpListener)> 
 }
 
 /// Answers each datagram in turn. Only a query that has to wait gets a task.
-async fn serve_datagrams(socket: Arc<Datagrams>, responder: Arc<dyn Respond>, slots: Arc<Slots>) {
+async fn serve_datagrams(socket: Arc<Datagrams>, responder: Arc<dyn Respond>, slots: WaitingSlots) {
     let (mut buffer, mut waiting) = (vec![0; DATAGRAM_BYTES_MAX], JoinSet::new());
     loop {
         let (len, ends) = tokio::select! {
@@ -153,7 +169,7 @@ async fn serve_datagrams(socket: Arc<Datagrams>, responder: Arc<dyn Respond>, sl
             },
         };
         let query = buffer.get(..len).unwrap_or_default();
-        let mut responding = respond(&responder, ends.client, Transport::Udp, query);
+        let mut responding = respond(&responder, &slots, ends.client, Transport::Udp, query);
         let send = move |socket: Arc<Datagrams>, response: Vec<u8>| async move {
             if !response.is_empty()
                 && let Err(error) = socket.send(&response, ends).await
@@ -162,20 +178,20 @@ async fn serve_datagrams(socket: Arc<Datagrams>, responder: Arc<dyn Respond>, sl
             }
         };
         if let Some(response) = (&mut responding).now_or_never() {
-            send(Arc::clone(&socket), response).await;
-        } else if let Some(slot) = slots.take(ends.client.ip()) {
-            let socket = Arc::clone(&socket);
-            waiting.spawn(async move {
-                send(socket, timeout(WAITING_TIMEOUT, responding).await.unwrap_or_default()).await;
-                drop(slot);
-            });
+            send(Arc::clone(&socket), response.unwrap_or_default()).await;
         } else {
-            metrics::counter!(metric::DNS_REJECTED.name, "limit" => "waiting").increment(1);
+            let socket = Arc::clone(&socket);
+            waiting.spawn(async move { send(socket, responding.await.unwrap_or_default()).await });
         }
     }
 }
 
-async fn accept_connections(listener: TcpListener, responder: Arc<dyn Respond>, slots: Arc<Slots>) {
+async fn accept_connections(
+    listener: TcpListener,
+    responder: Arc<dyn Respond>,
+    slots: Arc<Slots>,
+    waiting: WaitingSlots,
+) {
     let mut connections = JoinSet::new();
     let mut backoff = RetryBackoff::new(Duration::from_millis(5), Duration::from_secs(1));
     loop {
@@ -197,8 +213,9 @@ async fn accept_connections(listener: TcpListener, responder: Arc<dyn Respond>, 
             continue;
         };
         let responder = Arc::clone(&responder);
+        let waiting = waiting.clone();
         connections.spawn(async move {
-            if let Err(error) = serve_connection(stream, client, &responder).await {
+            if let Err(error) = serve_connection(stream, client, &responder, &waiting).await {
                 tracing::trace!(%client, %error, "a DNS connection closed");
             }
             drop(slot);
@@ -206,34 +223,77 @@ async fn accept_connections(listener: TcpListener, responder: Arc<dyn Respond>, 
     }
 }
 
-async fn serve_connection(mut stream: TcpStream, client: SocketAddr, responder: &Arc<dyn Respond>) -> io::Result<()> {
+/// Answers the queries of a connection in their order, unless one is overdue: a resolver may send all its queries on one connection.
+async fn serve_connection(
+    mut stream: TcpStream,
+    client: SocketAddr,
+    responder: &Arc<dyn Respond>,
+    slots: &WaitingSlots,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    let (reader, mut writer) = stream.split();
+    // A stream keeps a partly read query while a response is written.
+    let queries = stream::unfold(reader, |mut reader| async { Some((read_frame(&mut reader).await.ok()?, reader)) });
+    let mut queries = pin!(queries.fuse());
+    let mut overdue = FuturesUnordered::new();
     let mut patience = FIRST_QUERY_TIMEOUT;
     loop {
-        let query = timeout(patience, read_frame(&mut stream)).await??;
-        let response = timeout(WAITING_TIMEOUT, respond(responder, client, Transport::Tcp, &query)).await?;
-        if !response.is_empty() {
-            timeout(IDLE_TIMEOUT, stream.write_all(&framed(&response)?)).await??;
+        let (response, query) = tokio::select! {
+            biased;
+            Some(finished) = overdue.next() => finished,
+            query = queries.next(), if !queries.is_done() => {
+                let Some(query) = query else { continue };
+                let responding = respond(responder, slots, client, Transport::Tcp, &query);
+                let mut responding = responding.map(|response| (response, query));
+                if overdue.is_empty() && let Ok(finished) = timeout(IN_ORDER_TIMEOUT, &mut responding).await {
+                    finished
+                } else {
+                    overdue.push(responding);
+                    continue;
+                }
+            }
+            () = sleep(patience), if overdue.is_empty() && !queries.is_done() => return Err(io::ErrorKind::TimedOut.into()),
+            else => return Ok(()),
+        };
+        let is_abandoned = response.is_none();
+        let response = response.or_else(|| Some(RecursorReply::failure(&Request::read(&query).ok()?)));
+        if let Some(response) = response.filter(|response| !response.is_empty()) {
+            timeout(IDLE_TIMEOUT, writer.write_all(&framed(&response)?)).await??;
         }
-        patience = IDLE_TIMEOUT;
+        // Unless another query is there, the connection is closed too, and so is free for other destinations.
+        patience = if is_abandoned { Duration::ZERO } else { IDLE_TIMEOUT };
     }
 }
 
-/// Returns the response to any message; it is empty if the message gets none. A panic costs only its own query.
+/// Returns the response to any message; it is empty if the message gets none. `None`: the query has lost its slot, or timed out.
+/// A panic costs only its own query.
 fn respond(
     responder: &Arc<dyn Respond>,
+    slots: &WaitingSlots,
     client: SocketAddr,
     transport: Transport,
     message: &[u8],
-) -> impl Future<Output = Vec<u8>> + Unpin + Send + use<> {
-    let response = match accept(message) {
-        Accepted::Query(request) => {
-            // A response that takes more than a turn, for a service with thousands of instances, is built on the pool for costly calls.
-            let response = Arc::clone(responder).respond(client, transport, message.to_vec(), request);
-            Work::write(0, 0).complete(response).boxed()
-        }
-        Accepted::Rejected(response) => std::future::ready(response).boxed(),
-        Accepted::Ignored => std::future::ready(Vec::new()).boxed(),
+) -> impl Future<Output = Option<Vec<u8>>> + Unpin + Send + use<> {
+    let ready = |response| std::future::ready(Some(response)).left_future();
+    let request = match accept(message) {
+        Accepted::Query(request) => request,
+        Accepted::Rejected(response) => return ready(response),
+        Accepted::Ignored => return ready(Vec::new()),
     };
-    std::panic::AssertUnwindSafe(response).catch_unwind().map(Result::unwrap_or_default)
+    let waiter = Waiter::new(Destination::Local);
+    let response = Arc::clone(responder).respond(client, transport, message.to_vec(), request);
+    // A response that takes more than a turn, for a service with thousands of instances, is built on the pool for costly calls.
+    let response = Work::write(0, 0).complete(Arc::clone(&waiter).scope(response).boxed()).boxed();
+    let mut response = std::panic::AssertUnwindSafe(response).catch_unwind().map(Result::unwrap_or_default);
+    if let Some(response) = (&mut response).now_or_never() {
+        return ready(response);
+    }
+    let waiting = waiter.wait(slots, Some(client.ip()), timeout(WAITING_TIMEOUT, response));
+    let finished = waiting.map(|outcome| {
+        if outcome.is_none() {
+            metrics::counter!(metric::DNS_REJECTED.name, "limit" => "waiting").increment(1);
+        }
+        outcome?.ok()
+    });
+    finished.boxed().right_future()
 }

@@ -1,36 +1,38 @@
-//! Exchanges with the servers in `recursors`.
-use std::{
-    hash::{BuildHasher, Hasher, RandomState},
-    io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-};
+//! The servers in `recursors`, tried in turn.
+use std::{sync::Arc, time::Duration};
 
 use proconsul_types::metric;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UdpSocket, lookup_host},
-    sync::Semaphore,
-    time::timeout,
-};
+use tokio::time::timeout;
 
+use super::{exchange::random, liveness::next_recursor, recursor::Recursor};
 use crate::{
     ExternalRecord, ListenerSettings, Question, RecursorReply, RecursorStrategy, Request, Transport, shuffle::Shuffle,
 };
 
-/// Queries that wait for recursors at one time; each has a socket. Further ones get SERVFAIL, so silent recursors cannot use up the
-/// file descriptors or the slots that lookups in the catalog need.
-pub const RECURSIONS_MAX: usize = 512;
+/// Time for the target of a CNAME while all recursors are silent. The client must get the catalog's records before it gives up.
+const SILENT_RESOLVE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Longest datagram that is read from a recursor.
-const DATAGRAM_BYTES_MAX: usize = 65535;
-
-pub(super) struct Recursors {
-    in_flight: Semaphore,
-}
+/// Each configured recursor, once for each transport: a firewall may drop only one of the two.
+#[derive(Default)]
+pub(super) struct Recursors(Vec<Arc<Recursor>>);
 
 impl Recursors {
-    pub(super) fn new() -> Self {
-        Self { in_flight: Semaphore::new(RECURSIONS_MAX) }
+    /// Returns the recursors at `addresses`. A recursor that stays keeps its slots, and stays silent if it is.
+    pub(super) fn reconfigured(&self, addresses: &[String]) -> Self {
+        let recursor = |address: &str, transport| {
+            let known = self.over(transport).find(|known| *known.address == *address);
+            known.cloned().unwrap_or_else(|| Recursor::new(address, transport))
+        };
+        Self(
+            addresses
+                .iter()
+                .flat_map(|address| [recursor(address, Transport::Udp), recursor(address, Transport::Tcp)])
+                .collect(),
+        )
+    }
+
+    fn over(&self, transport: Transport) -> impl Iterator<Item = &Arc<Recursor>> {
+        self.0.iter().filter(move |recursor| recursor.transport == transport)
     }
 
     /// Forwards a client's query by the transport on which it came, and returns the response.
@@ -42,7 +44,7 @@ impl Recursors {
         request: &Request,
     ) -> Vec<u8> {
         let reply = match &request.question {
-            Some(question) => self.ask(settings, transport, query.to_vec(), question).await,
+            Some(question) => self.ask(settings, transport, query, question).await,
             None => None,
         };
         reply.map_or_else(|| RecursorReply::failure(request), |reply| reply.into_response(request, transport))
@@ -51,7 +53,13 @@ impl Recursors {
     /// Returns the aliases and IPv4 addresses of a name; none if no recursor answers.
     pub(super) async fn resolve(&self, settings: &ListenerSettings, name: &str) -> Vec<ExternalRecord> {
         let Some((query, question)) = RecursorReply::address_query(name) else { return Vec::new() };
-        let reply = self.ask(settings, Transport::Udp, query, &question).await;
+        let asking = self.ask(settings, Transport::Udp, &query, &question);
+        let all_are_silent = self.over(Transport::Udp).all(|recursor| recursor.is_silent());
+        let reply = if all_are_silent {
+            timeout(SILENT_RESOLVE_TIMEOUT, asking).await.unwrap_or_default()
+        } else {
+            asking.await
+        };
         reply.map(RecursorReply::into_records).unwrap_or_default()
     }
 
@@ -60,80 +68,27 @@ impl Recursors {
         &self,
         settings: &ListenerSettings,
         transport: Transport,
-        mut query: Vec<u8>,
+        query: &[u8],
         question: &Question,
     ) -> Option<RecursorReply> {
-        let Ok(_permit) = self.in_flight.try_acquire() else {
-            metrics::counter!(metric::DNS_REJECTED.name, "limit" => "recursions").increment(1);
-            return None;
-        };
-        let mut recursors: Vec<&str> = settings.recursors.iter().map(String::as_str).collect();
+        let mut recursors: Vec<_> = self.over(transport).collect();
         if settings.recursor_strategy == RecursorStrategy::Random {
             Shuffle::new(random()).list(&mut recursors);
         }
-        for recursor in recursors {
-            let id = random() as u16;
-            *query.first_chunk_mut()? = id.to_be_bytes();
-            let exchange = exchange(recursor, transport, &query, |message| RecursorReply::read(message, id, question));
-            match timeout(settings.recursor_timeout, exchange).await {
-                Ok(Ok(reply)) if reply.is_final() => return Some(reply),
-                Ok(Ok(_)) => tracing::debug!(recursor, name = question.name, "the recursor returned an error code"),
-                Ok(Err(error)) => tracing::debug!(recursor, name = question.name, %error, "the recursor failed"),
-                Err(_) => tracing::debug!(recursor, name = question.name, "the recursor did not respond in time"),
+        let mut tried = 0;
+        loop {
+            let next = next_recursor(&recursors, tried, |recursor| recursor.is_silent());
+            recursors[tried..next.unwrap_or(recursors.len())].iter().for_each(|silent| silent.skip(question));
+            let Some(index) = next else { break };
+            tried = index + 1;
+            let recursor = &*recursors[index].address;
+            match recursors[index].ask(query, question, settings.recursor_timeout).await {
+                Ok(reply) if reply.is_final() => return Some(reply),
+                Ok(_) => tracing::debug!(recursor, name = question.name, "the recursor returned an error code"),
+                Err(error) => tracing::debug!(recursor, name = question.name, %error, "the recursor failed"),
             }
         }
         metrics::counter!(metric::DNS_RECURSION_FAILED.name).increment(1);
         None
     }
-}
-
-async fn exchange(
-    recursor: &str,
-    transport: Transport,
-    query: &[u8],
-    read: impl Fn(&[u8]) -> Option<RecursorReply>,
-) -> io::Result<RecursorReply> {
-    let address = lookup_host(recursor).await?.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    if transport == Transport::Tcp {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(&framed(query)?).await?;
-        let message = read_frame(&mut stream).await?;
-        return read(&message).ok_or_else(|| io::Error::other("its response does not belong to the query"));
-    }
-    // A new socket for each query has a random port, and a connected socket receives only from the recursor.
-    let local: SocketAddr =
-        if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
-    let socket = UdpSocket::bind(local).await?;
-    socket.connect(address).await?;
-    socket.send(query).await?;
-    let mut message = Vec::with_capacity(DATAGRAM_BYTES_MAX);
-    loop {
-        message.clear();
-        socket.recv_buf(&mut message).await?;
-        // A forged or late datagram must not end the wait for the true response.
-        if let Some(reply) = read(&message) {
-            return Ok(reply);
-        }
-    }
-}
-
-/// Puts a message's length before it, as DNS over TCP has it.
-pub(super) fn framed(message: &[u8]) -> io::Result<Vec<u8>> {
-    let len = u16::try_from(message.len()).map_err(|_| io::Error::other("the message is too long for TCP"))?;
-    Ok([&len.to_be_bytes(), message].concat())
-}
-
-/// Reads one message of DNS over TCP. The buffer grows with the bytes that arrive, not with the declared length.
-pub(super) async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let (len, mut message) = (stream.read_u16().await?, Vec::new());
-    stream.take(len.into()).read_to_end(&mut message).await?;
-    if message.len() < len.into() {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(message)
-}
-
-/// Returns a number that nobody else can predict: the standard hasher is keyed by the operating system's randomness.
-pub(super) fn random() -> u64 {
-    RandomState::new().build_hasher().finish()
 }

@@ -1,4 +1,4 @@
-//! Limits on work in flight, in total and for each client address.
+//! Limits on connections, in total and for each client address.
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
