@@ -3,7 +3,7 @@ mod claims; // issuer, audience and times
 mod discovery; // OpenID providers
 mod jws; // the signed form
 mod key; // public keys and signature algorithms
-mod key_set; // keys at a URL
+pub(crate) mod key_set; // keys at a URL
 mod mapping; // from claims to facts
 mod settings; // `Config`
 

@@ -18,5 +18,6 @@ mod validator; // an auth method of any type
 pub use http::Proxies;
 pub use http::{ANSWER_BYTES_MAX, CALL_TIME_MAX, CALLS_MAX};
 pub use identity::Identity;
+pub use jwt::key_set::KEY_WAITERS_MAX;
 pub use proconsul_hil as interpolation;
 pub use validator::{BEARER_BYTES_MAX, LOGIN_TIME_MAX, LOGINS_MAX, Refusal, TYPES, Validator};

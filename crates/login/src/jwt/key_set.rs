@@ -1,21 +1,27 @@
 //! Keys that an issuer publishes at a URL. A token that no known key verifies makes them be fetched again, and so does any
 //! token once the issuer's `max-age` has passed.
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use parking_lot::RwLock;
 use proconsul_types::GoQuoted;
 use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, Semaphore},
     time::{Instant, sleep_until},
 };
 
 use super::{Jws, key::PublicKey};
 use crate::{
-    gotext,
+    LOGINS_MAX, gotext,
     http::{Answer, Http},
 };
+
+/// Part of [`LOGINS_MAX`] that may wait for an issuer's keys. The rest is left to tokens that the cached keys verify.
+pub const KEY_WAITERS_MAX: usize = LOGINS_MAX / 2;
 
 /// Shortest time between two fetches, so that forged tokens cannot flood the issuer.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
@@ -33,6 +39,9 @@ pub(super) struct KeySet {
     /// Time from which on the keys are fetched before they are used; `None`: the issuer has set none.
     expires: RwLock<Option<Instant>>,
     last_fetch: Mutex<Option<Fetch>>,
+    /// True if the latest fetch that has ended was a failure.
+    is_failing: AtomicBool,
+    waiters: Semaphore,
 }
 
 struct Fetch {
@@ -43,14 +52,26 @@ struct Fetch {
 
 impl KeySet {
     pub(super) fn at(url: &str) -> Self {
-        Self { url: url.into(), keys: RwLock::default(), expires: RwLock::default(), last_fetch: Mutex::default() }
+        Self {
+            url: url.into(),
+            keys: RwLock::default(),
+            expires: RwLock::default(),
+            last_fetch: Mutex::default(),
+            is_failing: AtomicBool::new(false),
+            waiters: Semaphore::new(KEY_WAITERS_MAX),
+        }
     }
 
     pub(super) async fn verify(&self, http: &Http, jws: &Jws) -> Result<(), String> {
         let is_expired = self.expires.read().is_some_and(|expires| expires <= Instant::now());
-        if !is_expired && self.has_signer_of(jws) {
+        // One login finds out whether an issuer that was down is back. The others do not wait with it.
+        let is_being_retried = self.is_failing.load(Ordering::Relaxed) && self.last_fetch.try_lock().is_err();
+        if (!is_expired || is_being_retried) && self.has_signer_of(jws) {
             return Ok(());
         }
+        let Ok(_permit) = self.waiters.try_acquire() else {
+            return Err(format!("{KEY_WAITERS_MAX} logins wait for the issuer's keys; try again later"));
+        };
         let fetched = self.refresh(http).await;
         if is_expired && fetched.is_err() {
             *self.expires.write() = Some(Instant::now() + EXPIRED_RETRY_INTERVAL);
@@ -69,6 +90,7 @@ impl KeySet {
         }
         let fetch = last.insert(Fetch { began: Instant::now(), outcome: None });
         let outcome = self.fetch(http).await.map_err(|error| format!("fetching keys oidc: {error}"));
+        self.is_failing.store(outcome.is_err(), Ordering::Relaxed);
         fetch.outcome.insert(outcome).clone()
     }
 

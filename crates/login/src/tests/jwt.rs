@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use rcgen::{KeyPair, SigningKey};
@@ -169,4 +170,38 @@ async fn a_withdrawn_key_stops_verifying_after_the_key_sets_max_age() {
     assert_refused(&validator, &by_old, "failed to verify id token signature").await;
     login(&validator, &by_new).await.unwrap();
     assert_eq!(service.requests.lock().len(), 2);
+}
+
+/// Polls a login once. The test's runtime does not run meanwhile, so the issuer is silent.
+fn begin<F: Future>(login: std::pin::Pin<&mut F>) -> Poll<F::Output> {
+    login.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+#[tokio::test]
+async fn logins_that_wait_for_a_silent_issuer_leave_room_for_cached_keys() {
+    let known = Issuer::new();
+    let service = StandIn::start(None).await;
+    let [by_known, by_unknown] = [&known, &Issuer::new()].map(|issuer| issuer.sign(&json!({ "iat": NOW })));
+    let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    service.answer(200, known.key_set());
+    login(&validator, &by_known).await.unwrap();
+    let mut waiting: Vec<_> = (0..crate::LOGINS_MAX).map(|_| Box::pin(login(&validator, &by_unknown))).collect();
+    waiting.retain_mut(|login| begin(login.as_mut()).is_pending());
+    login(&validator, &by_known).await.unwrap();
+    assert_eq!(waiting.len(), crate::KEY_WAITERS_MAX);
+}
+
+#[tokio::test]
+async fn only_one_login_waits_for_an_issuer_that_was_down() {
+    let issuer = Issuer::new();
+    let service = StandIn::start(None).await;
+    let token = issuer.sign(&json!({ "iat": NOW }));
+    let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    service.answer_with(200, "cache-control: max-age=0\r\n", issuer.key_set());
+    login(&validator, &token).await.unwrap();
+    let two_logins = || [(); 2].map(|()| Box::pin(login(&validator, &token)));
+    assert_eq!(two_logins().each_mut().map(|login| begin(login.as_mut()).is_pending()), [true, true]);
+    validator.probe().await.unwrap_err();
+    let outcomes = two_logins().each_mut().map(|login| begin(login.as_mut()));
+    assert!(matches!(outcomes, [Poll::Pending, Poll::Ready(Ok(_))]));
 }
