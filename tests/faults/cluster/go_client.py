@@ -20,6 +20,7 @@ class Session:
 
     def __init__(self, *command: object) -> None:
         self._process = spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.pid = self._process.pid
 
     def send(self, line: str) -> None:
         assert self._process.stdin

@@ -45,6 +45,10 @@ class Write:
     start: float
     end: float
     acknowledged: bool
+    server: str = ""
+
+    def is_late(self, limit_ms: float) -> bool:
+        return not self.acknowledged or (self.end - self.start) * 1000 >= limit_ms
 
 
 def history_faults(verdict: dict[str, Json]) -> list[str]:
@@ -70,7 +74,7 @@ def differing_lines(dumps: Sequence[str]) -> list[str]:
 
 def latency_faults(writes: Sequence[Write], p99_ms_max: float) -> list[str]:
     """A fault if more than 1 % of the writes failed or took `p99_ms_max` or longer."""
-    late = sum(not write.acknowledged or (write.end - write.start) * 1000 >= p99_ms_max for write in writes)
+    late = sum(write.is_late(p99_ms_max) for write in writes)
     if writes and late * 100 <= len(writes):
         return []
     return [f"{late} of {len(writes)} writes failed or took {p99_ms_max:g} ms or more; the limit is 1 %"]

@@ -16,6 +16,7 @@ class Workload:
     def __init__(self, cluster: Cluster, seed: int, *flags: object) -> None:
         self._cluster, self._history = cluster, work_dir() / "history.jsonl"
         self._session = Session(cluster.client, "workload", "-history", self._history, "-seed", seed, *flags)
+        self.pid = self._session.pid
         self._first_term, self._began = cluster.term(), time.time()
         self.update_servers()
         time.sleep(2)  # so that the first fault hits requests in flight
@@ -53,4 +54,4 @@ class Workload:
         """The writes that went to each server ten times a second. The history is complete after `finish`."""
         with self._history.open() as lines:
             operations = [operation for operation in map(json.loads, lines) if operation["key"].startswith("pulse/")]
-        return [judge.Write(op["start"] / 1e6, op["end"] / 1e6, op["out"] == "ok") for op in operations]
+        return [judge.Write(op["start"] / 1e6, op["end"] / 1e6, op["out"] == "ok", op["server"]) for op in operations]
