@@ -2,16 +2,13 @@
 
 import argparse
 import difflib
-import json
-import os
 import resource
 import signal
-import subprocess
 import sys
 import traceback
 from collections.abc import Callable
-from pathlib import Path
 
+from faults.build import build, executable
 from faults.lab import Failure, clean_up, is_consul
 from faults.needs import require
 from faults.options import Options, UsageError
@@ -40,7 +37,9 @@ def main(arguments: list[str]) -> int:
         scenario = find(arguments[0])
         options = parse(scenario, arguments[1:])
         require(scenario.name, scenario.needs)
-        options.binary = options.binary or build_release()
+        options.binary = options.binary or build(
+            "--binary", "--release", "--package", "proconsul", "--bin", "proconsul"
+        )
     except UsageError as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
@@ -96,26 +95,6 @@ def parse(scenario: Scenario, arguments: list[str]) -> Options:
     return options
 
 
-def executable(text: str) -> Path:
-    path = Path(text).absolute()
-    if not (path.is_file() and os.access(path, os.X_OK)):
-        raise argparse.ArgumentTypeError(f"{path} is not an executable file")
-    return path
-
-
-def build_release() -> Path:
-    command = [os.environ.get("CARGO", "cargo"), "build", "--release", "--locked", "--package", "proconsul"]
-    command += ["--bin", "proconsul", "--message-format", "json-render-diagnostics"]
-    try:
-        built = subprocess.run(command, cwd=Path(__file__).parent, stdout=subprocess.PIPE, check=False)
-    except FileNotFoundError:
-        raise UsageError("cargo is not installed; install Rust, or give --binary PATH") from None
-    if built.returncode != 0:
-        raise UsageError("the release build failed; fix it, or give --binary PATH")
-    messages = map(json.loads, built.stdout.splitlines())
-    return next(Path(message["executable"]) for message in messages if message.get("executable"))
-
-
 def run(scenario_main: Callable[[Options], int], options: Options) -> int:
     """Runs a scenario and cleans up however it ends. Logs and data are kept after a fault, but not after Ctrl-C."""
     _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -125,6 +104,9 @@ def run(scenario_main: Callable[[Options], int], options: Options) -> int:
     code = 1
     try:
         code = scenario_main(options)
+    except UsageError as error:
+        print(f"error: {error}", file=sys.stderr)
+        code = 2
     except Failure as failure:
         print(f"FAULT: {failure}", flush=True)
     except KeyboardInterrupt:

@@ -39,6 +39,7 @@ IP = _program("ip", "iproute2")
 NFT = _program("nft", "nftables")
 STRACE = _program("strace", "strace")
 MKFS = _program("mkfs.ext4", "e2fsprogs")
+FSFREEZE = _program("fsfreeze", "util-linux")
 ROOT = Need(
     "root",
     lambda: os.geteuid() == 0 and _succeeds("unshare", "--net", "--mount", "true"),
@@ -48,6 +49,11 @@ LOOP = Need(
     "loop devices",
     lambda: Path("/dev/loop-control").exists(),
     "load the kernel module (modprobe loop), or give the container /dev/loop-control and /dev/loop*",
+)
+TUN = Need(
+    "TUN devices",
+    lambda: Path("/dev/net/tun").exists(),
+    "load the kernel module (modprobe tun), or give the container /dev/net/tun",
 )
 TMPFS = Need(
     "a mount namespace",

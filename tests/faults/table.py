@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
 
-from faults.needs import GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, Need
+from faults.needs import FSFREEZE, GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, TUN, Need
 from faults.options import Options
 
 
@@ -14,6 +14,7 @@ class ConsulRole(enum.Enum):
     """What a scenario does with `--consul`. The values are the option's help."""
 
     COMPARISON = "run the scenario on this Consul too, for comparison"
+    BESIDE = "run the scenario on this Consul at the same time, and fail where proconsul is worse"
     PEER = "use this Consul as a peer of the server under test"
     NONE = "not for this scenario"
 
@@ -60,6 +61,13 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "4,000 callers read without pause; writes stay fast", _CLUSTER),
         Scenario("restart", "cluster.restart", "2 min",
                  "a follower, then all servers, restart with 300,000 keys", _CLUSTER),
+    ],
+    "Servers and client agents with TLS and ACLs, at default timing": [
+        Scenario("matrix", "matrix", "12 min",
+                 "seconds of outage of each way in, while each dependency fails",
+                 (ROOT, IP, NFT, TUN, LOOP, MKFS, FSFREEZE), ConsulRole.BESIDE),
+        Scenario("soak", "soak", "62 min",
+                 "under churn, resources level off and certificates are renewed", (ROOT, IP, NFT)),
     ],
     "No acknowledged write is lost": [
         Scenario("restore", "consensus.restore", "30 s",

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from faults.cluster.go_client import Proxy
 from faults.cluster.judge import Event, differing_lines
-from faults.cluster.node import BRIDGE, SUBNET, Node, NodeSettings
+from faults.cluster.node import BRIDGE, Node, NodeSettings
 from faults.lab import Failure, Json, Refused, wait_for, work_dir
+from faults.lab.network import SUBNET
 from faults.lab.processes import run
 
 _LAG_ENTRIES_MAX = 500

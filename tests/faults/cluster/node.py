@@ -10,10 +10,9 @@ from pathlib import Path
 
 from faults.lab import Json, is_consul, spawn, work_dir
 from faults.lab.namespaces import NetworkNamespace
+from faults.lab.network import SUBNET
 from faults.lab.processes import run
 
-SUBNET = "198.18.0"
-"""From the range for benchmarks (RFC 2544). It exists only in the namespaces of this run."""
 BRIDGE = "hub"
 
 
@@ -135,6 +134,7 @@ class Node:
         run(*self.network.enter, "nft", "-f", "-", stdin="\n".join(rules) + "\n")
 
     def wipe(self) -> None:
+        self.kill()
         shutil.rmtree(self.data)
 
     def disk_mb(self) -> int:

@@ -1,11 +1,11 @@
-"""A gRPC client for one call with one request message."""
+"""A gRPC client for one call on each connection."""
 
 import struct
 import urllib.parse
 
 from faults.costly import hpack
 from faults.costly.case import Response
-from faults.lab import Conn
+from faults.lab import Conn, Refused
 
 _DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE, _CONTINUATION = 0, 1, 3, 4, 6, 7, 8, 9
 _END_STREAM = _ACK = 1
@@ -80,3 +80,33 @@ class GrpcCall:
         if status := fields.get("grpc-status"):
             text = urllib.parse.unquote(fields.get("grpc-message", ""))
             self._error = "" if status == "0" else f"status {status}: {text}"
+
+
+class GrpcStream(GrpcCall):
+    """A call with a stream of messages in each direction. A request must fit into one frame."""
+
+    def __init__(self, conn: Conn, method: str, token: str) -> None:
+        super().__init__(conn, method, token)
+        self._unread = b""
+
+    def send(self, message: bytes) -> None:
+        data = struct.pack(">BI", 0, len(message)) + message
+        while min(self._windows.values()) < len(data):
+            self._advance()
+        self._send(_DATA, 0, _STREAM, data)
+        self._windows = {stream: window - len(data) for stream, window in self._windows.items()}
+
+    def receive(self) -> bytes:
+        """Waits for the next message. Raises `Refused` at the end of the stream."""
+        while len(self._unread) < (end := 5 + int.from_bytes(self._unread[1:5])):
+            self._advance()
+        message, self._unread = self._unread[5:end], self._unread[end:]
+        return message
+
+    def _advance(self) -> None:
+        if self._error is not None:
+            raise Refused(self._error or "the stream has ended")
+        self._receive()
+
+    def _on_data(self, data: bytes) -> None:
+        self._unread += data

@@ -1,5 +1,6 @@
 """What a run owns and gives back at its end: child processes, ports and a temporary directory."""
 
+import contextlib
 import ctypes
 import os
 import shutil
@@ -65,6 +66,12 @@ def spawn(
     )
     _children.append(child)
     return child
+
+
+def raise_priority() -> None:
+    """Lets this thread and its later threads and children run ahead of a build, if that is permitted."""
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, -5)
 
 
 def free_ports(count: int) -> list[int]:

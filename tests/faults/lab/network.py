@@ -1,0 +1,135 @@
+"""Hosts in network namespaces of their own, whose packets this process's namespace routes, drops or delays.
+
+Faults apply only between hosts, so the harness reaches every host at all times.
+"""
+
+import contextlib
+import fcntl
+import os
+import queue
+import struct
+import threading
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from faults.lab.namespaces import NetworkNamespace, isolate_network
+from faults.lab.processes import run
+
+SUBNET = "198.18.0"
+"""From the range for benchmarks (RFC 2544). It exists only in the namespaces of this run."""
+ROUTER = f"{SUBNET}.1"
+"""The address at which hosts reach the harness."""
+
+_TUNSETIFF = 0x400454CA
+_TUN_WITHOUT_HEADER = 0x1001
+_DELAY_TABLE = 100
+_DELAYED_PACKETS_MAX = 10_000
+
+
+class Host:
+    """A network namespace with one address."""
+
+    def __init__(self, number: int) -> None:
+        namespace = NetworkNamespace()
+        self.ip = f"{SUBNET}.{10 + number}"
+        self.link = f"host{number}"
+        self.enter = namespace.enter
+        _ip(
+            f"link add {self.link} type veth peer name eth0 netns {namespace.pid}",
+            f"addr add {ROUTER} peer {self.ip} dev {self.link}",
+            f"link set {self.link} up",
+        )
+        _ip(
+            "link set lo up",
+            f"addr add {self.ip} peer {ROUTER} dev eth0",
+            "link set eth0 up",
+            f"route add {SUBNET}.0/24 via {ROUTER}",
+            enter=self.enter,
+        )
+
+
+class Network:
+    """Moves this process into a new network namespace. Create it before any thread."""
+
+    def __init__(self) -> None:
+        isolate_network()
+        self.hosts: list[Host] = []
+        self._delay_line: _DelayLine | None = None
+        for setting, value in {"ip_forward": "1", "conf/all/rp_filter": "0", "conf/default/rp_filter": "0"}.items():
+            Path("/proc/sys/net/ipv4", setting).write_text(value)
+
+    def add_host(self) -> Host:
+        self.hosts.append(Host(len(self.hosts)))
+        return self.hosts[-1]
+
+    @contextlib.contextmanager
+    def dropping(self, some: Sequence[Host], others: Sequence[Host]) -> Iterator[None]:
+        """Drops all packets between two groups of hosts."""
+        with _routing(some, others, "blackhole"):
+            yield
+
+    @contextlib.contextmanager
+    def delaying(self, some: Sequence[Host], others: Sequence[Host], seconds: float) -> Iterator[None]:
+        """Delays all packets between two groups of hosts, in each direction."""
+        self._delay_line = self._delay_line or _DelayLine()
+        self._delay_line.seconds = seconds
+        with _routing(some, others, f"lookup {_DELAY_TABLE}"):
+            yield
+
+    @contextlib.contextmanager
+    def resetting(self, callers: Sequence[Host], targets: Sequence[Host], port: int) -> Iterator[None]:
+        """Refuses new TCP connections to a port of the targets, and resets open ones at their next packet."""
+        match = f"ip saddr {_addresses(callers)} ip daddr {_addresses(targets)} tcp dport {port}"
+        rules = [
+            "add table ip resets",
+            "add chain ip resets routed { type filter hook forward priority 0; }",
+            f"add rule ip resets routed {match} reject with tcp reset",
+        ]
+        run("nft", "-f", "-", stdin="\n".join(rules) + "\n")
+        try:
+            yield
+        finally:
+            run("nft", "delete table ip resets")
+
+
+class _DelayLine:
+    """A TUN device that hands each packet back later. It replaces netem, which small kernels lack."""
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+        self._packets: queue.Queue[tuple[float, bytes]] = queue.Queue(_DELAYED_PACKETS_MAX)
+        self._device = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(self._device, _TUNSETIFF, struct.pack("16sH22x", b"delay", _TUN_WITHOUT_HEADER))
+        _ip("link set delay up", f"route add default dev delay table {_DELAY_TABLE}")
+        for task in (self._take, self._give):
+            threading.Thread(target=task, daemon=True).start()
+
+    def _take(self) -> None:
+        while packet := os.read(self._device, 1 << 16):
+            self._packets.put((time.monotonic() + self.seconds, packet))
+
+    def _give(self) -> None:
+        while True:
+            due, packet = self._packets.get()
+            time.sleep(max(0, due - time.monotonic()))
+            os.write(self._device, packet)
+
+
+@contextlib.contextmanager
+def _routing(some: Sequence[Host], others: Sequence[Host], action: str) -> Iterator[None]:
+    pairs = [pair for one in some for other in others for pair in ((one, other), (other, one))]
+    rules = [f"iif {sender.link} to {receiver.ip} priority 100 {action}" for sender, receiver in pairs]
+    _ip(*(f"rule add {rule}" for rule in rules))
+    try:
+        yield
+    finally:
+        _ip(*(f"rule del {rule}" for rule in rules))
+
+
+def _ip(*commands: str, enter: Sequence[str] = ()) -> None:
+    run(*enter, "ip", "-batch", "-", stdin="\n".join(commands) + "\n")
+
+
+def _addresses(hosts: Iterable[Host]) -> str:
+    return "{ " + ", ".join(host.ip for host in hosts) + " }"

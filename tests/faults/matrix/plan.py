@@ -1,0 +1,81 @@
+"""The rows and columns of the matrix, and which probe needs which dependency."""
+
+from dataclasses import dataclass
+
+PERIOD = 1.0
+"""Seconds between two attempts of a probe."""
+DEADLINE = 3.0
+"""Seconds within which a call must succeed, and a watch must show an acknowledged write."""
+SLOW = 1.0
+"""Seconds that a slow dependency adds in each direction."""
+CALM_SECONDS = DEADLINE + 2 * PERIOD
+"""All probes must work for this long before a fault, and before its recovery counts as complete."""
+BACK_SECONDS_MAX = 45
+"""How long the recovery from a fault is observed."""
+
+
+@dataclass(frozen=True)
+class Dependency:
+    title: str
+    modes: tuple[str, ...] = ("refusing", "silent", "slow")
+    seconds: int = 24
+    """The length of each fault. TCP retransmits after about 26 s, and then not until 52 s."""
+    witness: str | None = None
+    """A probe that must be out while the dependency is silent, or else the fault had no effect."""
+
+
+DEPENDENCIES = {
+    "server": Dependency("the agent's server", ("refusing", "silent", "slow", "cut-off")),
+    # Longer than acl.token_ttl, so that every cached token is due during the fault.
+    "primary": Dependency("the primary", seconds=36, witness="remote-read"),
+    "leader": Dependency("the leader", witness="write"),
+    "datacenter": Dependency("another datacenter", witness="remote-read"),
+    "peer": Dependency("a peer", witness="peer-watch"),
+    "recursor": Dependency("a recursor", seconds=20),
+    "disk": Dependency("the agent's disk", seconds=20, witness="register"),
+}
+
+ROWS = [f"{name}:{mode}" for name, dependency in DEPENDENCIES.items() for mode in dependency.modes]
+
+
+@dataclass(frozen=True)
+class Probe:
+    """A probe must not notice the failure of a dependency that is listed in neither `needs` nor `leaves`."""
+
+    group: str
+    """Its column in the summary."""
+    needs: tuple[str, ...] = ()
+    """The dependencies without which it cannot succeed."""
+    leaves: tuple[str, ...] = ("server",)
+    """The dependencies that it uses, but for which there is a replacement."""
+
+
+_LEADER = ("leader",)
+_REMOTE = ("primary", "datacenter")
+_ANY_SERVER = ("server", "leader")
+
+PROBES = {
+    "read": Probe("read", _LEADER),
+    "stale-read": Probe("read"),
+    "leaf": Probe("read", leaves=()),
+    "write": Probe("write", _LEADER),
+    "register": Probe("agent", ("leader", "disk")),
+    "maintenance": Probe("agent", _LEADER),
+    "watch": Probe("watch", leaves=_ANY_SERVER),
+    "stale-watch": Probe("watch", leaves=_ANY_SERVER),
+    "health-watch": Probe("watch", leaves=_ANY_SERVER),
+    "dns": Probe("DNS"),
+    "dns-recursion": Probe("DNS", leaves=("recursor",)),
+    "query": Probe("query", _LEADER),
+    "query-failover": Probe("query", leaves=("server", "datacenter")),
+    "query-dns": Probe("query", leaves=("server", "datacenter")),
+    "lock": Probe("lock", _LEADER),
+    "xds": Probe("xDS", leaves=_ANY_SERVER),
+    "client-read": Probe("Rust client", leaves=_ANY_SERVER),
+    "client-write": Probe("Rust client", _LEADER),
+    "client-watch": Probe("Rust client", leaves=_ANY_SERVER),
+    "remote-read": Probe("remote", _REMOTE),
+    "remote-cached": Probe("read", leaves=()),
+    "peer-read": Probe("read"),
+    "peer-watch": Probe("remote", ("peer", "leader")),
+}
