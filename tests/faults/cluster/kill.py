@@ -18,7 +18,7 @@ validate = harness.validate
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     harness.add_arguments(parser)
     harness.add_seconds(parser)
-    harness.add_faults(parser, {**harness.WORKLOAD_FAULTS, "wipe": "a majority loses its data"})
+    harness.add_faults(parser, {**harness.WORKLOAD_FAULTS, "wipe": "all servers lose their data"})
 
 
 def main(options: Options) -> int:
@@ -39,16 +39,16 @@ def crash_repeatedly(cluster: Cluster, options: Options, crash: Callable[[Node],
     return harness.inject_repeatedly(cluster, options, ["leader", "follower", "two", "all"], inject)
 
 
-def _wipe(cluster: Cluster, options: Options) -> Report:
-    """One follower is down for a while, and then all other servers lose their data."""
+def crash_all_once(cluster: Cluster, options: Options, crash: Callable[[Node], None]) -> Report:
     workload = Workload(cluster, options.seed)
-    [behind] = harness.victims(cluster, "follower", random.Random(options.seed))
-    behind.kill()
     time.sleep(5)
     for node in cluster.nodes:
-        if node is not behind:
-            node.kill()
-            node.wipe()
+        crash(node)
     for node in cluster.nodes:
         node.start()
     return workload.finish()
+
+
+def _wipe(cluster: Cluster, options: Options) -> Report:
+    """No server keeps its data: it would refuse the others' new cluster, and the history would never be judged."""
+    return crash_all_once(cluster, options, Node.wipe)

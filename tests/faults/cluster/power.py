@@ -5,8 +5,11 @@ import functools
 
 from faults import needs
 from faults.cluster import harness
-from faults.cluster.kill import crash_repeatedly
+from faults.cluster.cluster import Cluster
+from faults.cluster.judge import Report
+from faults.cluster.kill import crash_all_once, crash_repeatedly
 from faults.cluster.node import Node, NodeSettings
+from faults.lab.processes import run
 from faults.options import Options
 
 _SYNCS = "fsync,fdatasync,syncfs,sync_file_range"
@@ -26,6 +29,15 @@ def validate(options: Options) -> None:
 
 
 def main(options: Options) -> int:
-    wrapper = _WITHOUT_SYNCS if options.fault == "nosync" else []
-    settings = NodeSettings(options.multiplier, options.trailing, own_disk=True, wrapper=wrapper)
+    if options.fault == "nosync":
+        settings = NodeSettings(options.multiplier, trailing_logs=None, own_disk=True, wrapper=_WITHOUT_SYNCS)
+        return harness.run(options, _lose_unsynced_entries, settings)
+    settings = NodeSettings(options.multiplier, options.trailing, own_disk=True)
     return harness.run(options, functools.partial(crash_repeatedly, crash=Node.cut_power), settings)
+
+
+def _lose_unsynced_entries(cluster: Cluster, options: Options) -> Report:
+    """Only log entries may be lost. With other files damaged, no server starts, and the history is never judged."""
+    for node in cluster.nodes:
+        run("sync", "--file-system", node.data)
+    return crash_all_once(cluster, options, Node.cut_power)
