@@ -46,6 +46,7 @@ pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
     ("proconsul-proto-public", Some(2)),
     ("proconsul-envoy", Some(2)),
     ("proconsul-hil", Some(2)),
+    ("proconsul-os", Some(2)),
     ("proconsul-ca", Some(2)),
     ("proconsul-bexpr", Some(1)),
     ("proconsul-hcl", Some(1)),

@@ -1,0 +1,113 @@
+//! Starts child programs with the limit of open files that this process was given.
+//!
+//! A node raises its own soft limit. A child must not inherit the raised limit: `select` fails on descriptors above 1,023, and some
+//! programs close every possible descriptor when they start. Setting a limit between `fork` and `exec` needs `unsafe`, setting it
+//! afterwards is a race, and a shell would change the environment. So the child starts as this same binary, the *launcher*, which lowers
+//! the limit and replaces itself with the program. The process ID, arguments, environment and exit status are the program's.
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    fs::File,
+    io::{self, Read},
+    os::unix::{ffi::OsStrExt, process::CommandExt},
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
+    sync::OnceLock,
+};
+
+use proconsul_types::GoQuoted;
+use rustix::{
+    fs::{Access, access},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
+
+use crate::go_error_text;
+
+/// First argument of the launcher. The limit, the program and its arguments follow.
+const LAUNCH: &str = "--exec-with-file-limit";
+/// Exit code of a launcher whose program did not start, as in a shell.
+const NOT_STARTED: u8 = 127;
+/// Directories that libc searches if `PATH` is not set.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
+
+/// Set once the limit has been raised.
+static LAUNCHER: OnceLock<Launcher> = OnceLock::new();
+
+struct Launcher {
+    binary: PathBuf,
+    original_limit: u64,
+}
+
+/// Raises the soft limit of open files to the hard limit, as Go's runtime does. Only a program whose `main` begins with
+/// [`launch_if_requested`] may call it. A failure is logged.
+pub fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let Some(original_limit) = limit.current.filter(|_| limit.current != limit.maximum) else { return };
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, limit = original_limit, "the limit of open files cannot be raised; set it with ulimit -n");
+    } else if let Some(binary) = own_binary() {
+        LAUNCHER.get_or_init(|| Launcher { binary, original_limit });
+    } else {
+        tracing::warn!("the path of this program is unknown, so scripts inherit its raised limit of open files");
+    }
+}
+
+/// Returns a command that runs `program` with the original limit of open files.
+pub fn command(program: &OsStr) -> Command {
+    // A program that cannot start bypasses the launcher, so that `spawn` returns the operating system's error.
+    let Some(launcher) = LAUNCHER.get().filter(|_| can_start(program)) else { return Command::new(program) };
+    let mut command = Command::new(&launcher.binary);
+    command.arg(LAUNCH).arg(launcher.original_limit.to_string()).arg(program);
+    command
+}
+
+/// Replaces this process with the program if [`command`] started it as the launcher, and returns an exit code if that fails. `None`:
+/// this process is no launcher.
+pub fn launch_if_requested() -> Option<ExitCode> {
+    let mut arguments = env::args_os().skip(1);
+    arguments.next().filter(|first| first == LAUNCH)?;
+    let limit = arguments.next()?.to_str()?.parse().ok()?;
+    let program = arguments.next()?;
+    // It fails only if the hard limit has since been lowered below the original soft limit.
+    let _lower_already = setrlimit(Resource::Nofile, Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) });
+    let error = Command::new(&program).args(arguments).exec();
+    eprint!("{}", start_error_text(&program, &error));
+    Some(NOT_STARTED.into())
+}
+
+/// Returns Go's text for a program that did not start.
+pub fn start_error_text(program: &OsStr, error: &io::Error) -> String {
+    let name = program.to_string_lossy();
+    if error.kind() == io::ErrorKind::NotFound && !name.contains('/') {
+        format!("exec: {}: executable file not found in $PATH", GoQuoted(&name))
+    } else {
+        format!("fork/exec {name}: {}", go_error_text(error))
+    }
+}
+
+fn own_binary() -> Option<PathBuf> {
+    let path = env::current_exe().ok()?;
+    // A process that was started as `ld.so PROGRAM` has the dynamic loader as its binary.
+    path.file_name().filter(|name| !name.as_bytes().starts_with(b"ld-"))?;
+    // Linux's link still works after an upgrade has replaced or removed the file.
+    Some(if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { path })
+}
+
+fn can_start(program: &OsStr) -> bool {
+    if program.as_bytes().contains(&b'/') {
+        return is_executable(program.as_ref());
+    }
+    let directories = env::var_os("PATH").unwrap_or_else(|| OsString::from(DEFAULT_PATH));
+    env::split_paths(&directories).any(|directory| is_executable(&directory.join(program)))
+}
+
+/// A text file without `#!` does not count: `spawn` rejects it, whereas the launcher's `exec` would hand it to a shell.
+fn is_executable(path: &Path) -> bool {
+    if !path.is_file() || access(path, Access::EXEC_OK).is_err() {
+        return false;
+    }
+    let mut head = Vec::new();
+    // A binary may be executable without being readable.
+    let is_unreadable = File::open(path).and_then(|file| file.take(16).read_to_end(&mut head)).is_err();
+    is_unreadable || head.starts_with(b"#!") || head.contains(&0)
+}
