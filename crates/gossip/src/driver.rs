@@ -3,6 +3,7 @@ mod commands; // commands of a program to its member
 mod resolve; // addresses that people write
 mod snapshot_file; // the snapshot file
 mod sockets; // UDP and TCP on one port
+mod staggered; // attempts that overlap when one is slow
 mod streams; // streams, both ways
 mod transport; // other ways to members
 
@@ -73,7 +74,7 @@ pub enum PoolError {
         #[source]
         source: io::Error,
     },
-    /// Its snapshot cannot be read or written.
+    /// Not returned since 0.1.3: a member starts without a snapshot that it cannot read or write.
     #[error("cannot use the gossip snapshot {}", path.display())]
     Snapshot {
         /// Path of the file.
@@ -180,10 +181,7 @@ impl Pool {
             sockets::bind(options.bind).map_err(|source| PoolError::Bind { address: options.bind, source })?;
         let bound = udp.local_addr().map_err(|source| PoolError::Bind { address: options.bind, source })?;
         let address = SocketAddr::new(options.advertise.unwrap_or(bound.ip()), bound.port());
-        let snapshot = options.snapshot.map(|path| {
-            SnapshotFile::open(&path, options.rejoin_after_leave).map_err(|source| PoolError::Snapshot { path, source })
-        });
-        let snapshot = snapshot.transpose()?;
+        let snapshot = options.snapshot.map(|path| SnapshotFile::open(&path, options.rejoin_after_leave));
 
         let stream_timeout = config.memberlist.stream_timeout;
         let mut serf = Serf::new(config, address, fastrand::u64(..), Instant::now())?;
@@ -198,7 +196,7 @@ impl Pool {
             label: options.label,
             wake: Notify::new(),
             counters: Counters::default(),
-            streams: Streams::new(stream_timeout),
+            streams: Streams::new(stream_timeout, bound.ip()),
             transport,
             stop: watch::Sender::new(false),
         });
@@ -239,7 +237,7 @@ impl Driver {
                 _ = reports.tick() => self.report(),
             }
         }
-        if let Some(file) = &mut self.snapshot {
+        if let Some(file) = self.snapshot.take() {
             file.close();
         }
     }

@@ -8,13 +8,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::oneshot,
     time::timeout,
 };
 
-use super::{Counters, Pool, Waiting, resolve::resolve, streams};
+use super::{Counters, Pool, Waiting, resolve::resolve, staggered::staggered, streams};
 use crate::{
     Coordinate, Event, EventTooLong, FailedProbe, KeyOperation, KeySummary, Member, Query, QueryError, QueryId,
     QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
@@ -153,23 +154,22 @@ impl Pool {
     /// # Errors
     /// None was reached.
     pub async fn join(&self, addresses: &[String], ignore_old: bool) -> Result<usize, JoinError> {
-        let (mut joined, mut errors) = (0, Vec::new());
-        for address in addresses {
-            let (name, resolved) = match resolve(address, self.address().port()).await {
-                Ok(resolved) => resolved,
-                Err(error) => {
-                    errors.push((address.clone(), error));
-                    continue;
-                }
-            };
-            for to in resolved {
-                match self.join_one(to, name.clone(), ignore_old).await {
-                    Ok(()) => joined += 1,
-                    Err(error) => errors.push((to.to_string(), error)),
-                }
-            }
+        let attempts = addresses.iter().map(|address| self.join_host(address, ignore_old)).collect();
+        let results = staggered(attempts, |_| false).await.concat();
+        match results.iter().flatten().count() {
+            0 => Err(JoinError(results.into_iter().filter_map(Result::err).collect())),
+            joined => Ok(joined),
         }
-        if joined > 0 { Ok(joined) } else { Err(JoinError(errors)) }
+    }
+
+    /// Joins every address of a host. An error has the address and the reason.
+    async fn join_host(&self, address: &str, ignore_old: bool) -> Vec<Result<(), (String, String)>> {
+        let (name, resolved) = match resolve(address, self.address().port()).await {
+            Ok(resolved) => resolved,
+            Err(error) => return vec![Err((address.to_owned(), error))],
+        };
+        let attempt = |to| self.join_one(to, name.clone(), ignore_old).map_err(move |error| (to.to_string(), error));
+        staggered(resolved.into_iter().map(attempt).collect(), |_| false).await
     }
 
     async fn join_one(&self, to: SocketAddr, name: Option<Arc<str>>, ignore_old: bool) -> Result<(), String> {
@@ -187,15 +187,16 @@ impl Pool {
     /// Joins a member of an earlier run.
     pub(super) async fn rejoin(self, previous: Snapshot) {
         let own = self.0.shared.serf.lock().own().map(|own| own.name);
-        for (name, address) in previous.alive {
-            if own.as_deref() == Some(&*name) {
-                continue;
-            }
-            if self.join_one(address, Some(name.as_str().into()), false).await.is_ok() {
-                return tracing::info!(pool = self.0.shared.label, name, %address, "rejoined a member of the last run");
-            }
+        let others = previous.alive.into_iter().filter(|(name, _)| own.as_deref() != Some(name));
+        let attempt = |(name, address): (String, SocketAddr)| {
+            self.join_one(address, Some(name.as_str().into()), false).map_ok(move |()| (name, address))
+        };
+        let attempts = others.map(attempt).collect();
+        let pool = self.0.shared.label;
+        match staggered(attempts, Result::is_ok).await.pop() {
+            Some(Ok((name, address))) => tracing::info!(pool, name, %address, "rejoined a member of the last run"),
+            _ => tracing::info!(pool, "no member of the last run was reached"),
         }
-        tracing::info!(pool = self.0.shared.label, "no member of the last run was reached");
     }
 
     /// Leaves the pool, and waits until others know it.

@@ -1,18 +1,17 @@
-//! The snapshot file: read at the start, then appended to by a dedicated thread, since a disk may be slow.
+//! The snapshot file: read at the start, then appended to in the background, since a disk may be slow or full.
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, Write},
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
-    thread::{self, JoinHandle},
+    sync::Arc,
 };
 
-use crate::{Event, LEAVE_LINE, SNAPSHOT_BYTES_MIN, Snapshot};
+use parking_lot::Mutex;
+use proconsul_os::{Saver, set_aside};
 
-/// Changes that wait for the disk. Further ones are dropped; the file is written anew later.
-const CHANGES_MAX: usize = 1024;
+use crate::{Event, LEAVE_LINE, SNAPSHOT_BYTES_MIN, Snapshot};
 
 /// The snapshot, and its file.
 pub(super) struct SnapshotFile {
@@ -22,43 +21,47 @@ pub(super) struct SnapshotFile {
     /// Length from which on the file may be worth writing anew.
     bytes_max: usize,
     has_left: bool,
-    changes: Option<SyncSender<Change>>,
-    writer: Option<JoinHandle<()>>,
+    writer: Arc<Writer>,
+    saver: Saver,
 }
 
-enum Change {
-    Append(String),
-    Replace(String),
+struct Writer {
+    path: PathBuf,
+    unsaved: Mutex<Unsaved>,
+}
+
+/// Text that waits for the disk. It is never longer than the file may be, since writing the file anew replaces the text too.
+#[derive(Default)]
+struct Unsaved {
+    text: Vec<u8>,
+    replaces_file: bool,
 }
 
 impl SnapshotFile {
-    /// Reads the file, or creates it with its directory.
-    pub(super) fn open(path: &Path, rejoins: bool) -> io::Result<Self> {
-        if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        let text = match fs::read(path) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(error),
-        };
+    /// Reads the file. A file that cannot be read is set aside: it only helps to rejoin.
+    pub(super) fn open(path: &Path, rejoins: bool) -> Self {
+        let read = fs::read(path).inspect_err(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                set_aside(path, error);
+            }
+        });
+        let text = String::from_utf8_lossy(read.as_deref().unwrap_or_default());
+        let mut unsaved = Unsaved { text: Vec::new(), replaces_file: read.is_err() };
         let content = Snapshot::read(&text, rejoins);
-        let mut file = OpenOptions::new().append(true).create(true).open(path)?;
-        if !text.is_empty() && !text.ends_with('\n') {
-            file.write_all(b"\n")?; // the last line was cut off
+        if text.contains('\0') {
+            set_aside(path, &"it is not text; its intact lines are used");
+            unsaved = Unsaved { text: content.write().into(), replaces_file: true };
+        } else if !text.is_empty() && !text.ends_with('\n') {
+            unsaved.text.push(b'\n'); // the last line was cut off
         }
-        let (changes, receiver) = sync_channel(CHANGES_MAX);
-        let path = path.to_owned();
-        let writer =
-            thread::Builder::new().name("gossip-snapshot".into()).spawn(move || write(&path, file, &receiver))?;
-        Ok(Self {
+        Self {
             content,
             bytes: text.len(),
             bytes_max: SNAPSHOT_BYTES_MIN,
             has_left: false,
-            changes: Some(changes),
-            writer: Some(writer),
-        })
+            writer: Arc::new(Writer { path: path.to_owned(), unsaved: Mutex::new(unsaved) }),
+            saver: Saver::new("serf snapshot"),
+        }
     }
 
     /// Content of the file when it was opened.
@@ -92,14 +95,13 @@ impl SnapshotFile {
             return;
         }
         self.bytes += lines.len();
-        let change = match self.shorter(alive) {
-            Some(text) => Change::Replace(text),
-            None => Change::Append(lines),
-        };
-        let sent = self.changes.as_ref().map(|changes| changes.try_send(change));
-        if !matches!(sent, Some(Ok(()))) {
-            self.bytes = usize::MAX / 2; // the next change writes the whole file
+        // The whole content has no line for a leave.
+        match self.shorter(alive).filter(|_| !self.has_left) {
+            Some(text) => *self.writer.unsaved.lock() = Unsaved { text: text.into(), replaces_file: true },
+            None => self.writer.unsaved.lock().text.extend(lines.bytes()),
         }
+        let writer = Arc::clone(&self.writer);
+        self.saver.save(move || writer.write().map(drop));
     }
 
     /// Returns the whole content if the file is too long for it.
@@ -115,58 +117,76 @@ impl SnapshotFile {
         text
     }
 
-    /// Waits until all is written.
-    pub(super) fn close(&mut self) {
-        self.changes = None;
-        if let Some(writer) = self.writer.take() {
-            let _panicked = writer.join();
-        }
+    /// Waits until all is written, unless the disk fails or hangs.
+    pub(super) fn close(self) {
+        let Self { writer, saver, .. } = self;
+        saver.save(move || writer.write()?.sync_all());
     }
 }
 
-fn write(path: &Path, mut file: File, changes: &Receiver<Change>) {
-    for change in changes {
-        let written = match change {
-            Change::Append(lines) => file.write_all(lines.as_bytes()),
-            Change::Replace(text) => replace(path, &text).map(|new| file = new),
-        };
-        if let Err(error) = written {
-            tracing::warn!(path = %path.display(), %error, "the gossip snapshot cannot be written");
+impl Writer {
+    /// Writes the unsaved text, and keeps what the disk has not taken for the next attempt.
+    fn write(&self) -> io::Result<File> {
+        let mut taken = std::mem::take(&mut *self.unsaved.lock());
+        let written = if taken.replaces_file { self.replace(&taken.text) } else { self.append(&mut taken.text) };
+        let mut newer = self.unsaved.lock();
+        if written.is_err() && !newer.replaces_file {
+            taken.text.append(&mut newer.text);
+            *newer = taken;
         }
+        written
     }
-    if let Err(error) = file.sync_all() {
-        tracing::warn!(path = %path.display(), %error, "the gossip snapshot may be incomplete");
-    }
-}
 
-/// Writes a new file beside the old one, and puts it in its place.
-fn replace(path: &Path, text: &str) -> io::Result<File> {
-    let mut beside = PathBuf::from(path).into_os_string();
-    beside.push(".compact");
-    let mut file = File::create(&beside)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    OpenOptions::new().append(true).open(path)
+    /// Removes from `text` what it has appended, so that the next attempt completes a line that a full disk has cut off.
+    fn append(&self, text: &mut Vec<u8>) -> io::Result<File> {
+        let mut file = OpenOptions::new().append(true).create(true).open(&self.path)?;
+        while !text.is_empty() {
+            match file.write(text)? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                bytes => drop(text.drain(..bytes)),
+            }
+        }
+        Ok(file)
+    }
+
+    /// Writes a new file beside the old one, and puts it in its place.
+    fn replace(&self, text: &[u8]) -> io::Result<File> {
+        self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let mut beside = self.path.clone().into_os_string();
+        beside.push(".compact");
+        let mut file = File::create(&beside)?;
+        file.write_all(text)?;
+        // A new file has no content to protect.
+        if self.path.exists() {
+            file.sync_all()?;
+        }
+        fs::rename(&beside, &self.path)?;
+        Ok(file)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     use super::*;
     use crate::{Config, Event, MemberChange, Serf, SerfConfig, SharedNode, Tags, Versions};
+
+    /// Waits longer for the disk than `close` does.
+    fn flush(file: &SnapshotFile) -> Result<(), proconsul_os::NotSaved> {
+        let writer = Arc::clone(&file.writer);
+        file.saver.save(move || writer.write().map(drop)).wait_blocking(Duration::from_secs(60))
+    }
 
     /// A long file is written anew with the members of the pool, and those of the last run that are not back.
     #[test]
     fn a_long_file_is_written_anew_and_loses_nobody() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("serf/local.snapshot");
-        let mut file = SnapshotFile::open(&path, false).unwrap();
-        file.close();
+        flush(&SnapshotFile::open(&path, false)).unwrap();
         fs::write(&path, "alive: away 10.0.0.9:1\nalive: n1 10.0.0.8:1\nclock: 3\nalive: cut").unwrap();
 
-        let mut file = SnapshotFile::open(&path, false).unwrap();
+        let mut file = SnapshotFile::open(&path, false);
         assert_eq!(file.content().alive.len(), 2);
         let (now, address) = (Instant::now(), "10.0.0.1:1".parse().unwrap());
         let mut serf = Serf::new(SerfConfig::new("n0", Tags::new(), Config::lan()), address, 1, now).unwrap();
@@ -177,7 +197,7 @@ mod tests {
         for _ in 0..lines {
             file.follow(&joined, [4, 1, 1], || serf.alive_members());
         }
-        file.close();
+        flush(&file).unwrap();
 
         let text = fs::read_to_string(&path).unwrap();
         assert!(text.len() < SNAPSHOT_BYTES_MIN, "{} bytes", text.len());
@@ -185,5 +205,30 @@ mod tests {
         let alive = alive.map(|(name, address)| (name.to_owned(), address.parse().unwrap()));
         assert_eq!(Snapshot::read(&text, false), Snapshot { alive: alive.into(), times: [3, 0, 0] });
         assert!(matches!(joined[..], [Event::Member(MemberChange::Joined, _), Event::Member(..)]));
+    }
+
+    #[test]
+    fn lines_that_the_disk_rejects_are_written_when_it_recovers() {
+        let directory = tempfile::tempdir().unwrap();
+        let obstacle = directory.path().join("serf");
+        let path = obstacle.join("local.snapshot");
+        fs::write(&obstacle, "").unwrap();
+        let mut file = SnapshotFile::open(&path, false);
+        file.follow(&[], [8, 1, 1], BTreeMap::new);
+        flush(&file).unwrap_err();
+        fs::remove_file(obstacle).unwrap();
+        file.follow(&[], [8, 3, 1], BTreeMap::new);
+        flush(&file).unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), "clock: 7\nevent-clock: 2\n");
+    }
+
+    #[test]
+    fn a_damaged_file_is_set_aside_and_its_intact_lines_are_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("local.snapshot");
+        fs::write(&path, "clock: 7\n\0\0\0").unwrap();
+        flush(&SnapshotFile::open(&path, false)).unwrap();
+        assert!(directory.path().join("local.snapshot.damaged").exists());
+        assert_eq!(SnapshotFile::open(&path, false).content().times, [7, 0, 0]);
     }
 }

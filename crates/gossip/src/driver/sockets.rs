@@ -1,8 +1,11 @@
 //! UDP and TCP on one port.
-use std::{io, net::SocketAddr};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
 
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// Receive buffer of the UDP socket, in bytes: packets of a large pool come in bursts.
 const RECEIVE_BYTES: usize = 2 * 1024 * 1024;
@@ -30,6 +33,17 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> 
     }
 }
 
+/// Connects from the member's bind address, which is the address that firewalls know. The operating system chooses the source if that
+/// address cannot reach the destination.
+pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let can_reach = from.is_ipv4() == to.is_ipv4() && (!from.is_loopback() || to.ip().is_loopback());
+    if can_reach && !from.is_unspecified() {
+        socket.bind(SocketAddr::new(from, 0))?;
+    }
+    socket.connect(to).await
+}
+
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
@@ -46,4 +60,22 @@ fn open_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let _smaller = socket.set_recv_buffer_size(RECEIVE_BYTES);
     socket.bind(&address.into())?;
     UdpSocket::from_std(socket.into())
+}
+
+// Other systems have only one loopback address.
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::{Config, Pool, PoolOptions, SerfConfig, Tags};
+
+    #[tokio::test]
+    async fn streams_come_from_the_bind_address() {
+        let bind = SocketAddr::from(([127, 0, 0, 7], 0));
+        let options = PoolOptions { bind, advertise: None, snapshot: None, rejoin_after_leave: false, label: "lan" };
+        let (pool, _events) = Pool::start(SerfConfig::new("a", Tags::new(), Config::lan()), options).await.unwrap();
+        let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = [peer.local_addr().unwrap().to_string()];
+        let (_, source) = tokio::join!(pool.join(&addresses, true), async { peer.accept().await.unwrap().1 });
+        assert_eq!(source.ip(), bind.ip());
+    }
 }

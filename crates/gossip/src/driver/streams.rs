@@ -13,11 +13,11 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     time::{sleep, timeout, timeout_at},
 };
 
-use super::{MemberStream, Shared};
+use super::{MemberStream, Shared, sockets};
 use crate::{Assembler, Refusal, StreamId};
 
 /// Most streams of other members at a time. Further ones are closed.
@@ -31,16 +31,17 @@ pub const STREAM_BYTES_TOTAL_MAX: usize = 256 * 1024 * 1024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Bounds of the streams that others open.
+/// Bounds of the streams that others open, and the source address of the streams that this member opens.
 pub(super) struct Streams {
+    source: IpAddr,
     timeout: Duration,
     by_peer: Mutex<HashMap<IpAddr, usize>>,
     bytes: AtomicUsize,
 }
 
 impl Streams {
-    pub(super) fn new(timeout: Duration) -> Self {
-        Self { timeout, by_peer: Mutex::default(), bytes: AtomicUsize::new(0) }
+    pub(super) fn new(timeout: Duration, source: IpAddr) -> Self {
+        Self { source, timeout, by_peer: Mutex::default(), bytes: AtomicUsize::new(0) }
     }
 }
 
@@ -156,7 +157,7 @@ pub(super) async fn connect(
 async fn open(shared: &Shared, (address, name): &(SocketAddr, Option<Arc<str>>)) -> io::Result<Box<dyn MemberStream>> {
     match shared.transport_to(name.as_ref()) {
         Some((transport, name)) => transport.connect(name).await,
-        None => Ok(Box::new(TcpStream::connect(address).await?)),
+        None => Ok(Box::new(sockets::connect(shared.streams.source, *address).await?)),
     }
 }
 

@@ -24,8 +24,14 @@ pub trait KeyStore: Send + Sync + 'static {
     /// Saves the keys before they are in effect.
     ///
     /// # Errors
-    /// The reason why they cannot be saved. The change is refused then.
+    /// The reason why they cannot be saved. The change is refused then, unless the store [retries](Self::retries).
     fn save(&self, keyring: &Keyring) -> Result<(), String>;
+
+    /// Returns true if the store repeats a failed save by itself. The change then takes effect although the member reports the failure,
+    /// so that a key rotation does not cut off a member whose disk is full.
+    fn retries(&self) -> bool {
+        false
+    }
 }
 
 /// Lets every member in.

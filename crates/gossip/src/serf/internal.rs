@@ -72,11 +72,12 @@ impl Serf {
         }
         .map_err(|error| error.to_string())?;
         // Kept first: a key that others rely on must survive a restart.
-        if let Some(store) = &self.list.delegate.config.key_store {
-            store.save(&keyring)?;
+        let store = self.list.delegate.config.key_store.as_ref();
+        let saved = store.map_or(Ok(()), |store| store.save(&keyring));
+        if saved.is_ok() || store.is_some_and(|store| store.retries()) {
+            *self.list.keyring_mut() = keyring;
         }
-        *self.list.keyring_mut() = keyring;
-        Ok(())
+        saved
     }
 }
 
