@@ -1,7 +1,8 @@
 //! The handle of a running agent, and the driver of its pure core.
 //!
-//! A change is planned on a clone of the [`Registrations`], written to `data_dir`, and only then applied to the [`LocalState`] that
-//! clients see. One lock orders all changes; readers and the results of checks take only the short lock of the local state.
+//! A change is planned on a clone of the [`Registrations`], applied to the [`LocalState`] that clients see, and written to `data_dir` in
+//! the background. One lock orders all changes, and is never held while the disk is used; readers and the results of checks take only
+//! the short lock of the local state.
 
 use std::{
     collections::BTreeMap,
@@ -12,6 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
+use proconsul_os::{LAST_ATTEMPT_WAIT_MAX, SAVE_WAIT_MAX};
 use proconsul_structs::{
     check::{CheckType, HealthCheck},
     node::Node,
@@ -27,7 +29,7 @@ use crate::{
     leaves::LeafCache,
     local::LocalState,
     registrations::Registrations,
-    storage::{Storage, Stored},
+    storage::{Receipt, Storage, Stored},
 };
 
 mod anti_entropy; // the task that syncs the local state to the catalog
@@ -37,6 +39,7 @@ pub(crate) mod report; // how far the services have reached the catalog
 mod requests; // the changes that clients request
 #[cfg(test)]
 mod tests;
+mod tokens; // restarts the queries whose token has been replaced
 
 /// A node's own services and checks. Clones are cheap and refer to the same agent, which runs until [`Agent::stop`].
 #[derive(Clone)]
@@ -50,6 +53,8 @@ struct Inner {
     storage: Option<Storage>,
     /// Its lock is held from the authorization of a change until the change is applied.
     registrations: Arc<tokio::sync::Mutex<Registrations>>,
+    /// Held by the registration of a service while it waits for the disk. Taken before `registrations`.
+    registering: Arc<tokio::sync::Mutex<()>>,
     state: Mutex<State>,
     changes: watch::Sender<()>,
     sync: anti_entropy::Signals,
@@ -61,6 +66,8 @@ struct Inner {
 
 struct State {
     local: LocalState,
+    /// Number of changes of the registrations so far.
+    revision: u64,
     sync_log: report::SyncLog,
     /// By check ID.
     runners: BTreeMap<GoStr, Runner>,
@@ -82,8 +89,10 @@ impl Agent {
             runners: Runners::new(backend.clone(), Arc::clone(&host)),
             storage: settings.data_dir.clone().map(Storage::new),
             registrations: Arc::new(tokio::sync::Mutex::new(registrations)),
+            registering: Arc::default(),
             state: Mutex::new(State {
                 local,
+                revision: 0,
                 sync_log: report::SyncLog::default(),
                 runners: BTreeMap::new(),
                 central_watches: BTreeMap::new(),
@@ -99,23 +108,30 @@ impl Agent {
             host,
         }));
         let mut registrations = Arc::clone(&agent.0.registrations).lock_owned().await;
-        agent.with_disk(move |agent| agent.load(&mut registrations)).await?;
+        let follow_tokens = agent.follow_tokens();
+        let cleanup = agent.with_disk(move |agent| agent.load(&mut registrations)).await?;
+        let _logged = cleanup.wait(SAVE_WAIT_MAX).await;
+        agent.spawn(follow_tokens);
         agent.spawn(agent.clone().run_anti_entropy());
         agent.spawn(agent.clone().reap_critical_services());
         agent.spawn(agent.clone().receive_events(agent.host().user_events()));
         Ok(agent)
     }
 
-    fn load(&self, registrations: &mut Registrations) -> Result<(), LoadError> {
+    /// Returns the receipt for the removal of obsolete files.
+    fn load(&self, registrations: &mut Registrations) -> Result<Receipt, LoadError> {
         let storage = self.0.storage.as_ref();
-        let Stored { saved, ttl_states, files } = storage.map(Storage::load).transpose()?.unwrap_or_default();
+        let Stored { saved, ttl_states, files, damaged_checks } =
+            storage.map(Storage::load).transpose()?.unwrap_or_default();
         let (mut loaded, problems) = registrations.loaded(self.settings(), saved);
         for error in problems {
             tracing::error!(?error, "left out a definition of the configuration files");
         }
         loaded.update_exposures();
-        if let Some(Err(error)) = storage.map(|storage| storage.remove_obsolete(&files, &loaded)) {
-            tracing::warn!(%error, "failed to remove obsolete files of services and checks");
+        let mut cleanup = Receipt::default();
+        if let Some(storage) = storage {
+            storage.restore_maintenance(&damaged_checks, &mut loaded);
+            cleanup = storage.remove_obsolete(files, &loaded).map_err(|error| LoadError(error.to_string()))?;
         }
         self.apply(&loaded.changes_since(registrations), &loaded);
         let is_ttl = |id: &GoStr| loaded.checks.get(id).is_some_and(|entry| entry.is_ttl());
@@ -124,30 +140,32 @@ impl Agent {
         }
         self.0.changes.send_replace(());
         *registrations = loaded;
-        Ok(())
+        Ok(cleanup)
     }
 
     /// Replaces the services and checks of the configuration files in one step, and syncs the [node](Host::node) again. Checks keep
     /// their status, and a check whose definition is unchanged keeps running.
     ///
     /// # Errors
-    /// A definition is invalid, or `data_dir` cannot be written. The previous definitions stay in effect.
+    /// A definition is invalid: the previous definitions stay in effect. `data_dir` cannot be written: the new definitions are in effect.
     pub async fn reload(&self, settings: Settings) -> Result<(), LoadError> {
         self.0.state.lock().local.set_discards_output(settings.discard_check_output);
         self.0.sync.wake();
-        let current = self.lock_registrations().await;
+        let mut current = self.lock_registrations().await;
         let (next, problems) = current.loaded(&settings, current.saved());
         if !problems.is_empty() {
             return Err(LoadError(format!("Failed reloading services and checks: {}", problems.join("; "))));
         }
-        let committed = self.commit(current, next, commit::Limits::Waived).await;
-        committed.map_err(|error| LoadError(format!("Failed reloading services and checks: {error}")))
+        let committed = self.commit(&mut current, next, commit::Limits::Waived);
+        drop(current);
+        let receipt = committed.map_err(|error| LoadError(format!("Failed reloading services and checks: {error}")))?;
+        receipt.wait(SAVE_WAIT_MAX).await.map_err(|error| LoadError(error.in_effect_text()))
     }
 
     /// Stops the checks and all background tasks. The registrations stay in the catalog and in `data_dir`.
     pub async fn stop(&self) {
         self.0.stopping.cancel();
-        // A change that is being written starts its checks before the lock is free.
+        // A change that is being applied starts its checks before the lock is free.
         drop(self.0.registrations.lock().await);
         {
             let mut state = self.0.state.lock();
@@ -157,6 +175,7 @@ impl Agent {
         let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
         tasks.shutdown().await;
         self.0.runners.stopped().await;
+        let _logged = self.flush().wait(LAST_ATTEMPT_WAIT_MAX).await;
     }
 
     /// Runs a task until the agent stops.

@@ -16,7 +16,8 @@ pub enum RegistrationError {
     /// for any error of an RPC.
     #[error("{0}")]
     Rejected(GoStr),
-    /// The agent cannot carry out the definition, or could not write it to `data_dir`. HTTP status 500.
+    /// The agent cannot carry out the definition, or could not write the change to `data_dir`; the text then says whether the change is
+    /// in effect. HTTP status 500.
     #[error("{0}")]
     Failed(String),
 }

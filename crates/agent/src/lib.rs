@@ -24,11 +24,13 @@ pub use agent::{
 pub use definition::CheckDefinition;
 pub use error::{LoadError, RegistrationError};
 pub use host::Host;
+pub use outbound::lookup::{LOOKUPS_MAX, LOOKUPS_PER_DOMAIN_MAX};
 pub use registrations::{
     CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, REGISTERED_BYTES_MAX, SERVICE_MAINTENANCE_PREFIX,
     SERVICES_MAX,
 };
 pub use settings::Settings;
+pub use storage::UNSAVED_CHANGES_MAX;
 #[doc(hidden)]
 pub use storage::decode_saved_file;
 

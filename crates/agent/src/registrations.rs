@@ -24,6 +24,7 @@ mod services; // registers services
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub(crate) use checks::maintenance_id;
 pub use checks::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 pub(crate) use expose::Exposure;
 pub use limits::{CHECKS_MAX, DEFINITION_BYTES_MAX, REGISTERED_BYTES_MAX, SERVICES_MAX};
@@ -172,9 +173,9 @@ impl Registrations {
         }
     }
 
-    /// True if the check with this ID has a file in `data_dir`.
-    pub(crate) fn is_check_saved(&self, id: &GoStr) -> bool {
-        self.dormant.contains_key(id) || self.checks.get(id).is_some_and(|entry| entry.source.is_saved())
+    /// Returns the check with this ID if it has a file in `data_dir`.
+    pub(crate) fn saved_check(&self, id: &GoStr) -> Option<&Arc<CheckEntry>> {
+        self.checks.get(id).filter(|entry| entry.source.is_saved()).or_else(|| self.dormant.get(id))
     }
 }
 

@@ -49,12 +49,12 @@ impl Agent {
             let result = match self.read_central(query.clone(), &entry.token).await {
                 Ok((index, central)) if applied.as_ref() == Some(&central) => Ok(index),
                 Ok((index, central)) => {
-                    let current = self.lock_registrations().await;
+                    let mut current = self.lock_registrations().await;
                     let mut next = current.clone();
                     next.set_central(&entry.service, Arc::clone(&central));
-                    let committed = self.commit(current, next, Limits::Waived).await;
+                    let committed = self.commit(&mut current, next, Limits::Waived);
                     applied = committed.is_ok().then_some(central);
-                    committed.map(|()| index).map_err(|error| error.to_string())
+                    committed.map(|_| index).map_err(|error| error.to_string())
                 }
                 Err(error) => Err(error.to_string()),
             };

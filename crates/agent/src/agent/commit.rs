@@ -22,8 +22,11 @@ use crate::{
         sync::{is_leaders_check, is_leaders_service},
     },
     registrations::{Changes, CheckEntry, Registrations, Source},
+    storage::{FileList, Receipt, Storage, UNSAVED_CHANGES_MAX},
 };
 
+/// Longest time for which the registration of a service waits for the disk.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Lower limit of `check_reap_interval`.
 const REAP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Longest label of a DNS name, in bytes.
@@ -41,35 +44,110 @@ impl Agent {
         Arc::clone(&self.0.registrations).lock_owned().await
     }
 
-    /// Replaces the registrations: first in `data_dir`, then in memory. Once the write has begun, the change completes even if the
-    /// future is dropped, so the disk and the memory never disagree.
-    pub(super) async fn commit(
+    /// Replaces the registrations at once, whatever the state of the disk, and saves the change in the background.
+    pub(super) fn commit(
         &self,
-        mut current: OwnedMutexGuard<Registrations>,
+        current: &mut Registrations,
         mut next: Registrations,
         limits: Limits,
-    ) -> Result<(), RegistrationError> {
+    ) -> Result<Receipt, RegistrationError> {
+        let changes = self.plan(current, &mut next, limits)?;
+        // A repeated request changes nothing, but must not be acknowledged while the first request is unsaved.
+        let is_repeated = limits == Limits::Enforced && changes.services.is_empty() && changes.checks.is_empty();
+        let receipt = if is_repeated { self.flush() } else { self.save(&FileList::of(&changes), &next)? };
+        self.apply(&changes, &next);
+        *current = next;
+        Ok(receipt)
+    }
+
+    /// Saves a change first, and applies it only if that succeeds. Once it has begun, it completes even if the future is dropped.
+    pub(super) async fn commit_if_saved(
+        &self,
+        edit: impl Fn(&mut Registrations) -> Result<(), RegistrationError> + Send + 'static,
+    ) -> Result<Receipt, RegistrationError> {
+        let turn = Arc::clone(&self.0.registering).lock_owned().await;
+        let agent = self.clone();
+        join(tokio::spawn(async move {
+            let _turn = turn;
+            agent.save_then_apply(edit).await
+        }))
+        .await
+    }
+
+    /// The lock is free while the disk is used, so that a hung disk delays no drain. If another change comes in between, `edit` is
+    /// authorised and planned again on top of that change.
+    async fn save_then_apply(
+        &self,
+        edit: impl Fn(&mut Registrations) -> Result<(), RegistrationError>,
+    ) -> Result<Receipt, RegistrationError> {
+        let current = self.lock_registrations().await;
+        let revision = self.0.state.lock().revision;
+        let mut next = current.clone();
+        edit(&mut next)?;
+        let changes = self.plan(&current, &mut next, Limits::Enforced)?;
+        let mut files = FileList::of(&changes);
+        let receipt = self.save(&files, &next)?;
+        drop(current);
+
+        let saved = receipt.wait(REGISTRATION_WAIT_MAX).await.map_err(not_saved);
+
+        let mut current = self.lock_registrations().await;
+        let saved = saved.and_then(|()| self.ensure_running());
+        if saved.is_ok() && self.0.state.lock().revision == revision {
+            self.apply(&changes, &next);
+            *current = next;
+            return Ok(Receipt::default());
+        }
+        let applied = saved.and_then(|()| {
+            let mut next = current.clone();
+            edit(&mut next)?;
+            let changes = self.plan(&current, &mut next, Limits::Enforced)?;
+            files.extend(FileList::of(&changes));
+            self.apply(&changes, &next);
+            *current = next;
+            Ok(())
+        });
+        // After a failure this undoes the write, which may be partial or still in flight.
+        let receipt = self.save(&files, &current);
+        applied.and(receipt)
+    }
+
+    /// Validates and completes `next`, and returns its differences from `current`.
+    fn plan(
+        &self,
+        current: &Registrations,
+        next: &mut Registrations,
+        limits: Limits,
+    ) -> Result<Changes, RegistrationError> {
         self.ensure_running()?;
-        let mut changes = next.changes_since(&current);
+        let mut changes = next.changes_since(current);
         if limits == Limits::Enforced {
-            next.enforce_limits(&current, &changes)?;
+            next.enforce_limits(current, &changes)?;
         }
         for definition in changes.checks.iter().filter_map(|change| change.new.as_ref()?.definition.as_ref()) {
             self.0.runners.validate(definition).map_err(|error| Failed(error.to_string()))?;
         }
         if next.update_exposures() {
-            changes = next.changes_since(&current);
+            changes = next.changes_since(current);
         }
-        self.with_disk(move |agent| {
-            if let Some(Err(error)) = agent.0.storage.as_ref().map(|storage| storage.save(&changes, &next)) {
-                tracing::error!(%error, "failed to save services and checks in data_dir");
-                return Err(Failed(format!("failed to save the change in data_dir: {error}")));
-            }
-            agent.apply(&changes, &next);
-            *current = next;
-            Ok(())
-        })
-        .await
+        Ok(changes)
+    }
+
+    fn save(&self, files: &FileList, all: &Registrations) -> Result<Receipt, RegistrationError> {
+        self.0.storage.as_ref().map_or(Ok(Receipt::default()), |storage| storage.save(files, all).map_err(not_saved))
+    }
+
+    /// Retries all unsaved changes now.
+    pub(super) fn flush(&self) -> Receipt {
+        self.0.storage.as_ref().map(Storage::flush).unwrap_or_default()
+    }
+
+    /// Call it before adding a service or a check.
+    pub(super) fn ensure_backlog_has_room(&self) -> Result<(), RegistrationError> {
+        if self.0.storage.as_ref().is_some_and(Storage::is_backlog_full) {
+            return Err(not_saved(format!("{UNSAVED_CHANGES_MAX} changes are waiting for the disk already")));
+        }
+        Ok(())
     }
 
     pub(super) fn ensure_running(&self) -> Result<(), RegistrationError> {
@@ -82,17 +160,13 @@ impl Agent {
             return work(self);
         }
         let agent = self.clone();
-        match tokio::task::spawn_blocking(move || work(&agent)).await {
-            Ok(result) => result,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime is shutting down, and is about to drop this task too.
-            Err(_) => std::future::pending().await,
-        }
+        join(tokio::task::spawn_blocking(move || work(&agent))).await
     }
 
     /// Publishes a change, and restarts the checks and the watches of central settings that it affects.
     pub(super) fn apply(&self, changes: &Changes, next: &Registrations) {
         let mut state = self.0.state.lock();
+        state.revision += 1;
         state.local.apply(changes);
         for change in changes.services.iter().filter(|change| change.is_redefined()) {
             state.central_watches.remove(&change.id);
@@ -119,7 +193,7 @@ impl Agent {
         self.0.sync.wake();
     }
 
-    fn start_check(&self, state: &mut State, entry: &CheckEntry) {
+    pub(super) fn start_check(&self, state: &mut State, entry: &CheckEntry) {
         let Some(mut definition) = entry.definition.clone() else { return };
         let id = &entry.check.check_id;
         if is_leaders_check(id) {
@@ -161,7 +235,7 @@ impl Agent {
     pub(super) async fn reap_critical_services(self) {
         loop {
             tokio::time::sleep(self.settings().check_reap_interval.max(REAP_INTERVAL_MIN)).await;
-            let current = self.lock_registrations().await;
+            let mut current = self.lock_registrations().await;
             let expired = self.0.state.lock().local.expired_services(now());
             if expired.is_empty() {
                 continue;
@@ -169,8 +243,8 @@ impl Agent {
             let services: Vec<_> = expired.iter().filter_map(|id| self.service(id)).collect();
             let mut next = current.clone();
             expired.iter().for_each(|id| next.remove_service(id));
-            match self.commit(current, next, Limits::Waived).await {
-                Ok(()) => {
+            match self.commit(&mut current, next, Limits::Waived) {
+                Ok(_) => {
                     for service in services {
                         self.0.state.lock().sync_log.note_reaped(service.id.clone(), service.service.clone());
                     }
@@ -179,6 +253,19 @@ impl Agent {
                 Err(error) => tracing::error!(services = ?expired, %error, "failed to deregister critical services"),
             }
         }
+    }
+}
+
+fn not_saved(cause: impl std::fmt::Display) -> RegistrationError {
+    Failed(format!("failed to save the change in data_dir: {cause}. The change is not in effect"))
+}
+
+async fn join<T>(task: tokio::task::JoinHandle<T>) -> T {
+    match task.await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and is about to drop this task too.
+        Err(_) => std::future::pending().await,
     }
 }
 

@@ -1,9 +1,15 @@
 //! The changes that clients request.
 //!
-//! Each is authorised under the lock that orders all changes, is in `data_dir` when it returns, and has been offered to the catalog. As
+//! Each is authorised under the lock that orders all changes, is in `data_dir` when it succeeds, and has been offered to the catalog. As
 //! in Consul, a failure to reach the catalog is no error: anti-entropy repeats the write.
+//!
+//! A change that cannot be saved returns an error, but is in effect, and is saved when the disk recovers: a failing disk must not keep a
+//! node in service. The exception is the registration of a service, which then changes nothing.
+
+use std::time::Duration;
 
 use proconsul_msgpack::GoStr;
+use proconsul_os::{NotSaved, SAVE_WAIT_MAX};
 use proconsul_structs::{Token, service::ServiceDefinition};
 use proconsul_types::GoQuoted;
 
@@ -16,8 +22,11 @@ use crate::{
     host::Rights,
     local::CheckUpdate,
     registrations::{Registrations, Source},
-    storage::TtlState,
+    storage::{Receipt, TtlState},
 };
+
+/// Longest time for which a heartbeat that repeats the status waits for the disk. A longer wait could make the client miss its TTL.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_millis(500);
 
 type Result<T = ()> = std::result::Result<T, RegistrationError>;
 
@@ -46,13 +55,15 @@ impl Agent {
             }
             services.push((rights, new));
         }
-        self.change(move |next| {
-            services.into_iter().try_for_each(|(rights, new)| {
-                next.authorize_service(&rights, &new)?;
-                next.add_service(new, Source::Api, replaces_checks)
+        self.ensure_backlog_has_room()?;
+        let add = move |next: &mut Registrations| {
+            services.iter().try_for_each(|(rights, new)| {
+                next.authorize_service(rights, new)?;
+                next.add_service(new.clone(), Source::Api, replaces_checks)
             })
-        })
-        .await
+        };
+        let receipt = self.commit_if_saved(add).await?;
+        self.await_save_and_sync(receipt).await
     }
 
     /// Deregisters a service with its checks, and the sidecar proxy that was registered with it.
@@ -80,6 +91,7 @@ impl Agent {
         self.change(move |next| {
             next.validate_check(&definition)?;
             next.authorize_check(&rights, &definition)?;
+            self.ensure_backlog_has_room()?;
             next.add_check(definition, Source::Api)
         })
         .await
@@ -121,16 +133,21 @@ impl Agent {
         self.announce(update);
         let state =
             TtlState { check_id: id.clone(), status, output, expires: unix_time() + ttl.unwrap_or_default().as_secs() };
-        let saved = self.with_disk(move |agent| {
-            let _ordered = current;
-            let storage = agent.0.storage.as_ref();
-            storage.map_or(Ok(()), |storage| storage.save_ttl_state(&state, update == CheckUpdate::Status))
-        });
-        saved.await.map_err(|error| Failed(format!("failed persisting state for check {}: {error}", quoted_id())))?;
+        let is_new_status = update == CheckUpdate::Status;
+        let receipt = self.0.storage.as_ref().map(|storage| storage.save_ttl_state(&state, is_new_status));
+        drop(current);
+        let saved =
+            receipt.unwrap_or_default().wait(if is_new_status { SAVE_WAIT_MAX } else { HEARTBEAT_WAIT_MAX }).await;
         if update != CheckUpdate::Nothing {
             self.await_sync().await;
         }
-        Ok(())
+        match saved {
+            Ok(()) => Ok(()),
+            Err(NotSaved::Slow(_)) if !is_new_status => Ok(()),
+            Err(error) => {
+                Err(Failed(format!("failed persisting state for check {}: {}", quoted_id(), error.in_effect_text())))
+            }
+        }
     }
 
     /// Enables the maintenance mode of a service with a reason, which may be empty, or disables it with `None`.
@@ -139,13 +156,14 @@ impl Agent {
     /// There is no such service, or the token lacks `service:write` on it.
     pub async fn set_service_maintenance(&self, id: &GoStr, reason: Option<&GoStr>, token: &Token) -> Result {
         let rights = self.rights(token).await?;
-        self.change(|next| {
-            next.authorize_service_update(&rights, id)?;
-            next.set_maintenance(id, reason, token)
-        })
-        .await?;
+        let receipt = self
+            .begin_change(|next| {
+                next.authorize_service_update(&rights, id)?;
+                next.set_maintenance(id, reason, token)
+            })
+            .await?;
         tracing::info!(service = ?id, enabled = reason.is_some(), "set the maintenance mode of a service");
-        Ok(())
+        self.await_save_and_sync(receipt).await
     }
 
     /// Enables the maintenance mode of the node with a reason, which may be empty, or disables it with `None`.
@@ -154,13 +172,14 @@ impl Agent {
     /// The token lacks `node:write`.
     pub async fn set_node_maintenance(&self, reason: Option<&GoStr>, token: &Token) -> Result {
         let rights = self.rights(token).await?;
-        self.change(|next| {
-            next.authorize_node(&rights)?;
-            next.set_maintenance(&GoStr::EMPTY, reason, token)
-        })
-        .await?;
+        let receipt = self
+            .begin_change(|next| {
+                next.authorize_node(&rights)?;
+                next.set_maintenance(&GoStr::EMPTY, reason, token)
+            })
+            .await?;
         tracing::info!(enabled = reason.is_some(), "set the maintenance mode of the node");
-        Ok(())
+        self.await_save_and_sync(receipt).await
     }
 
     async fn rights(&self, token: &Token) -> Result<Rights> {
@@ -168,11 +187,20 @@ impl Agent {
     }
 
     async fn change(&self, edit: impl FnOnce(&mut Registrations) -> Result) -> Result {
-        let current = self.lock_registrations().await;
+        let receipt = self.begin_change(edit).await?;
+        self.await_save_and_sync(receipt).await
+    }
+
+    /// The change is in effect when this returns.
+    async fn begin_change(&self, edit: impl FnOnce(&mut Registrations) -> Result) -> Result<Receipt> {
+        let mut current = self.lock_registrations().await;
         let mut next = current.clone();
         edit(&mut next)?;
-        self.commit(current, next, Limits::Enforced).await?;
-        self.await_sync().await;
-        Ok(())
+        self.commit(&mut current, next, Limits::Enforced)
+    }
+
+    async fn await_save_and_sync(&self, receipt: Receipt) -> Result {
+        let (saved, ()) = tokio::join!(receipt.wait(SAVE_WAIT_MAX), self.await_sync());
+        saved.map_err(|error| Failed(error.in_effect_text()))
     }
 }

@@ -14,6 +14,8 @@ use tokio::{
 use super::*;
 use crate::{checks::Status, host::*, registrations::tests::parse};
 
+mod disk; // a disk that fails or hangs
+
 /// How the servers respond.
 #[derive(Clone, Default)]
 enum Behaviour {
@@ -27,6 +29,10 @@ enum Behaviour {
 struct Fake {
     behaviour: Arc<Mutex<Behaviour>>,
     calls: Arc<Mutex<Vec<&'static str>>>,
+    /// Methods that were called with the token [`NEW_TOKEN`].
+    calls_with_new_token: Arc<Mutex<Vec<&'static str>>>,
+    token: Arc<Mutex<Token>>,
+    token_changes: watch::Sender<()>,
 }
 
 impl Fake {
@@ -46,6 +52,9 @@ impl Fake {
 impl EncodedBackend for Fake {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         self.calls.lock().push(call.method.name);
+        if String::from_utf8_lossy(&call.body).contains(NEW_TOKEN) {
+            self.calls_with_new_token.lock().push(call.method.name);
+        }
         let behaviour = self.behaviour.lock().clone();
         Box::pin(async move {
             match behaviour {
@@ -77,11 +86,11 @@ impl Host for Fake {
     }
 
     fn token(&self, _: TokenKind) -> Token {
-        Token::default()
+        self.token.lock().clone()
     }
 
     fn token_changes(&self) -> watch::Receiver<()> {
-        watch::channel(()).1
+        self.token_changes.subscribe()
     }
 
     fn cluster_size(&self) -> usize {
@@ -118,6 +127,7 @@ impl Host for Fake {
     }
 }
 
+const NEW_TOKEN: &str = "new-token";
 const READ: &str = "Catalog.NodeServiceList";
 
 #[tokio::test(start_paused = true)]
@@ -172,4 +182,27 @@ async fn a_service_whose_ttl_has_expired_for_long_is_deregistered() {
     }
     assert_eq!(counts, [0, 0, 0, 0, 0, 1], "critical at 20 s, expired at 80 s, and found at 90 s");
     assert!(agent.service(b"silent").is_none() && agent.service(b"alive").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocking_queries_without_a_token_of_their_own_take_a_new_token_at_once() {
+    let (fake, agent) = Fake::start(Behaviour::Hang).await;
+    let service = |name: &str, token: &str| {
+        let proxy = json!({"DestinationServiceName": "web"});
+        let check = json!({"AliasNode": "other"});
+        parse(
+            &json!({"Name": name, "Token": token, "Kind": "connect-proxy", "Port": 1, "Proxy": proxy, "Check": check}),
+        )
+    };
+    agent
+        .reload(Settings { services: vec![service("a", ""), service("b", "own")], ..Settings::default() })
+        .await
+        .unwrap();
+    sleep(Duration::from_secs(10)).await;
+    *fake.token.lock() = Token::new(NEW_TOKEN);
+    fake.token_changes.send_replace(());
+    sleep(Duration::from_millis(1)).await;
+    let mut calls = fake.calls_with_new_token.lock().clone();
+    calls.sort_unstable();
+    assert_eq!(calls, ["ConfigEntry.ResolveServiceConfig", "Health.NodeChecks"]);
 }

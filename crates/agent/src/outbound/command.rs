@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_os::child;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -14,7 +15,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{go_error_text, tail::Tail};
+use super::tail::Tail;
 
 /// Output that is read at full speed. Beyond it the command is slowed down, so that an endless output costs little.
 const UNTHROTTLED_BYTES_MAX: usize = 8 << 20;
@@ -35,17 +36,11 @@ impl RunningCommand {
     /// Starts a program without a shell. It inherits the agent's environment, with `variable` added.
     pub(crate) fn start(args: &[&[u8]], variable: Option<(&str, &str)>, has_input: bool) -> Result<Self, String> {
         let Some((program, args)) = args.split_first() else { return Err("need an executable to run".into()) };
-        let mut command = Command::new(OsStr::from_bytes(program));
+        let program = OsStr::from_bytes(program);
+        let mut command = Command::from(child::command(program));
         command.args(args.iter().map(|arg| OsStr::from_bytes(arg))).envs(variable).process_group(0);
         command.stdin(if has_input { Stdio::piped() } else { Stdio::null() });
-        Self::spawn(command).map_err(|error| {
-            let name = String::from_utf8_lossy(program);
-            if error.kind() == io::ErrorKind::NotFound && !name.contains('/') {
-                format!("exec: {}: executable file not found in $PATH", proconsul_types::GoQuoted(&name))
-            } else {
-                format!("fork/exec {name}: {}", go_error_text(&error))
-            }
-        })
+        Self::spawn(command).map_err(|error| child::start_error_text(program, &error))
     }
 
     /// Consumes the command, which holds write ends of the pipe: the output would never end while it lives.

@@ -1,35 +1,22 @@
 //! Resolves and connects.
 use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
-    sync::{Semaphore, watch},
 };
 
-use super::go_error_text;
-
-/// Lookups that run at once. Each occupies a thread until the system's resolver returns; further lookups wait.
-const LOOKUPS_MAX: usize = 64;
-
-/// Addresses of one name that are tried.
-const ADDRESSES_MAX: usize = 16;
+use super::{
+    go_error_text,
+    lookup::{Lookup, look_up},
+};
 
 /// Time after which the next address is tried while earlier attempts continue.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
-
-type Lookup = Result<Vec<SocketAddr>, String>;
-
-static LOOKUP_THREADS: Semaphore = Semaphore::const_new(LOOKUPS_MAX);
-
-/// Lookups in flight, by name. Checks of one name share a lookup, so a name whose DNS server hangs occupies only one thread.
-static LOOKUPS: Mutex<BTreeMap<String, watch::Receiver<Option<Lookup>>>> = Mutex::new(BTreeMap::new());
 
 /// A connection of any kind.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -105,45 +92,6 @@ impl<'a> Endpoint<'a> {
 
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, String> {
     TcpStream::connect(address).await.map_err(|error| format!("dial tcp {address}: connect: {}", go_error_text(&error)))
-}
-
-async fn look_up(name: &str) -> Lookup {
-    let in_flight = LOOKUPS.lock().get(name).cloned();
-    let mut result = match in_flight {
-        Some(result) => result,
-        None => start_lookup(name).await,
-    };
-    let result = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-    result.unwrap_or_else(|| Err("operation was canceled".into()))
-}
-
-/// Removes a lookup from [`LOOKUPS`], even if its thread never ran.
-struct LookupEntry(String);
-
-impl Drop for LookupEntry {
-    fn drop(&mut self) {
-        LOOKUPS.lock().remove(&self.0);
-    }
-}
-
-async fn start_lookup(name: &str) -> watch::Receiver<Option<Lookup>> {
-    let thread = LOOKUP_THREADS.acquire().await;
-    let (sender, receiver) = watch::channel(None);
-    let shared = LOOKUPS.lock().entry(name.to_owned()).or_insert_with(|| receiver.clone()).clone();
-    if shared.same_channel(&receiver) {
-        let entry = LookupEntry(name.to_owned());
-        tokio::task::spawn_blocking(move || {
-            let found =
-                (entry.0.as_str(), 0).to_socket_addrs().map(|found| found.take(ADDRESSES_MAX).collect::<Vec<_>>());
-            drop((entry, thread));
-            sender.send_replace(Some(match found {
-                Ok(addresses) if !addresses.is_empty() => Ok(addresses),
-                Err(error) if error.to_string().contains("Temporary failure") => Err("server misbehaving".into()),
-                _ => Err("no such host".into()),
-            }));
-        });
-    }
-    shared
 }
 
 #[cfg(test)]

@@ -150,7 +150,8 @@ impl Registrations {
     }
 }
 
-fn maintenance_id(service_id: &GoStr) -> GoStr {
+/// Returns the ID of the maintenance check of a service, or of the node if `service_id` is empty.
+pub(crate) fn maintenance_id(service_id: &GoStr) -> GoStr {
     if service_id.is_empty() {
         return NODE_MAINTENANCE_ID.into();
     }

@@ -17,6 +17,11 @@ use crate::{
     },
 };
 
+fn is_saved(receipt: io::Result<Receipt>) -> bool {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(receipt.unwrap().wait(std::time::Duration::from_secs(60))).is_ok()
+}
+
 /// A data directory with the registrations that it holds.
 struct Directory {
     root: TempDir,
@@ -46,14 +51,14 @@ impl Directory {
     fn change(&mut self, edit: impl FnOnce(&mut Registrations)) {
         let mut next = self.all.clone();
         edit(&mut next);
-        self.storage.save(&next.changes_since(&self.all), &next).unwrap();
+        assert!(is_saved(self.storage.save(&FileList::of(&next.changes_since(&self.all)), &next)));
         self.all = next;
     }
 
     fn restart(&mut self, settings: &Settings) -> Vec<TtlState> {
         let stored = self.storage.load().unwrap();
         self.all = Registrations::new("node".into(), settings).loaded(settings, stored.saved).0;
-        self.storage.remove_obsolete(&stored.files, &self.all).unwrap();
+        assert!(is_saved(self.storage.remove_obsolete(stored.files, &self.all)));
         stored.ttl_states
     }
 
@@ -182,7 +187,7 @@ fn a_failed_write_replaces_no_file() {
     fs::create_dir(directory.storage.path(SERVICES, b"web").with_extension(TEMPORARY)).unwrap();
     let mut next = directory.all.clone();
     next.register(&json!({"Name": "web", "Check": {"TTL": "2s"}})).unwrap();
-    assert!(directory.storage.save(&next.changes_since(&directory.all), &next).is_err());
+    assert!(!is_saved(directory.storage.save(&FileList::of(&next.changes_since(&directory.all)), &next)));
     assert_eq!(directory.json(CHECKS, "service:web")["ChkType"]["TTL"], 1_000_000_000);
 }
 

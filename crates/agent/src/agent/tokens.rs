@@ -1,0 +1,39 @@
+//! Restarts the long-lived queries that use one of the agent's own tokens when that token is replaced.
+//!
+//! A restart also cancels the blocking query in flight, whose reply would be filtered by the old token, and ends a backoff that the old
+//! token has caused.
+
+use super::Agent;
+use crate::checks::CheckKind;
+
+impl Agent {
+    /// Returns the task. Call it before the first query starts, so that no change is missed.
+    pub(super) fn follow_tokens(&self) -> impl Future<Output = ()> + use<> {
+        let agent = self.clone();
+        let mut changes = self.host().token_changes();
+        async move {
+            while changes.changed().await.is_ok() {
+                agent.restart_queries().await;
+            }
+        }
+    }
+
+    /// Alias checks use the default token, and the watches of central settings the agent token, unless they were registered with a token.
+    async fn restart_queries(&self) {
+        let current = self.lock_registrations().await;
+        if self.ensure_running().is_err() {
+            return;
+        }
+        let mut state = self.0.state.lock();
+        for (id, entry) in current.checks.iter().filter(|(_, entry)| entry.token.is_anonymous()) {
+            if state.runners.get(id).is_some_and(|runner| runner.kind() == CheckKind::Alias) {
+                self.start_check(&mut state, entry);
+            }
+        }
+        for (id, entry) in current.services.iter().filter(|(_, entry)| entry.token.is_anonymous()) {
+            if let Some(query) = current.central_query(&entry.service) {
+                state.central_watches.insert(id.clone(), self.watch_central(entry, query));
+            }
+        }
+    }
+}
