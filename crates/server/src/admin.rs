@@ -26,6 +26,7 @@ use proconsul_mux::{
     driver::{Entry, Registry},
 };
 use proconsul_netrpc::server::{Connection, Description};
+use proconsul_os::{SAVE_WAIT_MAX, Saver, is_disk_fault};
 use proconsul_raft::{
     Raft,
     storage::{FileSystem, write_durably},
@@ -34,7 +35,7 @@ use proconsul_router::Router;
 use proconsul_types::ColdSort;
 use tokio::{
     sync::watch,
-    task::{JoinSet, spawn_blocking},
+    task::JoinSet,
     time::{Instant as Deadline, timeout_at},
 };
 
@@ -189,8 +190,7 @@ impl Source for AdminSource {
     }
 
     async fn set_agent_token(&self, request: AgentTokenRequest) -> Result<AgentTokenSet, String> {
-        let tokens = Arc::clone(&self.0.agent_tokens);
-        spawn_blocking(move || tokens.set(request)).await.map_err(|error| error.to_string())?
+        self.0.agent_tokens.set(request).await
     }
 
     async fn servers(&self) -> Result<Vec<RoutedServerView>, String> {
@@ -268,6 +268,9 @@ impl Bound {
                 Err(BindError::Unix { path, cause }) if cause.kind() == io::ErrorKind::InvalidInput => {
                     tracing::warn!(path = %path.display(), %cause, "the server runs without its admin socket: shorten data_dir");
                 }
+                Err(BindError::Unix { path, cause }) if is_disk_fault(&cause) => {
+                    tracing::warn!(path = %path.display(), %cause, "the node runs without its admin socket until a restart");
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -275,11 +278,14 @@ impl Bound {
     }
 
     /// Writes the token to a file that only its owner can read, and returns the path; `None`: no listener takes a token.
-    fn write_token(&self, data_dir: &Path) -> Option<PathBuf> {
+    fn write_token(&self, data_dir: &Path, saver: &Saver) -> Option<PathBuf> {
         self.admins.iter().find(|admin| matches!(admin.address(), Address::Tcp(_)))?;
         let path = data_dir.join(TOKEN_FILE);
         // A full disk does not stop the start.
-        if let Err(error) = write_durably(&FileSystem, &path, format!("{}\n", self.token.reveal()).as_bytes()) {
+        let line = format!("{}\n", self.token.reveal());
+        let target = path.clone();
+        let saving = saver.save(move || write_durably(&FileSystem, &target, line.as_bytes()));
+        if let Err(error) = saving.wait_blocking(SAVE_WAIT_MAX) {
             tracing::warn!(%error, "the admin token was not written; use the admin socket, or an ACL token");
         }
         Some(path)
@@ -287,7 +293,8 @@ impl Bound {
 
     /// Serves the listeners in tasks of their own. `data_dir` gets the token's file.
     pub(crate) fn serve(self, data_dir: Option<&Path>, supervisor: &Supervisor, source: &AdminSource) -> Admins {
-        let token_file = data_dir.and_then(|data_dir| self.write_token(data_dir));
+        let saver = Saver::new(TOKEN_FILE);
+        let token_file = data_dir.and_then(|data_dir| self.write_token(data_dir, &saver));
         let stopping = watch::Sender::new(false);
         let addresses = self.admins.iter().map(|admin| admin.address().clone()).collect();
         let mut serving = JoinSet::new();
@@ -302,7 +309,15 @@ impl Bound {
                 }),
             ));
         }
-        Admins { addresses, token: self.token, token_file, source: source.clone(), stopping, serving }
+        Admins {
+            addresses,
+            token: self.token,
+            token_file,
+            source: source.clone(),
+            stopping,
+            serving,
+            _token_saver: saver,
+        }
     }
 }
 
@@ -314,6 +329,7 @@ pub(crate) struct Admins {
     pub(crate) source: AdminSource,
     stopping: watch::Sender<bool>,
     serving: JoinSet<()>,
+    _token_saver: Saver,
 }
 
 impl Admins {

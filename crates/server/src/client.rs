@@ -72,7 +72,7 @@ impl ClientIdentity {
     /// Reads `node-id` and `acl-tokens.json`. A new node's ID is written.
     ///
     /// # Errors
-    /// A file cannot be read or written, or the directory is a proconsul server's.
+    /// `node-id` is damaged or cannot be written, or the directory is a proconsul server's.
     pub fn load(config: &Config, mut acl: AclSettings, data_dir: &Path) -> Result<Self, StartError> {
         // With a server's ID and no vote, this node would make the leader remove the server from Raft.
         if data_dir::is_marked(data_dir) {
@@ -81,7 +81,7 @@ impl ClientIdentity {
         let identity = NodeIdentity::load(&FileSystem, data_dir, config.node_id.as_deref(), String::new());
         let id = canonical_id(&identity.map_err(|source| StartError::NodeId { source })?.id);
         acl.data_dir = Some(data_dir.to_owned());
-        acl.tokens = with_persisted(&acl, acl.tokens.clone()).map_err(|source| StartError::AclTokens { source })?;
+        acl.tokens = with_persisted(&acl);
         Ok(Self { id, acl, data_dir: data_dir.to_owned() })
     }
 }

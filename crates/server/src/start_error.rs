@@ -93,7 +93,7 @@ pub enum StartError {
         /// Cause, with the address or path.
         source: BindError,
     },
-    /// The persisted ACL tokens cannot be read.
+    /// Not returned since 0.1.3: a node starts without persisted ACL tokens that it cannot read.
     #[error("the node's tokens cannot be loaded (acl.enable_token_persistence)")]
     AclTokens {
         /// Cause, with the file.

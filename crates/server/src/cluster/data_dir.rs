@@ -2,12 +2,12 @@
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go` and `agent/consul/server_metadata.go`.
 use std::{
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use proconsul_raft::storage::{FileSystem, read_file, write_durably};
+use proconsul_raft::storage::{FileSystem, write_durably};
 use serde_json::{Value, json};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -34,7 +34,7 @@ pub(crate) fn check_rejoin_age(data_dir: &Path, age_max: Duration) -> io::Result
         return Ok(());
     }
     let path = data_dir.join(METADATA);
-    let Some(text) = read_file(&FileSystem, &path)? else { return Ok(()) };
+    let Some(text) = read_side_file(&path)? else { return Ok(()) };
     let refuse = |why: String| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{}: {why}", path.display())));
     let last_seen = serde_json::from_slice::<Value>(&text).ok().and_then(|metadata| metadata[LAST_SEEN].as_i64());
     let Some(last_seen) = last_seen else {
@@ -52,6 +52,15 @@ pub(crate) fn check_rejoin_age(data_dir: &Path, age_max: Duration) -> io::Result
         offline_seconds / 3600,
         age_max.as_secs() / 3600,
     ))
+}
+
+/// Returns the content of a file; `None`: it does not exist. Unlike Raft's reader, it works on a read-only disk. An error has the path.
+pub(crate) fn read_side_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(content) => Ok(Some(content)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+    }
 }
 
 /// Returns true if a proconsul server has run on the directory.
@@ -88,8 +97,6 @@ fn unix_seconds() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -15,6 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_gossip::Pool;
+use proconsul_os::Saver;
 use proconsul_raft::{Change, Raft, Role, View};
 use proconsul_router::Router;
 use proconsul_services::{
@@ -64,12 +65,14 @@ pub(crate) struct Membership {
     is_leaving: AtomicBool,
     /// This server has had a vote with its data directory.
     has_voted: AtomicBool,
+    voter_file: Saver,
 }
 
 impl Membership {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         Arc::new(Self {
             has_voted: AtomicBool::new(parts.config.data_dir.join(mixed::VOTER_FILE).exists()),
+            voter_file: Saver::new(mixed::VOTER_FILE),
             parts,
             autopilot: Mutex::default(),
             observed: watch::Sender::new(None),
@@ -85,7 +88,7 @@ impl Membership {
             let (mut looks, mut warnings) = (self.looks(), Warnings::default());
             loop {
                 self.parts.raft.set_reluctant(self.is_leaving.load(Relaxed) || !self.successors().is_empty());
-                self.remember_vote().await;
+                self.remember_vote();
                 self.observe().await;
                 warnings.set(self.restraint());
                 looks.next().await;

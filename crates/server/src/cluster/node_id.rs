@@ -13,9 +13,11 @@ use std::{
 
 use proconsul_raft::{
     Configuration,
-    storage::{Disk, read_file, write_durably},
+    storage::{Disk, write_durably},
 };
 use uuid::Uuid;
+
+use super::data_dir::read_side_file;
 
 /// Names in `raft/` that show a log: proconsul's, and the two kinds of Consul's.
 const LOG_NAMES: [&str; 3] = ["log", "raft.db", "wal"];
@@ -48,16 +50,23 @@ impl NodeIdentity {
     ) -> io::Result<Self> {
         let path = data_dir.join("node-id");
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        let bytes = read_file(disk, &path).map_err(named)?.unwrap_or_default();
+        let bytes = read_side_file(&path)?.unwrap_or_default();
         let written = String::from_utf8_lossy(&bytes).trim().to_owned();
         let mut stored = written.to_ascii_lowercase();
         let has_log = LOG_NAMES.iter().any(|name| data_dir.join("raft").join(name).exists());
+        // An empty file in a directory that has been used is damage. In a new directory it is a placeholder.
+        let was_emptied = path.exists() && data_dir.join("serf/local.snapshot").exists();
         let mut id = match configured {
             Some(id) if id == written => id.to_owned(),
             Some(id) if canonical_id(id) == canonical_id(&stored) => stored.clone(),
             Some(id) => canonical_id(id),
             None if Uuid::try_parse(&stored).is_ok() => stored.clone(),
-            None if stored.is_empty() && !has_log => Uuid::new_v4().to_string(),
+            None if stored.is_empty() && !has_log && !was_emptied => Uuid::new_v4().to_string(),
+            None if !has_log => {
+                let remedy = "it holds no node id: write the id that `proconsul catalog nodes -detailed` shows into it, \
+                              or remove it to start as a new node";
+                return Err(named(io::Error::new(io::ErrorKind::InvalidData, remedy)));
+            }
             None => {
                 let remedy = "it holds no node id: write the id that `proconsul operator raft list-peers` shows into it, or set node_id";
                 return Err(named(io::Error::new(io::ErrorKind::InvalidData, remedy)));
@@ -197,5 +206,18 @@ mod tests {
         assert!(overridden.mismatch(&configuration(ID, "elsewhere")).unwrap().contains("Remove node_id"));
         let error = own.check(&configuration(&ID.replace('-', ""), "here")).unwrap_err().to_string();
         assert!(error.contains("node-id") && error.contains(&ID.replace('-', "")), "{error}");
+    }
+
+    #[test]
+    fn an_emptied_file_does_not_give_a_client_agent_a_new_identity() {
+        let directory = TempDir::new().unwrap();
+        fs::create_dir(directory.path().join("serf")).unwrap();
+        for name in ["node-id", "serf/local.snapshot"] {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
+        let load = || NodeIdentity::load(&FileSystem, directory.path(), None, String::new());
+        assert!(load().unwrap_err().to_string().contains("holds no node id"));
+        fs::remove_file(directory.path().join("node-id")).unwrap();
+        load().unwrap();
     }
 }

@@ -47,7 +47,7 @@ pub async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
 async fn run(command: &str) -> io::Result<Vec<String>> {
     let mut words = command.split_whitespace();
     let program = words.next().ok_or_else(|| io::Error::other("exec= names no program"))?;
-    let mut command = Command::new(program);
+    let mut command = Command::from(proconsul_os::child::command(program.as_ref()));
     command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
     let (mut child, mut output) = (ProcessGroup(command.spawn()?), Vec::new());
     if let Some(stdout) = child.0.stdout.take() {

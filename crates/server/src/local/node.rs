@@ -9,10 +9,7 @@ use proconsul_gossip::Pool;
 use proconsul_services::acl::AclTokens;
 use proconsul_structs::{Token, catalog::RegisterRequest};
 use proconsul_tls::Tls;
-use tokio::{
-    sync::{Notify, watch},
-    task::spawn_blocking,
-};
+use tokio::sync::{Notify, watch};
 
 use crate::{
     agent_tokens::{AgentTokens, NodeAcls},
@@ -99,11 +96,10 @@ impl LocalNode {
     /// Sets the token with this key of `acl.tokens`, and persists it if the settings say so.
     ///
     /// # Errors
-    /// ACLs are off, the key is unknown, or the file cannot be written. Nothing changes then.
+    /// ACLs are off, or the key is unknown: nothing changes. The file cannot be written: the token is in effect, and is saved later.
     pub async fn set_token(&self, kind: &str, token: &Token) -> Result<(), String> {
         let request = AgentTokenRequest { kind: kind.to_owned(), secret: token.reveal().to_string() };
-        let tokens = Arc::clone(&self.agent_tokens);
-        spawn_blocking(move || tokens.set(request).map(drop)).await.map_err(|error| error.to_string())?
+        self.agent_tokens.set(request).await.map(drop)
     }
 
     /// The token `config_file_service_registration`, if it was set at run time or is persisted. It overrides the configured token.
@@ -119,10 +115,10 @@ impl LocalNode {
     /// Replaces the node's own tokens by these and the persisted ones, as on SIGHUP.
     ///
     /// # Errors
-    /// The persisted tokens cannot be read. Nothing changes then.
+    /// None since 0.1.3: if the file cannot be read, the persisted tokens stay as they are.
     pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
-        let tokens = Arc::clone(&self.agent_tokens);
-        spawn_blocking(move || tokens.reload(configured)).await?
+        self.agent_tokens.reload(configured).await;
+        Ok(())
     }
 }
 

@@ -77,7 +77,7 @@ impl Server {
     /// Replaces the server's own ACL tokens by these and the persisted ones, as on SIGHUP.
     ///
     /// # Errors
-    /// The persisted tokens cannot be read. Nothing changes then.
+    /// None since 0.1.3: if the file cannot be read, the persisted tokens stay as they are.
     pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
         self.local().node().reload_tokens(configured).await
     }

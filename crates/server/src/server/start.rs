@@ -53,7 +53,7 @@ struct Basis {
 impl Server {
     pub(super) async fn start_all(mut config: Config, mut setup: Setup) -> Result<Self, StartError> {
         let acl = &mut setup.features.acl;
-        acl.tokens = with_persisted(acl, acl.tokens.clone()).map_err(|source| StartError::AclTokens { source })?;
+        acl.tokens = with_persisted(acl);
         let restore = config.restore.take();
         let (basis, sockets) = Basis::bind(config).await?;
 

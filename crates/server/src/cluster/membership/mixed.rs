@@ -15,7 +15,6 @@ use proconsul_services::{
     duties,
 };
 use proconsul_types::ColdSort;
-use tokio::task::spawn_blocking;
 
 use super::Membership;
 use crate::{cluster::MixedRole, is_newer_consul};
@@ -26,13 +25,11 @@ pub(super) const VOTER_FILE: &str = "voter";
 impl Membership {
     /// Notes on disk that this server votes. Consul removes a voter that is down for seconds, and takes it back without a vote; it
     /// must not decline its promotion then.
-    pub(super) async fn remember_vote(&self) {
+    pub(super) fn remember_vote(&self) {
         let raft = &self.parts.raft;
         if raft.view().configuration.is_voter(raft.id()) && !self.has_voted.swap(true, Relaxed) {
             let path = self.parts.config.data_dir.join(VOTER_FILE);
-            if let Ok(Err(error)) = spawn_blocking(move || write_durably(&FileSystem, &path, &[])).await {
-                tracing::warn!(%error, "this server's vote was not noted; set mixed_cluster_role to keep it among Consul servers");
-            }
+            self.voter_file.save(move || write_durably(&FileSystem, &path, &[]));
         }
     }
 
