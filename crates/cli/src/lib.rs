@@ -44,6 +44,9 @@ use proconsul_telemetry as telemetry;
 /// Runs the command that the process's arguments name, and returns its exit code.
 #[doc(hidden)]
 pub fn run() -> ExitCode {
+    if let Some(code) = proconsul_os::child::launch_if_requested() {
+        return code;
+    }
     let is_consul = as_consul::is_named_consul();
     let words = std::env::args_os().collect();
     let cli = match cli::Cli::from_words(if is_consul { as_consul::arguments(words) } else { words }) {

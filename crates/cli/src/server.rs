@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use proconsul_node::{Event, Node, Observability};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use proconsul_os::{child::raise_file_limit, is_disk_fault};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
@@ -46,7 +46,6 @@ const CLIENT_THREADS_MAX: usize = 4;
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Files and flags of the configuration.
-#[derive(Clone)]
 struct Source {
     paths: Vec<PathBuf>,
     flags: Flags,
@@ -131,19 +130,24 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     if config.client.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         runtime.worker_threads(std::thread::available_parallelism().map_or(1, usize::from).min(CLIENT_THREADS_MAX));
     }
-    runtime
+    let runtime = runtime
         .event_interval(TURNS_PER_SOCKET_POLL)
         .global_queue_interval(TURNS_PER_WAKEUP_POLL)
         .enable_all()
         .build()
-        .context("failed to start the runtime")?
-        .block_on(serve(config, observability, source, stamps, output))
+        .context("failed to start the runtime")?;
+    let ended = runtime.block_on(serve(config, observability, source, stamps, output));
+    // A thread that waits for a hung disk or resolver must not keep the process alive.
+    runtime.shutdown_timeout(GRACE);
+    ended
 }
 
 /// Installs the log and the metrics. It comes before the start, as a metric's handle belongs to the recorder of that moment.
 fn observe(config: &Loaded) -> Result<Observability> {
     let log = match Log::install(&config.log) {
-        Err(error @ (LogError::File { .. } | LogError::Facility(_))) if !config.is_agent => {
+        Err(error @ (LogError::File { .. } | LogError::Facility(_)))
+            if !config.is_agent || is_caused_by_disk(&error) =>
+        {
             let mut console = config.log.clone();
             (console.file, console.syslog) = (None, false);
             let log = Log::install(&console)?;
@@ -162,9 +166,10 @@ fn observe(config: &Loaded) -> Result<Observability> {
 }
 
 /// Turns the failure of a key that released versions of `server` ignored into a warning, so that their configurations still start.
+/// A failing disk does not stop the start of `agent` either.
 fn tolerate<T>(config: &Loaded, outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
-        Err(error) if !config.is_agent => {
+        Err(error) if !config.is_agent || is_caused_by_disk(error.as_ref()) => {
             tracing::warn!("a key is NOT IN EFFECT: {error:#}");
             Ok(None)
         }
@@ -172,12 +177,9 @@ fn tolerate<T>(config: &Loaded, outcome: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// Raises the soft limit of open files to the hard one, as Go's runtime does for Consul. The usual 1,024 allow few agents.
-fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, limit = limit.current, "the limit of open files cannot be raised; set it with ulimit -n");
-    }
+/// Returns true if a full, read-only or broken disk has caused the error.
+fn is_caused_by_disk(error: &(dyn std::error::Error + 'static)) -> bool {
+    anyhow::Chain::new(error).any(|cause| cause.downcast_ref().is_some_and(is_disk_fault))
 }
 
 async fn serve(
@@ -232,12 +234,12 @@ async fn serve(
                 tracing::info!("SIGTERM: stopping");
                 break (node.config().leave.terminate, Ended::Stopped);
             }
-            Some(()) = hangup.recv() => drop(reload(&mut node, source, Trigger::Signal).await),
-            Some(()) = changes.recv() => drop(reload(&mut node, source, Trigger::ChangedFile).await),
+            Some(()) = hangup.recv() => drop(reload(&mut node, Trigger::Signal).await),
+            Some(()) = changes.recv() => drop(reload(&mut node, Trigger::ChangedFile).await),
             Some(()) = dump.recv() => telemetry.iter().for_each(|it| Log::write_raw(&it.recorder().dump())),
             Some(()) = unused.recv() => tracing::info!("SIGUSR2: ignored"),
             event = node.next_event() => match event {
-                Event::ReloadRequested(request) => request.finish(reload(&mut node, source, Trigger::Request).await),
+                Event::ReloadRequested(request) => request.finish(reload(&mut node, Trigger::Request).await),
                 Event::Left => break (false, Ended::Left),
                 Event::Failed(cause) => {
                     systemd::stopping();

@@ -36,7 +36,10 @@ mod telemetry; // setters for the log and the metrics
 mod tls; // the tls stanza
 mod tree; // a file's content, in any language
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use proconsul_agent::watches::Watch;
 use proconsul_server::{Config, Features, GossipConfig};
@@ -123,6 +126,8 @@ pub struct Loaded {
 pub struct Source {
     paths: Vec<PathBuf>,
     flags: Flags,
+    /// Content of `auto-config.json` as the running agent has it. Clones, and the sources of later reads, share it.
+    received: Arc<Mutex<Option<Vec<u8>>>>,
 }
 
 impl Source {
@@ -131,7 +136,27 @@ impl Source {
     /// # Errors
     /// The same as for [`read`].
     pub fn read(&self) -> Result<Loaded, ConfigError> {
-        read_with(&self.paths, self.flags.clone())
+        let Self { paths, flags, received } = self;
+        let mut loaded = load_with(paths, flags, Config::dev())?;
+        let auto_config = loaded.client.as_ref().and_then(|client| client.enrollment.as_ref()?.auto_config.as_ref());
+        let in_memory = received.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let received = match (auto_config, in_memory) {
+            (Some(auto_config), Some(content)) => Received::parse(&auto_config.file, &content),
+            (Some(auto_config), None) => Received::read(&auto_config.file)?,
+            (None, _) => None,
+        };
+        if let Some(received) = received {
+            loaded = valid(examine_over(Some(&received), paths, flags, Config::dev()))?;
+        }
+        loaded.check_certificates()?;
+        loaded.check_https(flags.mode)?;
+        loaded.source = self.clone();
+        Ok(loaded)
+    }
+
+    /// Makes later reads use this content in place of `auto-config.json`, which a failing disk may leave outdated or damaged.
+    pub fn set_received(&self, content: Vec<u8>) {
+        *self.received.lock().unwrap_or_else(PoisonError::into_inner) = Some(content);
     }
 }
 
@@ -167,14 +192,7 @@ pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigEr
     if flags.mode == Mode::Clustered {
         flags.read_environment(std::env::var_os);
     }
-    let mut loaded = load_with(paths, &flags, Config::dev())?;
-    let auto_config = loaded.client.as_ref().and_then(|client| client.enrollment.as_ref()?.auto_config.as_ref());
-    if let Some(received) = auto_config.map(|it| Received::read(&it.file)).transpose()?.flatten() {
-        loaded = valid(examine_over(Some(&received), paths, &flags, Config::dev()))?;
-    }
-    loaded.check_certificates()?;
-    loaded.check_https(flags.mode)?;
-    Ok(loaded)
+    Source { paths: paths.to_vec(), flags, received: Arc::default() }.read()
 }
 
 /// Parses configuration files and directories in [`Mode::Dev`], without opening the certificates that they name. Later files win; a
@@ -288,7 +306,7 @@ fn examine_over(
             tls,
             cloud_joins,
             fingerprints: settings.fingerprints,
-            source: Source { paths: paths.to_vec(), flags: flags.clone() },
+            source: Source { paths: paths.to_vec(), flags: flags.clone(), received: Arc::default() },
         },
         errors,
     )

@@ -15,6 +15,7 @@ use proconsul_config::{ClientSettings, Loaded};
 use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
 use proconsul_http::IssuedCertificate;
+use proconsul_os::SAVE_WAIT_MAX;
 use proconsul_remote::{RateLimit, Remote, RemoteSettings};
 use proconsul_server::{
     Config, NodeAcls,
@@ -28,6 +29,7 @@ use self::{
     certificates::Certificates,
     enrollment::{Credentials, Enroller},
     renewal::Renewal,
+    stored::AutoConfigFile,
 };
 use crate::{Addresses, StartError, dns, error::text};
 
@@ -37,7 +39,15 @@ pub(crate) struct Prepared {
     identity: ClientIdentity,
     certificates: Certificates,
     /// `None`: the servers do not issue this agent's certificate.
-    enrolled: Option<(Enroller, Credentials)>,
+    enrolled: Option<Enrolled>,
+}
+
+/// What the renewal of an issued certificate starts from.
+struct Enrolled {
+    enroller: Enroller,
+    credentials: Credentials,
+    /// `None` with `auto_encrypt`.
+    file: Option<AutoConfigFile>,
 }
 
 impl Prepared {
@@ -53,14 +63,16 @@ impl Prepared {
         let Some(enrollment) = &settings.enrollment else {
             return Ok(Some(Self { settings, identity, certificates, enrolled: None }));
         };
-        let file = enrollment.auto_config.as_ref().map(|auto_config| &*auto_config.file);
-        let credentials = match file.map(stored::read).transpose().map_err(StartError::AutoConfig)?.flatten() {
+        let file = enrollment.auto_config.as_ref().map(|it| AutoConfigFile::new(&it.file, config.source()));
+        let stored = file.as_ref().map(AutoConfigFile::read).transpose().map_err(StartError::AutoConfig)?;
+        let credentials = match stored.flatten() {
             Some(credentials) => credentials,
             None => {
                 let (enroller, token) = (Enroller::new(config, enrollment), identity.acl.tokens.for_agent().clone());
                 let credentials = enroller.obtain(&certificates, &|| token.clone(), None).await;
-                if let Some(file) = file {
-                    stored::write(file, &credentials).map_err(StartError::AutoConfig)?;
+                if let Some(file) = &file {
+                    let saving = file.write(&credentials).map_err(StartError::AutoConfig)?;
+                    let _retried = saving.wait(SAVE_WAIT_MAX).await;
                     *config = config.source().read().map_err(|error| StartError::ReceivedConfig(Box::new(error)))?;
                     (identity, certificates) = load(config)?;
                 }
@@ -68,7 +80,7 @@ impl Prepared {
             }
         };
         certificates.apply(&credentials)?;
-        let enrolled = Some((Enroller::new(config, enrollment), credentials));
+        let enrolled = Some(Enrolled { enroller: Enroller::new(config, enrollment), credentials, file });
         Ok(Some(Self { settings, identity, certificates, enrolled }))
     }
 }
@@ -81,7 +93,7 @@ pub(crate) struct ClientRole {
     pub(crate) addresses: Addresses,
     certificates: Certificates,
     /// Taken when the renewal of the certificate starts.
-    enrolled: Option<(Enroller, Credentials)>,
+    enrolled: Option<Enrolled>,
 }
 
 impl ClientRole {
@@ -129,11 +141,12 @@ impl ClientRole {
 
     /// Gives HTTPS the certificate that the servers have issued, and keeps it renewed.
     pub(crate) fn start_renewal(&mut self, https: IssuedCertificate, config: &Loaded) -> Result<(), StartError> {
-        let Some((enroller, credentials)) = self.enrolled.take() else { return Ok(()) };
+        let Some(Enrolled { enroller, credentials, file }) = self.enrolled.take() else { return Ok(()) };
         self.certificates.serve_https(https);
         self.certificates.apply(&credentials)?;
         let renewal = Renewal {
             enroller,
+            file,
             certificates: self.certificates.clone(),
             remote: self.remote.clone(),
             local: self.client.local().clone(),

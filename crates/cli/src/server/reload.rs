@@ -3,7 +3,7 @@ use anyhow::Result;
 use proconsul_node::Node;
 use tokio::task::spawn_blocking;
 
-use super::{Source, announce, systemd};
+use super::{announce, systemd};
 
 /// Cause of a reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,9 +14,9 @@ pub(super) enum Trigger {
 }
 
 /// Applies the files' new settings. If the files have an error, nothing changes. The outcome is logged.
-pub(super) async fn reload(node: &mut Node, source: &Source, trigger: Trigger) -> Result<(), String> {
+pub(super) async fn reload(node: &mut Node, trigger: Trigger) -> Result<(), String> {
     systemd::reloading();
-    let outcome = Box::pin(apply(node, source.clone(), trigger)).await;
+    let outcome = Box::pin(apply(node, trigger)).await;
     let name = match trigger {
         Trigger::Signal => "SIGHUP",
         Trigger::Request => "reload request",
@@ -30,9 +30,10 @@ pub(super) async fn reload(node: &mut Node, source: &Source, trigger: Trigger) -
     outcome
 }
 
-async fn apply(node: &mut Node, source: Source, trigger: Trigger) -> Result<(), String> {
+async fn apply(node: &mut Node, trigger: Trigger) -> Result<(), String> {
+    let source = node.config().source().clone();
     // Files may be on a network file system, which blocks.
-    let read = async { spawn_blocking(move || source.read()).await? };
+    let read = async { anyhow::Ok(spawn_blocking(move || source.read()).await??) };
     let mut config = read.await.map_err(|error| format!("nothing is changed: {error:#}"))?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");

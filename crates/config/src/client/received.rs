@@ -43,18 +43,20 @@ pub(crate) struct Received {
 }
 
 impl Received {
-    /// Reads the file; `None`: the agent has not received anything yet.
+    /// Reads the file; `None`: the agent has not received anything yet, or the file is damaged. Either way the agent enrolls before it
+    /// opens a port.
     pub(crate) fn read(file: &Path) -> Result<Option<Self>, ConfigError> {
-        let text = match files::read(file) {
-            Err(ConfigError::Read { cause, .. }) if cause.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text?,
-        };
-        let reply = serde_json::from_str(&text).map_err(|error| ConfigError::NotText {
-            file: file.to_owned(),
-            line: error.line(),
-            text: "this is no JSON: remove the file, and the agent asks the servers again with its intro token",
-        })?;
-        Ok(Some(Self { file: file.to_owned(), json: translate(&reply).to_string() }))
+        match files::read(file) {
+            Err(ConfigError::Read { cause, .. }) if cause.kind() == ErrorKind::NotFound => Ok(None),
+            Err(ConfigError::NotText { .. }) => Ok(None),
+            text => Ok(Self::parse(file, text?.as_bytes())),
+        }
+    }
+
+    /// Parses the content of the file; `None`: it is no JSON.
+    pub(crate) fn parse(file: &Path, content: &[u8]) -> Option<Self> {
+        let reply = serde_json::from_slice(content).ok()?;
+        Some(Self { file: file.to_owned(), json: translate(&reply).to_string() })
     }
 }
 

@@ -90,8 +90,7 @@ fn the_files_override_what_auto_config_has_received() {
     assert_eq!(loaded.server.tls.internal_rpc.min_version, MinVersion::Tls13);
 
     fs::write(&file, "{\"s3cret").unwrap();
-    let error = Received::read(&file).err().unwrap().to_string();
-    assert!(error.contains("remove the file") && !error.contains("s3cret"), "{error}");
+    assert!(Received::read(&file).unwrap().is_none());
 }
 
 #[test]

@@ -21,7 +21,7 @@ use tokio::{
 use super::{
     certificates::Certificates,
     enrollment::{Credentials, Enroller, Failure},
-    stored,
+    stored::AutoConfigFile,
 };
 
 /// Shortest time between two queries for the roots.
@@ -35,6 +35,8 @@ const ENROLLMENT_PAUSE: Duration = Duration::from_secs(60);
 
 pub(super) struct Renewal {
     pub(super) enroller: Enroller,
+    /// `None` with `auto_encrypt`.
+    pub(super) file: Option<AutoConfigFile>,
     pub(super) certificates: Certificates,
     pub(super) remote: Remote,
     pub(super) local: LocalNode,
@@ -135,13 +137,12 @@ impl Renewal {
     /// Uses the credentials for new connections, and persists them with `auto_config`. A failure is logged.
     async fn apply(&self, credentials: &Credentials) {
         let (certificates, credentials) = (self.certificates.clone(), credentials.clone());
-        let file = self.enroller.settings.auto_config.as_ref().map(|auto_config| auto_config.file.clone());
+        if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(&credentials)) {
+            tracing::error!(%error, "this agent's new certificate is not persisted; a restart uses the previous one");
+        }
         let applied = spawn_blocking(move || {
             if let Err(error) = certificates.apply(&credentials) {
                 tracing::error!(error = %ErrorChain(&error), "this agent's new certificate is not in use");
-            }
-            if let Some(Err(error)) = file.map(|file| stored::write(&file, &credentials)) {
-                tracing::error!(%error, "this agent's new certificate is not persisted; a restart uses the previous one");
             }
         });
         // A panic of the task is in the log already.

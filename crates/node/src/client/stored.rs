@@ -1,7 +1,12 @@
 //! The file `auto-config.json`: the reply of `auto_config` with the latest certificate and its key, in protobuf's JSON, as Consul writes it.
-use std::{fs, io, path::Path};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
+use proconsul_config::Source;
 use proconsul_convert::Mirror;
+use proconsul_os::{Saver, Saving, set_aside};
 use proconsul_proto::{FDS, pbautoconf::AutoConfigResponse};
 use proconsul_server::client::write_durably;
 use proconsul_structs::{auto_config, protobuf::ProtoMessage};
@@ -9,22 +14,42 @@ use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageD
 
 use super::enrollment::{Credentials, Failure};
 
-/// Reads the file; `None`: there is none.
-pub(super) fn read(file: &Path) -> io::Result<Option<Credentials>> {
-    match fs::read(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(named(file, &error)),
-        // The parser's own error may quote a secret.
-        Ok(text) => decode(&text).map(Some).map_err(|_| {
-            named(file, &"it is damaged: remove it, and the agent asks the servers again with its intro token")
-        }),
-    }
+/// The file. Reloads take its content from memory, so they do not depend on the disk.
+pub(super) struct AutoConfigFile {
+    path: PathBuf,
+    source: Source,
+    saver: Saver,
 }
 
-/// Replaces the file, readable by its owner only.
-pub(super) fn write(file: &Path, credentials: &Credentials) -> io::Result<()> {
-    let text = encode(credentials).map_err(|error| named(file, &error))?;
-    write_durably(file, &text).map_err(|error| named(file, &error))
+impl AutoConfigFile {
+    pub(super) fn new(path: &Path, source: &Source) -> Self {
+        Self { path: path.to_owned(), source: source.clone(), saver: Saver::new("auto-config.json") }
+    }
+
+    /// Reads the file; `None`: there is none, or it was damaged and is set aside.
+    pub(super) fn read(&self) -> io::Result<Option<Credentials>> {
+        let text = match fs::read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| named(&self.path, &error))?,
+        };
+        // The parser's own error may quote a secret. Without the configuration, the agent would run without ACLs and a gossip key.
+        let credentials = decode(&text).ok().filter(|credentials| credentials.config.is_some());
+        match credentials {
+            Some(_) => self.source.set_received(text),
+            None => {
+                set_aside(&self.path, &"it is no reply of auto_config; asking the servers again with the intro token")
+            }
+        }
+        Ok(credentials)
+    }
+
+    /// Replaces the file in the background, readable by its owner only. It fails only if the credentials cannot be encoded.
+    pub(super) fn write(&self, credentials: &Credentials) -> io::Result<Saving> {
+        let text = encode(credentials).map_err(|error| named(&self.path, &error))?;
+        self.source.set_received(text.clone());
+        let path = self.path.clone();
+        Ok(self.saver.save(move || write_durably(&path, &text)))
+    }
 }
 
 fn decode(text: &[u8]) -> Result<Credentials, Failure> {

@@ -75,9 +75,7 @@ impl Node {
                 NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone());
             let mut settings = config.agent.clone();
             settings.anti_entropy_since = match (since, &data_dir, role.server().and_then(Server::raft)) {
-                (None, Some(directory), Some(raft)) => {
-                    anti_entropy_since::write(directory, raft.progress().last.index).map_err(StartError::DataDir)?
-                }
+                (None, Some(directory), Some(raft)) => anti_entropy_since::write(directory, raft.progress().last.index),
                 _ => since.unwrap_or(0),
             };
             let agent = Agent::start(settings, role.backend(), Arc::clone(&host) as _).await?;
