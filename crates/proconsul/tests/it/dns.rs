@@ -1,4 +1,6 @@
 //! The DNS ports, and recursors. Messages are written and read by another library.
+mod faults; // silent datacenters and recursors
+
 use std::{
     io::{Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
@@ -17,6 +19,11 @@ fn start(hcl: &str) -> (Running, SocketAddr) {
     let server = Running::dev_with(&["--hcl", hcl]);
     let address = dns_address(&server);
     (server, address)
+}
+
+/// Starts a server with these recursors, which it neither probes nor gives up on during a test.
+fn start_with_patience_for(recursors: &[SocketAddr]) -> (Running, SocketAddr) {
+    start(&format!("recursors = {}\ndns_config {{ recursor_timeout = \"10m\" }}", json!(recursors)))
 }
 
 fn dns_address(server: &Running) -> SocketAddr {
@@ -169,7 +176,7 @@ fn recursors_that_are_silent_fail_or_lie_are_passed_over() {
 #[test]
 fn a_query_over_tcp_is_forwarded_over_tcp_and_fails_without_a_recursor() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (_server, dns) = start(&format!(r#"recursors = ["{}"]"#, listener.local_addr().unwrap()));
+    let (_server, dns) = start_with_patience_for(&[listener.local_addr().unwrap()]);
     let mut stream = TcpStream::connect(dns).unwrap();
     write_frame(&mut stream, &query("a.test.", RecordType::A));
     let (mut forwarded, _) = listener.accept().unwrap();
