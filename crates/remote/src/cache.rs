@@ -36,6 +36,9 @@ pub const FOLLOWED_MAX: usize = 2048;
 /// Bytes of those entries.
 pub const FOLLOWED_BYTES_MAX: usize = 128 << 20;
 
+/// Size of the largest query that a view serves, with its filter, tags and token. Blocking queries serve a larger one.
+pub const VIEW_QUERY_BYTES_MAX: usize = 4096;
+
 /// Number of last replies: results of prepared queries, and lookups of DNS.
 pub const LAST_REPLIES_MAX: usize = 16 * 1024;
 

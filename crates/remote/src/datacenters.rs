@@ -12,14 +12,11 @@ use tokio::time::Instant;
 use crate::{
     RateLimit, RemoteSettings,
     backend::{Queries, special_path},
+    encoded::QueryKey,
     servers::{Failure, Request},
     tokens::Tokens,
-    upstream::Upstream,
+    upstream::{OTHER_DATACENTER_REFRESH_WAIT, Upstream},
 };
-
-/// Longest time between two reads of an entry. A policy may apply in the other datacenter only, and this server then cannot see that the
-/// permissions of an entry's token have changed.
-const REFRESH_WAIT: Duration = Duration::from_secs(30);
 
 /// A server's cache of other datacenters, for [`ServerBackend::attach_cache`](proconsul_services::ServerBackend::attach_cache). It has the
 /// rules and limits of a client agent's cache. Dropping it stops its tasks.
@@ -85,8 +82,8 @@ impl Upstream for Forwarded {
         self.time_limits
     }
 
-    fn refresh_wait(&self) -> Duration {
-        REFRESH_WAIT
+    fn refresh_wait(&self, _: &QueryKey) -> Duration {
+        OTHER_DATACENTER_REFRESH_WAIT
     }
 
     /// The router knows for each datacenter whether it is down, and then fails a call at once.

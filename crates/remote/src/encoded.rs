@@ -55,6 +55,12 @@ impl QueryKey {
         fields.find(|(key, _)| *key == b"\xaaDatacenter").map_or(&[], |(_, name)| name)
     }
 
+    /// Returns true unless the query names another datacenter than `local`.
+    pub(crate) fn is_in(&self, local: &[u8]) -> bool {
+        let named: GoStr = from_slice(self.datacenter()).unwrap_or_default();
+        named.is_empty() || named.as_bytes() == local
+    }
+
     /// Returns the bytes that the key holds on the heap.
     pub(crate) fn bytes(&self) -> usize {
         self.token.reveal().len() + self.filter.len() + self.arguments.bytes.len()

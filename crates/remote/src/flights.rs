@@ -41,6 +41,8 @@ pub(crate) struct Landed {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct FlightKey {
     query: QueryKey,
+    /// Revision of the token's permissions under which the cache will keep the reply.
+    revision: Option<u64>,
     index: u64,
     allow_stale: bool,
     require_consistent: bool,
@@ -89,7 +91,7 @@ impl Flights {
     ) -> Result<Bytes, Failure> {
         let deadline = Instant::now() + self.upstream.with_jitter(wait);
         let options = QueryOptions { max_query_time: wait.into(), ..options.clone() };
-        let (mut flight, is_new) = self.join(query, &options, Persistence::Hold);
+        let (mut flight, is_new) = self.join(query, None, &options, Persistence::Hold);
         if is_new {
             return Ok(flight.await?.reply);
         }
@@ -105,7 +107,7 @@ impl Flights {
                 break;
             }
             unchanged = Some(reply).filter(|_| !options.require_consistent);
-            flight = self.join(query, &options, Persistence::Hold).0;
+            flight = self.join(query, None, &options, Persistence::Hold).0;
         }
         match unchanged {
             Some(reply) => Ok(reply),
@@ -119,11 +121,13 @@ impl Flights {
     pub(crate) fn join(
         self: &Arc<Self>,
         query: &QueryKey,
+        revision: Option<u64>,
         options: &QueryOptions,
         persistence: Persistence,
     ) -> (Flight, bool) {
         let key = FlightKey {
             query: query.clone(),
+            revision,
             index: options.min_query_index,
             allow_stale: options.allow_stale,
             require_consistent: options.require_consistent,

@@ -26,7 +26,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{RateLimit, RemoteSettings, upstream::Upstream};
+use crate::{
+    RateLimit, RemoteSettings,
+    encoded::QueryKey,
+    upstream::{OTHER_DATACENTER_REFRESH_WAIT, Upstream},
+};
 
 /// Agents a second that return to the servers after a long outage.
 const RETURNING_PER_SECOND: u32 = 50;
@@ -243,8 +247,9 @@ impl Upstream for Servers {
         self.limits.lock().times
     }
 
-    fn refresh_wait(&self) -> Duration {
-        self.time_limits().max_query_time
+    fn refresh_wait(&self, key: &QueryKey) -> Duration {
+        let wait = self.time_limits().max_query_time;
+        if key.is_in(self.datacenter.as_bytes()) { wait } else { wait.min(OTHER_DATACENTER_REFRESH_WAIT) }
     }
 
     fn is_outage(&self) -> bool {

@@ -16,6 +16,9 @@ use crate::{
     upstream::Upstream,
 };
 
+/// Revision of a token that is neither cached nor resolved by a server.
+const UNRESOLVED_REVISION: u64 = u64::MAX - 1;
+
 /// The agent's view of tokens.
 pub(crate) struct Tokens {
     pub(crate) resolver: Arc<Resolver>,
@@ -27,7 +30,7 @@ pub(crate) struct Tokens {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// It may. The number changes with the token's policies, and replies that were filtered by other policies are outdated. `None`:
-    /// the policies are not known now.
+    /// the policies are not known now, and `acl.down_policy` is `allow`.
     Valid(Option<u64>),
     /// The token does not exist.
     Revoked,
@@ -60,10 +63,11 @@ impl Tokens {
     pub(crate) async fn standing(&self, token: &Token) -> Standing {
         match self.rights(token).await {
             Ok(rights) if rights.accessor().is_none_or(|id| id != Resolver::DOWN_ACCESSOR) => {
-                Standing::Valid(rights.version())
+                Standing::Valid(rights.revision())
             }
-            // A token that no server can vouch for still gets the replies that it got before.
-            Ok(_) if self.down_policy != DownPolicy::Deny => Standing::Valid(None),
+            Ok(_) if self.down_policy == DownPolicy::Allow => Standing::Valid(None),
+            // The token is not cached, perhaps because it was deleted. It gets only the replies that were read in this state.
+            Ok(_) if self.down_policy != DownPolicy::Deny => Standing::Valid(Some(UNRESOLVED_REVISION)),
             Err(error) if error.kind() == ErrorKind::UnknownToken => Standing::Revoked,
             _ => Standing::Denied,
         }

@@ -5,7 +5,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::TimeLimits;
 
-use crate::servers::{Failure, Request};
+use crate::{
+    encoded::QueryKey,
+    servers::{Failure, Request},
+};
+
+/// Longest time between two reads of an entry of another datacenter. A policy may apply in that datacenter only, and this agent then
+/// cannot see that the permissions of the entry's token have changed.
+pub(crate) const OTHER_DATACENTER_REFRESH_WAIT: Duration = Duration::from_secs(30);
 
 /// A client agent's servers, or the other datacenters of a server.
 pub(crate) trait Upstream: Send + Sync {
@@ -14,7 +21,7 @@ pub(crate) trait Upstream: Send + Sync {
     fn time_limits(&self) -> TimeLimits;
 
     /// Returns the wait of the blocking queries that keep a cache entry current.
-    fn refresh_wait(&self) -> Duration;
+    fn refresh_wait(&self, key: &QueryKey) -> Duration;
 
     /// Returns true while trying takes long and reaches nobody. Callers that have a last reply do not try then.
     fn is_outage(&self) -> bool;

@@ -13,7 +13,9 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::{Cache, ENTRY_IDLE_TTL, Read, Served, State, Version, follower::Follower, store::Evictable};
+use super::{
+    Cache, ENTRY_IDLE_TTL, Read, Served, State, VIEW_QUERY_BYTES_MAX, Version, follower::Follower, store::Evictable,
+};
 use crate::{backend::HEALTH, encoded::QueryKey};
 
 /// Time for which a view stays after a blocking query without `?cached` got its reply. The caller is expected back at once.
@@ -51,6 +53,8 @@ struct Reader<'a> {
     key: &'a QueryKey,
     current: watch::Receiver<Current>,
     id: Arc<()>,
+    /// Version with which the entry was started.
+    version: Version,
     is_served: bool,
 }
 
@@ -70,10 +74,7 @@ impl Cache {
 impl State {
     /// Returns the subscription that can serve a query.
     pub(super) fn topic_of(&self, key: &QueryKey) -> Option<ServiceHealth> {
-        if self.subscriptions.is_none() || key.method.name != HEALTH {
-            return None;
-        }
-        ServiceHealth::of(&from_slice(&key.request(&QueryOptions::default())).ok()?)
+        self.subscriptions.as_ref().and_then(|_| cheap_topic(key))
     }
 
     /// Waits until an entry has a reply that is newer than the caller's index, or until the caller's wait ends. A caller that is not
@@ -116,6 +117,10 @@ impl State {
                 Ok(Ok(())) => {}
                 // The entry was removed, because its token was revoked or its policies changed.
                 Ok(Err(_)) => return Ok(None),
+                // The reply is from before the wait, in which the token may have changed.
+                Err(_) if self.version_of(&read.key.token).await.is_none_or(|now| !now.accepts(reader.version)) => {
+                    return Ok(None);
+                }
                 Err(_) => is_late = true,
             }
         }
@@ -136,7 +141,14 @@ impl State {
         if cached {
             entry.cached_until = Instant::now() + ENTRY_IDLE_TTL;
         }
-        Some(Reader { state: self, key, current: entry.current.clone(), id: Arc::clone(&entry.id), is_served: false })
+        Some(Reader {
+            state: self,
+            key,
+            current: entry.current.clone(),
+            id: Arc::clone(&entry.id),
+            version: entry.version,
+            is_served: false,
+        })
     }
 
     fn start(self: &Arc<Self>, key: &QueryKey, version: Version) -> Followed {
@@ -145,7 +157,7 @@ impl State {
         let task = self.runtime.spawn(async move {
             tokio::select! {
                 biased;
-                () = Box::pin(Follower::new(&state, &key, &own_id, &sender).run()) => {}
+                () = Box::pin(Follower::new(&state, &key, &own_id, version, &sender).run()) => {}
                 () = state.expire_entry(&key, &own_id) => {}
             }
         });
@@ -166,6 +178,18 @@ impl State {
             }
         }
     }
+}
+
+/// Returns the topic of a query, unless its view could be costly.
+///
+/// A view keeps its filter compiled, and evaluates it on the runtime's threads. A regular expression of 2 KB can compile to 2 MB and run
+/// for seconds, so it is left to the servers, which evaluate it within a budget and do not keep it while the query blocks.
+fn cheap_topic(key: &QueryKey) -> Option<ServiceHealth> {
+    if key.method.name != HEALTH || key.bytes() > VIEW_QUERY_BYTES_MAX {
+        return None;
+    }
+    let topic = ServiceHealth::of(&from_slice(&key.request(&QueryOptions::default())).ok()?)?;
+    (!topic.filter.to_str_lossy().contains("matches")).then_some(topic)
 }
 
 impl Followed {
@@ -201,6 +225,29 @@ impl Drop for Reader<'_> {
             entry.lingers_until = now + LINGER;
         } else if !entry.is_in_use() && (entry.cached_until <= now || entry.current.borrow().reply.is_none()) {
             store.remove(self.key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_msgpack::to_vec;
+    use proconsul_structs::{Method, catalog::ServiceSpecificRequest, methods::health::ServiceNodes};
+
+    use super::*;
+
+    #[test]
+    fn the_cache_compiles_no_filter_that_it_cannot_count() {
+        let request = to_vec(&ServiceSpecificRequest::default()).unwrap();
+        for (filter, has_view) in [
+            (String::new(), true),
+            ("Service.Meta.version == v1".to_owned(), true),
+            ("Service.ID not matches `[a-z]{1000}`".to_owned(), false),
+            (["Service.ID == a"; 300].join(" or "), false),
+        ] {
+            let options = QueryOptions { filter: filter.as_str().into(), ..QueryOptions::default() };
+            let key = QueryKey::of(ServiceNodes::ROW, &request, &options).unwrap();
+            assert_eq!(cheap_topic(&key).is_some(), has_view, "{filter}");
         }
     }
 }

@@ -8,6 +8,8 @@ use proconsul_client::views::{Reading, ServiceHealth, View, ViewOptions};
 use proconsul_msgpack::to_vec;
 use proconsul_router::Persistence;
 use proconsul_structs::{
+    catalog::HealthFilterType,
+    conditions::remove_unhealthy,
     health::{CheckServiceNode, IndexedCheckServiceNodes},
     query::{QueryBackend, QueryMeta, QueryOptions},
 };
@@ -17,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{State, followed::Current};
+use super::{State, Version, followed::Current};
 use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
@@ -37,13 +39,17 @@ const UNCHANGED_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const FETCH_PAUSE_MIN: Duration = Duration::from_millis(1);
 const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Memory of a view as a multiple of its encoded reply: the reply, the folded state, and the output.
-const VIEW_WEIGHT: usize = 4;
+/// Memory of a view as a multiple of its encoded instances: the folded state and the output.
+const VIEW_WEIGHT: usize = 3;
+
+/// Memory of a compiled filter without regular expressions, as a multiple of its text.
+const FILTER_WEIGHT: usize = 64;
 
 pub(super) struct Follower<'a> {
     state: &'a State,
     key: &'a QueryKey,
     id: &'a Arc<()>,
+    version: Version,
     current: &'a watch::Sender<Current>,
     /// Failures since a blocking query or a subscription last delivered.
     failures: u32,
@@ -55,9 +61,10 @@ impl<'a> Follower<'a> {
         state: &'a State,
         key: &'a QueryKey,
         id: &'a Arc<()>,
+        version: Version,
         current: &'a watch::Sender<Current>,
     ) -> Self {
-        Self { state, key, id, current, failures: 0, fetches: (RateLimit::NONE, None) }
+        Self { state, key, id, version, current, failures: 0, fetches: (RateLimit::NONE, None) }
     }
 
     /// Keeps the entry current. It returns, with the entry removed, if the first read fails or if a server refuses the query.
@@ -110,12 +117,14 @@ impl<'a> Follower<'a> {
     /// Publishes the states of a view, and returns when its subscription fails. The query that follows classifies the failure.
     async fn subscribe(&mut self, topic: &ServiceHealth) -> Result<(), Failure> {
         let Some(source) = &self.state.subscriptions else { return Ok(()) };
-        let Ok(view) = View::start(topic.clone(), Arc::clone(source), ViewOptions::default()) else { return Ok(()) };
+        // A view holds unhealthy instances even if the reply omits them, so they are removed here, after they are counted.
+        let whole = ServiceHealth { health: HealthFilterType::INCLUDE_ALL, ..topic.clone() };
+        let Ok(view) = View::start(whole, Arc::clone(source), ViewOptions::default()) else { return Ok(()) };
         let mut states = view.states();
         let mut state = timeout(FIRST_STATE_TIMEOUT, states.next()).await.ok().flatten();
         while let Some(Ok(reading)) = state {
-            let Some(reply) = encode(&reading) else { break };
-            self.publish(reply, reading.index, VIEW_WEIGHT).await?;
+            let Some((reply, whole_bytes)) = encode(&reading, topic.health) else { break };
+            self.publish(reply, reading.index, whole_bytes * VIEW_WEIGHT + topic.filter.len() * FILTER_WEIGHT).await?;
             self.failures = 0;
             state = states.next().await;
         }
@@ -125,19 +134,19 @@ impl<'a> Follower<'a> {
     /// Runs one query, publishes its reply, and returns the index to wait on next.
     async fn query(&mut self, min_query_index: u64) -> Result<u64, Failure> {
         self.wait_for_fetch_rate().await;
-        let max_query_time = self.state.upstream.refresh_wait().into();
+        let max_query_time = self.state.upstream.refresh_wait(self.key).into();
         let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
         let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::Once };
         let reply = self.state.flights.call(self.key, &options, persistence).await?;
         // The reply is a slice of the connection's buffer, which the cache must not keep alive.
-        self.publish(Bytes::copy_from_slice(&reply), index_of(&reply), 1).await
+        self.publish(Bytes::copy_from_slice(&reply), index_of(&reply), 0).await
     }
 
     /// Hands a reply to the readers, and returns the entry's index.
     ///
     /// A reply with a lower index than the entry's comes from a follower that lags, or from servers that were restored. The leader's
     /// reply is published in its place, so the index goes back only if the leader's did.
-    async fn publish(&self, mut reply: Bytes, mut index: u64, weight: usize) -> Result<u64, Failure> {
+    async fn publish(&self, mut reply: Bytes, mut index: u64, view_bytes: usize) -> Result<u64, Failure> {
         let known = self.index();
         if known.is_some_and(|known| index < known) {
             let options = QueryOptions::default();
@@ -147,14 +156,22 @@ impl<'a> Follower<'a> {
         }
         let is_unchanged = known == Some(index);
         metrics::counter!(metric::CACHE_FETCH_SUCCESS.name, "result_not_modified" => label(is_unchanged)).increment(1);
-        let bytes = reply.len() * weight;
+        // The request in flight is a second copy of the key.
+        let bytes = reply.len() + view_bytes + self.key.bytes();
         self.current.send_modify(|current| {
             current.resets += u64::from(known.is_some_and(|known| index < known));
             (current.reply, current.lost_contact) = (Some((reply, index)), None);
         });
+        // The server made this reply with the token's current permissions, which may not be those of the entry.
+        let is_outdated = known.is_some()
+            && Box::pin(self.state.version_of(&self.key.token)).await.is_some_and(|now| !now.accepts(self.version));
         let mut store = self.state.followed.lock();
         if store.peek(self.key).is_some_and(|entry| entry.is(self.id)) {
-            store.resize(self.key, bytes);
+            if is_outdated {
+                store.remove(self.key);
+            } else {
+                store.resize(self.key, bytes);
+            }
         }
         Ok(index)
     }
@@ -189,11 +206,17 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Encodes the state of a view as the reply of `Health.ServiceNodes`.
-fn encode(reading: &Reading<Vec<CheckServiceNode>>) -> Option<Bytes> {
+/// Encodes the state of a view as the reply of `Health.ServiceNodes`. Also returns the size with the unhealthy instances.
+fn encode(reading: &Reading<Vec<CheckServiceNode>>, health: HealthFilterType) -> Option<(Bytes, usize)> {
     let query_meta = QueryMeta { index: reading.index, backend: QueryBackend::STREAMING, ..QueryMeta::default() };
-    let reply = IndexedCheckServiceNodes { nodes: Some(reading.value.to_vec()), query_meta };
-    Some(to_vec(&reply).ok()?.into_boxed_slice().into())
+    let mut reply = IndexedCheckServiceNodes { nodes: Some(reading.value.to_vec()), query_meta };
+    let mut encoded = to_vec(&reply).ok()?;
+    let whole_bytes = encoded.len();
+    remove_unhealthy(&mut reply.nodes, health);
+    if reply.nodes.as_ref().is_some_and(|nodes| nodes.len() < reading.value.len()) {
+        encoded = to_vec(&reply).ok()?;
+    }
+    Some((encoded.into_boxed_slice().into(), whole_bytes))
 }
 
 fn label(truth: bool) -> &'static str {

@@ -73,7 +73,7 @@ impl State {
             |last: &LastReply| options.stale_if_error.positive().is_some_and(|max| last.received.elapsed() <= max);
         let join = || {
             let options = QueryOptions { allow_stale: true, ..QueryOptions::default() };
-            self.flights.join(key, &options, Persistence::EachServerOnce)
+            self.flights.join(key, version.0, &options, Persistence::EachServerOnce)
         };
         let Some(last) = last.filter(is_acceptable) else {
             return Ok((self.keep(key, version, join().0).await?, CacheStatus::Miss));

@@ -186,3 +186,56 @@ async fn a_token_that_has_lost_all_its_policies_gets_no_held_reply() {
         assert!(instances(&remote, SECRET, options).await.is_err());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_cache_forgets_a_policy_that_was_linked_for_less_than_a_ttl() {
+    const WIDER: &str = "2d000000-0000-4000-8000-000000000000";
+    let to_token: fn(&str) -> Entry = |policy| {
+        Entry::AclTokenSet(typed!({"Tokens": [{"AccessorID": ID, "SecretID": SECRET, "Policies": [{"ID": policy}]}]}))
+    };
+    let to_role: fn(&str) -> Entry =
+        |policy| Entry::AclRoleSet(typed!({"Roles": [{"ID": ID, "Name": "r", "Policies": [{"ID": policy}]}]}));
+    for link in [to_token, to_role] {
+        let (cluster, remote) = secured(DownPolicy::ExtendCache);
+        set_policy(&cluster, "");
+        cluster.apply(Entry::AclPolicySet(typed!({"Policies": [{"ID": WIDER, "Name": "wider", "Rules": READS_WEB}]})));
+        assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
+        cluster.apply(link(WIDER));
+        cluster.add_web("b");
+        sleep(SECOND).await;
+        for options in [cached(), dns()] {
+            assert_eq!(instances(&remote, SECRET, options).await, Ok(2));
+        }
+        cluster.apply(link(ID));
+        sleep(AFTER_TTL).await;
+        assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
+        cluster.set_all(Condition::Down);
+        assert!(instances(&remote, SECRET, dns()).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cached_query_that_outwaits_its_permissions_gets_nothing() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    let index = web(&remote, QueryOptions { token: Token::new(SECRET), ..cached() }).await.unwrap().index;
+    set_policy(&cluster, "");
+    assert_eq!(instances(&remote, SECRET, blocking(index, 60, cached())).await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_rate_limit_nor_an_outage_opens_the_cache_to_a_deleted_token() {
+    for is_outage in [false, true] {
+        let (cluster, remote) = secured(DownPolicy::ExtendCache);
+        assert_eq!(instances(&remote, SECRET, dns()).await, Ok(1));
+        revoke(&cluster);
+        sleep(AFTER_TTL).await;
+        if is_outage {
+            assert_eq!(reads_web(&remote, SECRET).await, Err(ErrorKind::UnknownToken));
+            cluster.set_all(Condition::Down);
+            sleep(AFTER_TTL).await;
+        } else {
+            remote.set_rpc_rate(RateLimit::new(0.0, 0));
+        }
+        assert!(instances(&remote, SECRET, dns()).await.is_err(), "outage: {is_outage}");
+    }
+}

@@ -1,7 +1,7 @@
 //! A token with its roles and policies.
 use std::{
     collections::BTreeMap,
-    hash::{Hash, Hasher},
+    hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
 };
 
@@ -53,6 +53,14 @@ impl Identity {
         all.sort_unstable();
         all.dedup();
         all
+    }
+
+    /// Returns a hash of the indexes at which the token and its roles were last written.
+    pub(super) fn links_revision(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.token.raft_index.modify_index.hash(&mut hasher);
+        self.roles.iter().for_each(|role| role.raft_index.modify_index.hash(&mut hasher));
+        hasher.finish()
     }
 
     /// Lists the origins of all rules that hold in a datacenter.

@@ -282,7 +282,9 @@ impl Resolver {
         watches: &mut WatchSet,
         moment: Moment,
     ) -> Result<(Rights, Holder), Unresolved> {
-        let rights = |accessor, rules, fallback| Rights::new(Arc::new(TokenRights { accessor, rules, fallback }));
+        let rights = |accessor, rules, fallback| {
+            Rights::new(Arc::new(TokenRights { accessor, rules, fallback, links_revision: 0 }))
+        };
         if matches!(&self.process, Process::Client(client) if client.servers_have_no_acls()) {
             return Ok((rights(None, Arc::default(), Fallback::Manage), Holder::Unknown));
         }
@@ -303,7 +305,9 @@ impl Resolver {
         let rights = match &holder {
             Holder::Stored(identity) | Holder::Cached(identity) => {
                 let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS_ACCESSOR);
-                rights(accessor, self.compiler.rules(identity.sources(&self.datacenter))?, self.default.clone())
+                let rules = self.compiler.rules(identity.sources(&self.datacenter))?;
+                let links_revision = identity.links_revision();
+                Rights::new(Arc::new(TokenRights { accessor, rules, fallback: self.default.clone(), links_revision }))
             }
             Holder::Unknown => {
                 let fallback = match self.settings.down_policy {

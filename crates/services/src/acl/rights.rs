@@ -176,6 +176,13 @@ pub trait Authorizer: Send + Sync {
     fn version(&self) -> Option<u64> {
         None
     }
+
+    /// Like [`version`](Self::version), but a change of the token or its roles that is undone does not bring the earlier number back.
+    /// A cache of another process's replies needs that, because it may not have seen the permissions in between.
+    #[doc(hidden)]
+    fn revision(&self) -> Option<u64> {
+        self.version()
+    }
 }
 
 /// Resolver of tokens to permissions.
@@ -345,6 +352,12 @@ impl Rights {
             .as_ref()
             .filter(|authorizer| !authorizer.allows_all())
             .map_or(Some(u64::MAX), |authorizer| authorizer.version())
+    }
+
+    /// See [`Authorizer::revision`].
+    #[doc(hidden)]
+    pub fn revision(&self) -> Option<u64> {
+        self.0.as_ref().map_or(Some(u64::MAX), |authorizer| authorizer.revision())
     }
 
     /// Error for an access that the caller lacks.

@@ -23,6 +23,8 @@ pub(super) struct TokenRights {
     pub(super) accessor: Option<GoStr>,
     pub(super) rules: Arc<Rules>,
     pub(super) fallback: Fallback,
+    /// Hash of the indexes at which the token and its roles were last written.
+    pub(super) links_revision: u64,
 }
 
 impl TokenRights {
@@ -78,6 +80,10 @@ impl Authorizer for TokenRights {
 
     fn version(&self) -> Option<u64> {
         Some(self.rules.version)
+    }
+
+    fn revision(&self) -> Option<u64> {
+        Some(self.rules.version ^ self.links_revision)
     }
 }
 
