@@ -12,6 +12,8 @@ use crate::record::{Data, record_type};
 
 const LAN_IPV4: &[u8] = b"lan_ipv4";
 const LAN_IPV6: &[u8] = b"lan_ipv6";
+/// The tagged addresses that may replace a plain address.
+pub(crate) const LAN_TAGS: [&[u8]; 2] = [LAN_IPV4, LAN_IPV6];
 const NODE_MAINTENANCE: &[u8] = b"_node_maintenance";
 const SERVICE_MAINTENANCE: &[u8] = b"_service_maintenance:";
 

@@ -4,7 +4,7 @@ mod nodes; // records of nodes
 mod reverse; // reverse lookups
 mod services; // records of instances
 
-use std::{collections::HashMap, net::IpAddr};
+use std::{collections::HashMap, net::IpAddr, rc::Rc};
 
 use crate::{
     Catalog, LookupError, Request, Settings, name,
@@ -13,6 +13,24 @@ use crate::{
     trim::trim,
     write::write,
 };
+
+/// Number of aliases that one response resolves. Further aliases are returned without their addresses.
+pub const ALIAS_LOOKUPS_MAX: usize = 128;
+
+/// Number of records of aliases after which one response resolves no further alias.
+pub const ALIAS_RECORDS_MAX: usize = 16_384;
+
+/// Size of the largest message.
+const MESSAGE_BYTES_MAX: usize = 65_535;
+
+/// Size of a record with a compressed name and no data.
+const RECORD_BYTES_MIN: usize = 12;
+
+/// Length of `\DDD`, the longest text for one byte.
+const ESCAPE_BYTES: usize = 4;
+
+/// Length above which a text cannot be a name, even if it consists of escapes.
+const NAME_TEXT_BYTES_MAX: usize = 255 * ESCAPE_BYTES;
 
 /// Transport of a request, which decides on the longest answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,16 +99,7 @@ fn answer<C: Catalog>(
     request: &Request,
     now: Moment,
 ) -> (Option<Zone>, Message) {
-    let mut responder = Responder {
-        settings,
-        catalog,
-        now,
-        shuffle: Shuffle::new(now.seed),
-        resolved: HashMap::new(),
-        has_edns: request.edns.is_some(),
-        subnet: request.edns.as_ref().and_then(|edns| edns.subnet.as_ref()?.address()),
-        is_specific: false,
-    };
+    let mut responder = Responder::new(settings, catalog, request, now);
     let mut response = reply(request, !settings.disable_compression);
     let zone = zone_of(settings, request);
     match zone {
@@ -197,7 +206,11 @@ struct Responder<'a, C> {
     now: Moment,
     shuffle: Shuffle,
     /// Records of names that were resolved, by name and depth: many instances may share one name.
-    resolved: HashMap<(String, u8), Vec<Record>>,
+    resolved: HashMap<(String, u8), Rc<[Record]>>,
+    /// Counts towards [`ALIAS_LOOKUPS_MAX`].
+    alias_lookups: usize,
+    /// Counts towards [`ALIAS_RECORDS_MAX`].
+    alias_records: usize,
     has_edns: bool,
     /// The client's network, from the request's options.
     subnet: Option<IpAddr>,
@@ -205,7 +218,22 @@ struct Responder<'a, C> {
     is_specific: bool,
 }
 
-impl<C: Catalog> Responder<'_, C> {
+impl<'a, C: Catalog> Responder<'a, C> {
+    fn new(settings: &'a Settings, catalog: &'a C, request: &Request, now: Moment) -> Self {
+        Self {
+            settings,
+            catalog,
+            now,
+            shuffle: Shuffle::new(now.seed),
+            resolved: HashMap::new(),
+            alias_lookups: 0,
+            alias_records: 0,
+            has_edns: request.edns.is_some(),
+            subnet: request.edns.as_ref().and_then(|edns| edns.subnet.as_ref()?.address()),
+            is_specific: false,
+        }
+    }
+
     /// Returns the domain that a name is in, with the name's own capitals.
     fn domain_of<'n>(&'n self, name: &'n str) -> &'n str {
         let ours = |end: &&str| {

@@ -7,7 +7,7 @@ use std::{any::Any, cell::Cell, collections::HashMap, net::Ipv4Addr, time::Durat
 
 use futures_util::{FutureExt, future::BoxFuture};
 use proconsul_backend::{Backend, CallError, Callable, ErrorKind, Origin};
-use proconsul_budget::{TURN, move_to_pool, within};
+use proconsul_budget::{TURN, move_to_pool, spend, within};
 use proconsul_structs::{
     HasQueryMeta, HasQueryOptions, Shared,
     catalog::{HealthFilterType, NodeSpecificRequest, ServiceSpecificRequest},
@@ -85,22 +85,23 @@ impl<'a, B: Backend> Lookups<'a, B> {
 
     /// Runs the responder until none of its lookups has to wait, and returns its last response.
     pub(super) async fn complete<T>(mut self, respond: impl Fn(&Self) -> T) -> T {
-        let mut response = match within(TURN, || respond(&self)) {
-            Some(response) => response,
-            None => {
-                move_to_pool().await;
-                respond(&self)
-            }
-        };
-        for _ in 0..DEFERRED_MAX {
-            let Some((lookup, call)) = self.pending.take() else { break };
+        loop {
+            let response = match within(TURN, || respond(&self)) {
+                Some(response) => response,
+                None => {
+                    move_to_pool().await;
+                    respond(&self)
+                }
+            };
+            let Some((lookup, call)) = self.pending.take().filter(|_| self.awaited.len() < DEFERRED_MAX) else {
+                return response;
+            };
+            drop(response);
             if let Some(destination) = lookup.destination(&self.configured.answers.datacenter) {
                 waits_for(destination);
             }
             self.awaited.insert(lookup, call.await);
-            response = respond(&self);
         }
-        response
     }
 
     /// Returns the result of a lookup, or `None` if it has to wait. `start` is called at most once for a lookup that waits.
@@ -204,6 +205,7 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
         };
         let reply = self.read::<health::ServiceNodes>(Lookup::Service(lookup.clone()), request)?;
         let mut instances = reply.nodes.unwrap_or_default();
+        spend(instances.len());
         if self.translates(lookup.datacenter.as_bytes()) {
             instances.iter_mut().for_each(wan::translate_instance);
         }

@@ -1,7 +1,7 @@
 //! Answers for names in Consul's domain.
-use std::net::IpAddr;
+use std::{net::IpAddr, rc::Rc};
 
-use super::{DEPTH_MAX, Failure, Query, Responder, Sections};
+use super::{ALIAS_LOOKUPS_MAX, ALIAS_RECORDS_MAX, DEPTH_MAX, Failure, Query, Responder, Sections};
 use crate::{
     Catalog, NodeLookup, Place, QueryLookup, Request, ServiceLookup, Target, name,
     record::{Code, Data, Message, Record, bits, record_type},
@@ -124,20 +124,30 @@ impl<C: Catalog> Responder<'_, C> {
     }
 
     /// Returns the records of another name. A name outside Consul's domains is resolved by the recursors, if there are any.
-    pub(super) fn resolve(&mut self, name: &str, depth: u8) -> Vec<Record> {
+    pub(super) fn resolve(&mut self, name: &str, depth: u8) -> Rc<[Record]> {
+        let key = (name.to_owned(), depth);
+        if let Some(records) = self.resolved.get(&key) {
+            return Rc::clone(records);
+        }
+        if self.alias_lookups >= ALIAS_LOOKUPS_MAX || self.alias_records >= ALIAS_RECORDS_MAX {
+            return Rc::default();
+        }
+        self.alias_lookups += 1;
+        let records: Rc<[Record]> = self.look_up_alias(name, depth).into();
+        self.alias_records += records.len();
+        self.resolved.insert(key, Rc::clone(&records));
+        records
+    }
+
+    fn look_up_alias(&mut self, name: &str, depth: u8) -> Vec<Record> {
         if self.before_domain(&name.to_lowercase()).is_empty() {
             return self.catalog.external(name).into_iter().map(|external| external.0).collect();
         }
         let Some(depth) = depth.checked_sub(1) else { return Vec::new() };
-        let key = (name.to_owned(), depth);
-        if let Some(records) = self.resolved.get(&key) {
-            return records.clone();
-        }
         let mut sections = Sections::default();
         let query = Query { name, record_type: record_type::ANY, has_edns: false, depth, port_name: None };
         // A name without an answer has no records.
         let _ = self.find(query, &mut sections);
-        self.resolved.insert(key, sections.answer.clone());
         sections.answer
     }
 }

@@ -1,7 +1,7 @@
 //! Records of nodes.
 use proconsul_structs::node::Node;
 
-use super::{DEPTH_MAX, Failure, Query, Responder, Sections};
+use super::{DEPTH_MAX, Failure, NAME_TEXT_BYTES_MAX, Query, Responder, Sections};
 use crate::{
     Catalog, NodeLookup, ServiceLookup,
     addresses::{self, address, address_data},
@@ -42,9 +42,12 @@ impl<C: Catalog> Responder<'_, C> {
         if let Some(address) = address(&addresses::of_node(node, asked_type)) {
             return address_data(asked_type, address).map(record).into_iter().collect();
         }
+        if node.address.len() > NAME_TEXT_BYTES_MAX {
+            return Vec::new();
+        }
         let target = name::whole(&node.address.to_str_lossy());
         let mut records = vec![record(Data::Cname(target.clone()))];
-        records.extend(self.resolve(&target, depth));
+        records.extend(self.resolve(&target, depth).iter().cloned());
         records
     }
 

@@ -4,7 +4,7 @@ use std::{collections::HashSet, net::IpAddr};
 use proconsul_structs::{GoDuration, health::CheckServiceNode, node::Node, service::NodeService};
 
 use super::{
-    Failure, Query, Responder, Sections,
+    ESCAPE_BYTES, Failure, MESSAGE_BYTES_MAX, NAME_TEXT_BYTES_MAX, Query, RECORD_BYTES_MIN, Responder, Sections,
     nodes::{canonical_name, metadata},
 };
 use crate::{
@@ -27,14 +27,17 @@ struct Instance<'a> {
 }
 
 impl<'a> Instance<'a> {
-    /// Returns `None` for an instance without a port of this name.
+    /// Returns `None` for an instance without a port of this name, or on a node whose name or address no record can hold.
     fn of(one: &'a CheckServiceNode, port_name: Option<&str>) -> Option<Self> {
         let service = one.service.as_deref()?;
         let port = match port_name {
             Some(name) => service.ports().iter().find(|port| port.name.eq_ignore_ascii_case(name.as_bytes()))?.port,
             None => service.default_port(),
         };
-        Some(Self { node: one.node.as_deref()?, service, weight: weight(one), port })
+        let node = one.node.as_deref()?;
+        let tagged = addresses::LAN_TAGS.iter().filter_map(|tag| node.tagged_addresses.as_ref()?.get(*tag));
+        let fits = [&node.node, &node.address].into_iter().chain(tagged).all(|text| text.len() <= NAME_TEXT_BYTES_MAX);
+        fits.then(|| Self { node, service, weight: weight(one), port })
     }
 
     /// Returns its SRV record.
@@ -95,6 +98,9 @@ impl<C: Catalog> Responder<'_, C> {
     }
 
     /// Adds SRV records, one for each node, address and port, with addresses and metadata besides.
+    ///
+    /// Each instance repeats the records of its alias and the metadata of its node. Once these exceed any message, the response will be
+    /// trimmed to the first additional record of each name, so the remaining instances get only a few.
     fn add_srv_records<'i>(
         &mut self,
         query: Query<'_>,
@@ -103,18 +109,25 @@ impl<C: Catalog> Responder<'_, C> {
         to: &mut Sections,
     ) {
         let mut seen = HashSet::new();
+        let mut additional_bytes = 0;
         for one in instances {
+            if to.answer.len() * RECORD_BYTES_MIN > MESSAGE_BYTES_MAX {
+                break;
+            }
             let place = (&one.node.node, addresses::of_service(one.service, record_type::SRV), one.port);
             if !seen.insert(place) {
                 continue;
             }
-            let Sections { answer, additional } = self.records_of_instance(query, &one, ttl);
+            let has_room = additional_bytes <= MESSAGE_BYTES_MAX;
+            let query = Query { has_edns: query.has_edns && has_room, ..query };
+            let Sections { answer, mut additional } = self.records_of_instance(query, &one, ttl);
+            if self.settings.node_meta_txt && has_room {
+                let name = canonical_name(one.node, self.domain_of(query.name));
+                additional.extend(metadata(one.node, &name, ttl));
+            }
+            additional_bytes += additional.iter().map(least_bytes).sum::<usize>();
             to.answer.extend(answer);
             to.additional.extend(additional);
-            if self.settings.node_meta_txt {
-                let name = canonical_name(one.node, self.domain_of(query.name));
-                to.additional.extend(metadata(one.node, &name, ttl));
-            }
         }
     }
 
@@ -127,7 +140,7 @@ impl<C: Catalog> Responder<'_, C> {
         to: &mut Sections,
     ) {
         let mut seen = HashSet::new();
-        let mut other_name = Vec::new();
+        let mut alias = None;
         let mut count = 0;
         for one in instances {
             let records = self.records_of_instance(query, &one, ttl).answer;
@@ -135,10 +148,8 @@ impl<C: Catalog> Responder<'_, C> {
             if !seen.insert(first.clone()) {
                 continue;
             }
-            if matches!(first.data, Data::Cname(_)) {
-                if other_name.is_empty() {
-                    other_name = records;
-                }
+            if let Data::Cname(target) = &first.data {
+                alias.get_or_insert_with(|| (first.clone(), target.clone()));
                 continue;
             }
             to.answer.extend(records);
@@ -147,8 +158,11 @@ impl<C: Catalog> Responder<'_, C> {
                 return;
             }
         }
-        if to.answer.is_empty() {
-            to.answer = other_name;
+        if to.answer.is_empty()
+            && let Some((record, target)) = alias
+        {
+            to.answer.push(record);
+            to.answer.extend(self.records_of_alias(query, &target, ttl));
         }
     }
 
@@ -193,20 +207,32 @@ impl<C: Catalog> Responder<'_, C> {
         at(query, one, ttl, ip, name)
     }
 
-    /// Returns the records of an instance whose address is a name, and the records of that name.
+    /// Returns the record of an instance whose address is a name. An SRV record comes with the records of that name.
     fn at_name(&mut self, query: Query<'_>, one: &Instance<'_>, ttl: u32, name: &str) -> Sections {
-        let target = name::whole(name);
-        let is_of_use = |record: &Record| matches!(record.data, Data::Cname(_) | Data::A(_) | Data::Aaaa(_));
-        let most = if query.has_edns { usize::MAX } else { OTHER_RECORDS_MAX };
-        let resolved = self.resolve(&target, query.depth).into_iter().filter(is_of_use).take(most);
-        let resolved: Vec<_> = resolved.map(|record| Record { ttl, ..record }).collect();
-        if query.record_type == record_type::SRV {
-            return Sections { answer: vec![one.srv(query, ttl, target)], additional: resolved };
+        if name.len() > NAME_TEXT_BYTES_MAX {
+            return Sections::default();
         }
-        let mut answer = vec![Record { name: query.name.to_owned(), ttl, data: Data::Cname(target) }];
-        answer.extend(resolved);
+        let target = name::whole(name);
+        if query.record_type == record_type::SRV {
+            let additional = self.records_of_alias(query, &target, ttl);
+            return Sections { answer: vec![one.srv(query, ttl, target)], additional };
+        }
+        let answer = vec![Record { name: query.name.to_owned(), ttl, data: Data::Cname(target) }];
         Sections { answer, additional: Vec::new() }
     }
+
+    fn records_of_alias(&mut self, query: Query<'_>, target: &str, ttl: u32) -> Vec<Record> {
+        let is_of_use = |record: &&Record| matches!(record.data, Data::Cname(_) | Data::A(_) | Data::Aaaa(_));
+        let most = if query.has_edns { usize::MAX } else { OTHER_RECORDS_MAX };
+        let resolved = self.resolve(target, query.depth);
+        let fitting = resolved.iter().take(MESSAGE_BYTES_MAX / RECORD_BYTES_MIN);
+        fitting.filter(is_of_use).take(most).map(|record| Record { ttl, ..record.clone() }).collect()
+    }
+}
+
+/// Returns a lower limit of a record's size in a message.
+fn least_bytes(record: &Record) -> usize {
+    RECORD_BYTES_MIN + if let Data::Txt(text) = &record.data { text.len() / ESCAPE_BYTES } else { 0 }
 }
 
 /// Returns the record of an address, or for a query of SRV records the service's record and the address under `name`.

@@ -371,3 +371,46 @@ fn a_service_with_named_ports_is_found_at_its_default_port_or_by_a_ports_name() 
         assert_eq!((&*lines[0], &*ports), (if expected.is_empty() { NO_NAME } else { OK }, expected), "{name}");
     }
 }
+
+/// Returns the records for `front` before they are trimmed, and the number of records of aliases that were resolved for them.
+fn untrimmed(catalog: &Few, record_type: u16) -> (Sections, usize) {
+    let settings = Settings { datacenter: "dc1".into(), node_meta_txt: true, ..Settings::default() };
+    let name = "front.service.consul.";
+    let mut responder = Responder::new(&settings, catalog, &request(name, record_type, Some(1232)), NOW);
+    let mut sections = Sections::default();
+    responder
+        .find(Query { name, record_type, has_edns: true, depth: DEPTH_MAX, port_name: None }, &mut sections)
+        .unwrap();
+    (sections, responder.alias_records)
+}
+
+#[test]
+fn aliases_and_metadata_cost_in_proportion_to_the_instances() {
+    const COUNT: u32 = 500;
+    let mut shared = node("n", "10.0.0.1");
+    shared.meta = Some((0..64).map(|key| (key.to_string().into(), "value".into())).collect());
+    let addresses: [fn(u32) -> String; 3] =
+        [|_| "back.service.consul".into(), |tag| format!("t{tag}.back.service.consul"), |_| String::new()];
+    for address in addresses {
+        let front = (0..COUNT).map(|n| instance(shared.clone(), "front", &address(n), n.into()));
+        let back = (0..COUNT).map(|n| instance(shared.clone(), "back", &Ipv4Addr::from(n).to_string(), 1));
+        let catalog = Few(front.chain(back).collect());
+        let (sections, resolved) = untrimmed(&catalog, SRV);
+        assert_eq!(sections.answer.len(), COUNT as usize);
+        assert!(sections.additional.len() < 10_000, "{}", sections.additional.len());
+        assert!(resolved <= ALIAS_RECORDS_MAX + COUNT as usize, "{resolved}");
+        assert!(untrimmed(&catalog, A).1 <= COUNT as usize, "only the alias that is returned is resolved");
+    }
+}
+
+#[test]
+fn an_address_that_no_name_can_hold_is_not_copied() {
+    let long = "a".repeat(NAME_TEXT_BYTES_MAX + 1);
+    let catalog = Few(vec![
+        instance(node("n1", &long), "front", "", 1),
+        instance(node("n2", "10.0.0.2"), "front", &long, 1),
+        instance(node("n3", "10.0.0.3"), "front", "n1.node.consul", 1),
+    ]);
+    let (sections, resolved) = untrimmed(&catalog, SRV);
+    assert_eq!((sections.answer.len(), resolved), (1, 0));
+}
