@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{CheckKind, CheckSpec, StartError, Status, docker::DockerHost, grpc};
 use crate::outbound::{
-    client::HttpRequest,
+    client::{HttpRequest, without_password},
     command::RunningCommand,
     dial::{Endpoint, Stream},
     exchange::{self, Failure, Limits, before},
@@ -91,17 +91,19 @@ impl Probe {
     pub(super) fn new(kind: CheckKind, spec: &CheckSpec, docker_host: &str) -> Result<Self, StartError> {
         let check = &spec.definition;
         let args = check.script_args.clone().unwrap_or_default();
+        // These targets take no credentials, but their errors would quote a URL that was given by mistake.
+        let address = |target: &GoStr| without_password(&target.to_str_lossy());
         let target = match kind {
             CheckKind::Http => {
                 Target::Http { request: http_request(check), follows_redirects: !check.disable_redirects }
             }
-            CheckKind::Tcp => Target::Tcp { address: check.tcp.to_string(), uses_tls: check.tcp_use_tls },
-            CheckKind::Udp => Target::Udp { address: check.udp.to_string() },
+            CheckKind::Tcp => Target::Tcp { address: address(&check.tcp), uses_tls: check.tcp_use_tls },
+            CheckKind::Udp => Target::Udp { address: address(&check.udp) },
             CheckKind::Grpc => {
                 let target = if check.proxy_grpc.is_empty() { &check.grpc } else { &check.proxy_grpc };
-                Target::Grpc { target: target.to_string(), uses_tls: check.grpc_use_tls }
+                Target::Grpc { target: address(target), uses_tls: check.grpc_use_tls }
             }
-            CheckKind::H2Ping => Target::H2Ping { address: check.h2ping.to_string(), uses_tls: check.h2ping_use_tls },
+            CheckKind::H2Ping => Target::H2Ping { address: address(&check.h2ping), uses_tls: check.h2ping_use_tls },
             CheckKind::Script => Target::Script { args },
             CheckKind::Docker => Target::Docker {
                 host: DockerHost::parse(docker_host)?,

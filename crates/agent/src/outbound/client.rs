@@ -25,6 +25,9 @@ const REQUESTS_MAX: usize = 10;
 /// Size of a redirect's target. It may become part of a check's output.
 const LOCATION_BYTES_MAX: usize = 8 << 10;
 
+const AMBIGUOUS_PASSWORD: &str =
+    "request failed; check the scheme, and percent-encode / ? # in a password and @ in a path";
+
 /// A validated request. It has no `Debug`, as its URL and headers may hold secrets.
 #[derive(Clone)]
 pub(crate) struct HttpRequest {
@@ -89,6 +92,8 @@ impl HttpRequest {
                 Failure::TimedOut => {
                     failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
                 }
+                // The cause names the host and the port, which may be parts of the password.
+                Failure::Other(_) if request.has_ambiguous_password() => failed(AMBIGUOUS_PASSWORD),
                 Failure::Other(why) => failed(&why),
             })?;
             sent += 1;
@@ -104,6 +109,10 @@ impl HttpRequest {
             let next = request.redirect(response.head.status.as_u16(), &location, &self.url);
             redirected = Some(next.map_err(|error| failed(&format!("failed to parse Location header: {error}")))?);
         }
+    }
+
+    fn has_ambiguous_password(&self) -> bool {
+        self.url[Position::BeforePath..].contains('@') && self.shown_url.contains(":***@")
     }
 
     /// Returns the request that follows a redirect. Credentials go only to the host of the `first` URL and to its subdomains.
@@ -220,14 +229,28 @@ fn basic_credentials(url: &Url) -> Option<HeaderValue> {
     HeaderValue::try_from(format!("Basic {}", STANDARD.encode(percent_decode_str(&pair).collect::<Vec<u8>>()))).ok()
 }
 
-/// Replaces the password of a URL by `***`. The URL need not be valid.
-fn without_password(url: &str) -> String {
-    let masked = url.split_once("://").and_then(|(scheme, rest)| {
-        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let (credentials, host) = authority.rsplit_once('@')?;
-        Some(format!("{scheme}://{}:***@{host}{path}", credentials.split_once(':')?.0))
-    });
+/// Replaces the password of a URL by `***`. The URL need not be valid, nor have a scheme.
+///
+/// A password may contain an unescaped `/`, `?`, `#` or `@`, so it extends to the last `@`. The exception is a URL that begins with
+/// an unmistakable host, such as `http://10.0.0.1:80/users/a@b`.
+pub(crate) fn without_password(url: &str) -> String {
+    let start =
+        url.split_once(':').filter(|(_, rest)| rest.starts_with("//")).map_or(0, |(it, _)| it.len() + "://".len());
+    let (scheme, rest) = url.split_at(start);
+    let masked = rest
+        .rsplit_once('@')
+        .filter(|_| !begins_with_host(rest))
+        .and_then(|(credentials, host)| Some(format!("{scheme}{}:***@{host}", credentials.split_once(':')?.0)));
     masked.unwrap_or_else(|| url.to_owned())
+}
+
+fn begins_with_host(text: &str) -> bool {
+    let authority = text.split(['/', '?', '#']).next().unwrap_or_default();
+    match authority.rsplit_once(':') {
+        _ if authority.is_empty() || authority.contains('@') => false,
+        Some((host, port)) => port.parse::<u16>().is_ok() && (host == "localhost" || host.contains(['.', '['])),
+        None => !text[authority.len()..].starts_with("//"),
+    }
 }
 
 /// Returns the text of Go's `url.Error`: `Get "http://web/": EOF`.

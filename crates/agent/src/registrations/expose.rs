@@ -7,8 +7,10 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{check::CheckType, service::ServiceKind};
+use url::Url;
 
 use super::{CheckEntry, Registrations};
+use crate::outbound::client::without_password;
 
 /// The listener of a proxy through which a check is run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +85,10 @@ impl Exposure {
     /// Replaces host and port in `host:port/path?query`.
     fn replace_authority(&self, target: &str) -> String {
         let (authority, rest) = target.split_at(target.find(['/', '?', '#']).unwrap_or(target.len()));
+        // The authority ends within a password. The rest of that password would be shown as a path.
+        if rest.contains('@') && Url::parse(&format!("http://{authority}")).is_err() {
+            return without_password(target);
+        }
         let own_host = authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')).map_or(authority, |it| it.0);
         let (address, port) = (self.address.to_str_lossy(), self.port);
         match &*address {

@@ -119,3 +119,24 @@ async fn an_endless_body_or_head_is_cut_off() {
         assert!(result == status && output.ends_with(end), "{output}");
     }
 }
+
+#[tokio::test]
+async fn the_output_hides_the_password_of_an_invalid_url() {
+    let (_socket, address) = refusing();
+    for start in [
+        "http://u:Zq8x/Tr4v",
+        "http://u:Zq8x?Tr4v",
+        "http://u:Zq8x#Tr4v",
+        "u:Zq8x/Tr4v",
+        "http//u:Zq8x",
+        "//u:Zq8x",
+        "u:Zq8x://Tr4v",
+    ] {
+        let (_, output) = run(http(format!("{start}@{address}/"))).await;
+        assert!(output.contains("u:***@") && !output.contains("Zq8x") && !output.contains("Tr4v"), "{output}");
+    }
+    let (_, output) = run(http(format!("http://u:Zq8x@{address}/Tr4v@host/"))).await;
+    assert!(!output.contains(&address.to_string()) && !output.contains("Tr4v"), "{output}");
+    let url = format!("http://{address}/users/a@b");
+    assert!(run(http(url.clone())).await.1.contains(&url));
+}
