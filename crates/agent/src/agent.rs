@@ -32,6 +32,7 @@ use crate::{
     storage::{Receipt, Storage, Stored},
 };
 
+mod aliases; // wakes the alias checks that a change concerns
 mod anti_entropy; // the task that syncs the local state to the catalog
 mod central; // follows the central settings of proxies
 mod commit; // saves and applies a change, and runs its checks
@@ -69,6 +70,7 @@ struct State {
     /// Number of changes of the registrations so far.
     revision: u64,
     sync_log: report::SyncLog,
+    alias_targets: aliases::AliasTargets,
     /// By check ID.
     runners: BTreeMap<GoStr, Runner>,
     /// By service ID. Dropping a guard stops its watch.
@@ -94,6 +96,7 @@ impl Agent {
                 local,
                 revision: 0,
                 sync_log: report::SyncLog::default(),
+                alias_targets: aliases::AliasTargets::default(),
                 runners: BTreeMap::new(),
                 central_watches: BTreeMap::new(),
             }),
@@ -112,6 +115,7 @@ impl Agent {
         let cleanup = agent.with_disk(move |agent| agent.load(&mut registrations)).await?;
         let _logged = cleanup.wait(SAVE_WAIT_MAX).await;
         agent.spawn(follow_tokens);
+        agent.spawn(agent.clone().wake_aliases());
         agent.spawn(agent.clone().run_anti_entropy());
         agent.spawn(agent.clone().reap_critical_services());
         agent.spawn(agent.clone().receive_events(agent.host().user_events()));

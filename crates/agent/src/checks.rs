@@ -7,8 +7,10 @@ mod docker; // runs a command in a container
 mod grpc; // gRPC's health protocol
 mod periodic; // repeats a probe at its interval
 mod probe; // one run of an HTTP, TCP, UDP, HTTP/2 or script check
+mod remote_nodes; // the health of other nodes, shared by their alias checks
 mod runner; // starts and stops the task of a check
 mod spec; // definition of a check, and its kind
+pub(crate) mod status_index; // checks by service and status
 #[cfg(test)]
 mod tests;
 mod thresholds; // successes and failures in a row

@@ -18,6 +18,7 @@ use proconsul_structs::{
 
 use crate::{
     Settings,
+    checks::status_index::StatusIndex,
     registrations::{Change, Changes, CheckEntry, ServiceEntry, Source},
 };
 
@@ -58,6 +59,9 @@ pub(crate) struct LocalState {
     node: Node,
     services: BTreeMap<GoStr, LocalService>,
     checks: BTreeMap<GoStr, LocalCheck>,
+    by_status: StatusIndex<GoStr>,
+    /// IDs of the services whose aliases must be evaluated again. The empty ID stands for the node.
+    changed_health: BTreeSet<GoStr>,
     is_node_pending: bool,
     /// IDs that must be synced: written if they exist locally, deleted from the catalog otherwise.
     pending_services: BTreeSet<GoStr>,
@@ -81,6 +85,8 @@ impl LocalState {
             node,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
+            by_status: StatusIndex::default(),
+            changed_health: BTreeSet::new(),
             is_node_pending: true,
             pending_services: BTreeSet::new(),
             pending_checks: BTreeSet::new(),
@@ -111,6 +117,16 @@ impl LocalState {
         self.checks.values().map(|local| &local.check)
     }
 
+    /// See [`StatusIndex::decisive`].
+    pub(crate) fn decisive_checks(&self, service_id: &GoStr) -> impl Iterator<Item = &Arc<HealthCheck>> {
+        self.by_status.decisive(service_id).into_iter().filter_map(|id| self.check(id))
+    }
+
+    /// Returns the IDs of the services whose health may have changed since the last call. The empty ID stands for the node.
+    pub(crate) fn take_changed_health(&mut self) -> BTreeSet<GoStr> {
+        std::mem::take(&mut self.changed_health)
+    }
+
     pub(crate) fn exposed_checks(&self, service_id: &GoStr) -> impl Iterator<Item = CheckType> {
         self.checks.values().filter(move |local| local.check.service_id == *service_id).filter_map(|local| {
             let (exposure, mut definition) = (local.entry.exposure.as_ref()?, local.entry.definition.clone()?);
@@ -135,6 +151,7 @@ impl LocalState {
     }
 
     fn apply_service(&mut self, change: &Change<ServiceEntry>) {
+        self.changed_health.insert(change.id.clone());
         let old = self.services.remove(&change.id);
         let Some(entry) = &change.new else {
             self.pending_services.insert(change.id.clone());
@@ -167,6 +184,10 @@ impl LocalState {
     fn apply_check(&mut self, change: &Change<CheckEntry>) {
         let was_deferred = self.cancel_deferral(&change.id);
         let old = self.checks.remove(&change.id);
+        if let Some(old) = &old {
+            self.by_status.remove(change.id.clone(), &old.check);
+            self.changed_health.insert(old.check.service_id.clone());
+        }
         self.removed_checks.remove(&change.id);
         let Some(entry) = &change.new else {
             let was_synced = self.pending_checks.insert(change.id.clone());
@@ -189,6 +210,8 @@ impl LocalState {
         if was_deferred || !old.is_some_and(|old| *old.check == check && old.entry.token == entry.token) {
             self.pending_checks.insert(change.id.clone());
         }
+        self.by_status.insert(change.id.clone(), &check);
+        self.changed_health.insert(check.service_id.clone());
         let (check, entry) = (Arc::new(check), Arc::clone(entry));
         self.checks.insert(change.id.clone(), LocalCheck { check, entry, critical_since: None, deferred_until: None });
     }
@@ -212,7 +235,13 @@ impl LocalState {
             return CheckUpdate::Nothing;
         }
         let check = Arc::make_mut(&mut local.check);
-        (check.status, check.output) = (status.clone(), output);
+        check.output = output;
+        if !is_same_status {
+            self.by_status.remove(id.clone(), check);
+            check.status.clone_from(status);
+            self.by_status.insert(id.clone(), check);
+            self.changed_health.insert(check.service_id.clone());
+        }
         let interval = self.check_update_interval;
         if !is_same_status || interval.is_zero() {
             self.pending_checks.insert(id.clone());

@@ -6,10 +6,7 @@ use std::{
 };
 
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{
-    Token,
-    check::{CRITICAL, HealthCheck},
-};
+use proconsul_structs::{Token, check::CRITICAL};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::{Agent, Inner, State, now};
@@ -168,6 +165,7 @@ impl Agent {
         let mut state = self.0.state.lock();
         state.revision += 1;
         state.local.apply(changes);
+        state.alias_targets.prune();
         for change in changes.services.iter().filter(|change| change.is_redefined()) {
             state.central_watches.remove(&change.id);
             let Some(entry) = &change.new else { continue };
@@ -205,13 +203,14 @@ impl Agent {
         }
         (definition.proxy_http, definition.proxy_grpc) = Default::default();
         entry.exposure.iter().for_each(|exposure| exposure.reroute(&mut definition));
+        let changes = state.alias_targets.subscribe(&definition.alias_service);
         let mut spec = CheckSpec::new(id.clone(), definition);
         spec.output_bytes_max = self.settings().check_output_max_size;
         let token =
             if entry.token.is_anonymous() { self.host().token(TokenKind::Default) } else { entry.token.clone() };
         spec.token = token.reveal().clone();
         let client = (entry.source == Source::Api).then(|| entry.token.clone());
-        let sink = Sink { agent: Arc::downgrade(&self.0), changes: self.changes(), client };
+        let sink = Sink { agent: Arc::downgrade(&self.0), changes, client };
         match self.0.runners.start(spec, Arc::new(sink)) {
             Ok(runner) => drop(state.runners.insert(id.clone(), runner)),
             Err(error) => {
@@ -297,14 +296,7 @@ impl CheckSink for Sink {
     }
 
     fn local_health(&self, service_id: &GoStr) -> LocalHealth {
-        let Some(agent) = self.agent.upgrade() else { return LocalHealth::default() };
-        let state = agent.state.lock();
-        let checks =
-            state.local.checks().filter(|check| check.service_id.is_empty() || check.service_id == *service_id);
-        LocalHealth {
-            checks: checks.map(|check| HealthCheck::clone(check)).collect(),
-            service_exists: state.local.service(service_id).is_some(),
-        }
+        self.agent.upgrade().map(|agent| agent.state.lock().aliased_health(service_id)).unwrap_or_default()
     }
 
     fn may_read<'a>(&'a self, service: &'a GoStr) -> BoxFuture<'a, bool> {

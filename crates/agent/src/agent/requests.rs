@@ -42,6 +42,7 @@ impl Agent {
         let own_rights = self.rights(&definition.token).await?;
         let mut services: Vec<(Rights, NewService)> = Vec::new();
         for mut new in new_services(definition)? {
+            new.limit_expansion()?;
             let rights =
                 if new.token == definition.token { own_rights.clone() } else { self.rights(&new.token).await? };
             // The lock is not held while the servers are asked, so the permissions are checked again below.

@@ -14,6 +14,7 @@ use tokio::{
 use super::*;
 use crate::{checks::Status, host::*, registrations::tests::parse};
 
+mod costs; // small requests that could cause much work
 mod disk; // a disk that fails or hangs
 
 /// How the servers respond.

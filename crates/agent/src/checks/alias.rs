@@ -1,28 +1,21 @@
 //! Copies the health of another service or node.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use proconsul_backend::{Backend, Origin, SharedBackend};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
-    catalog::NodeSpecificRequest,
     check::{CRITICAL, HealthCheck, PASSING, WARNING},
-    methods::{catalog::NodeServices, health::NodeChecks},
-    query::QueryOptions,
 };
-use proconsul_types::{GoQuoted, backoff::pause_after};
+use proconsul_types::GoQuoted;
 use tokio::time::{sleep, timeout};
 
-use super::{CheckSpec, Status, runner::Reporter};
+use super::{CheckSpec, Status, remote_nodes::RemoteNodes, runner::Reporter};
 
 /// Longest time between two evaluations.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Shortest time between two evaluations. It limits the work of aliases that follow each other in a circle.
-const EVALUATION_PAUSE: Duration = Duration::from_millis(20);
-
-/// Failed queries in a row that are repeated without a backoff.
-const FAILURES_BEFORE_BACKOFF: u32 = 3;
+pub(super) const EVALUATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Room in the output for the text around the copied output.
 const OUTPUT_MARGIN_BYTES: usize = 1024;
@@ -47,10 +40,10 @@ impl Alias {
         }
     }
 
-    pub(super) async fn run(self, backend: SharedBackend, datacenter: GoStr, reporter: Reporter) {
+    pub(super) async fn run(self, nodes: Arc<RemoteNodes>, reporter: Reporter) {
         match self.node.is_empty() {
             true => self.follow_local(reporter).await,
-            false => Box::pin(self.follow_remote(backend, datacenter, reporter)).await,
+            false => Box::pin(self.follow_remote(&nodes, reporter)).await,
         }
     }
 
@@ -77,54 +70,21 @@ impl Alias {
         }
     }
 
-    async fn follow_remote(&self, backend: SharedBackend, datacenter: GoStr, mut reporter: Reporter) {
-        let query_options = QueryOptions {
-            token: self.token.clone(),
-            allow_stale: true,
-            max_query_time: REFRESH_INTERVAL.into(),
-            ..Default::default()
-        };
-        let request = NodeSpecificRequest { datacenter, node: self.node.clone(), query_options, ..Default::default() };
-        let mut checks = backend.watch::<NodeChecks>(Origin::local(), request.clone());
-        let mut failures = 0u32;
-        loop {
-            match checks.next().await {
-                Ok(reply) => {
-                    failures = 0;
-                    let checks: Vec<&HealthCheck> =
-                        reply.health_checks.iter().flatten().map(|check| &*check.0).collect();
-                    let exists = self.has_own_check(&checks) || self.exists_remotely(&backend, &request).await;
-                    let (status, output) = self.evaluate(&checks, exists);
-                    reporter.report(status, output);
+    async fn follow_remote(&self, nodes: &Arc<RemoteNodes>, mut reporter: Reporter) {
+        let (node, mut results) = nodes.follow(&self.node, &self.token);
+        while results.changed().await.is_ok() {
+            let Some(result) = results.borrow_and_update().clone() else { continue };
+            let (status, output) = match result {
+                Ok(health) => {
+                    let checks = health.decisive(&self.service_id);
+                    let exists =
+                        self.has_own_check(&checks) || Box::pin(node.has_service(&health, &self.service_id)).await;
+                    self.evaluate(&checks, exists)
                 }
-                Err(error) => {
-                    failures = failures.saturating_add(1);
-                    // A blocking query would leave the failure in the output until the next change.
-                    checks = backend.watch::<NodeChecks>(Origin::local(), request.clone());
-                    if failures > 1 {
-                        reporter.report(
-                            Status::Critical,
-                            format!("Failure checking aliased node or service: {error}").into(),
-                        );
-                    }
-                }
-            }
-            sleep(match failures.saturating_sub(FAILURES_BEFORE_BACKOFF) {
-                0 => EVALUATION_PAUSE,
-                failures => pause_after(failures, Duration::from_secs(2), REFRESH_INTERVAL),
-            })
-            .await;
+                Err(error) => (Status::Critical, format!("Failure checking aliased node or service: {error}").into()),
+            };
+            reporter.report(status, output);
         }
-    }
-
-    /// As in Consul, only a node that is known and lacks the service counts as proof that the service does not exist.
-    async fn exists_remotely(&self, backend: &SharedBackend, request: &NodeSpecificRequest) -> bool {
-        let node = backend
-            .call::<NodeServices>(Origin::local(), request.clone())
-            .await
-            .ok()
-            .and_then(|reply| reply.node_services);
-        node.is_none_or(|node| node.services.iter().flatten().any(|(_, service)| service.0.id == self.service_id))
     }
 
     fn has_own_check(&self, checks: &[&HealthCheck]) -> bool {
@@ -149,8 +109,9 @@ impl Alias {
                 if relevant().next().is_some() { "All checks passing." } else { "No checks found." }.into(),
             );
         };
-        let mut output = format!("Aliased check {} failing: ", GoQuoted(&failing.name.to_str_lossy())).into_bytes();
-        output.extend_from_slice(&failing.output);
+        let name = String::from_utf8_lossy(failing.name.get(..self.output_bytes_max).unwrap_or(&failing.name));
+        let mut output = format!("Aliased check {} failing: ", GoQuoted(&name)).into_bytes();
+        output.extend(failing.output.iter().take(self.output_bytes_max));
         // An alias of itself would otherwise grow with each evaluation.
         output.truncate(self.output_bytes_max);
         (status, output.into())

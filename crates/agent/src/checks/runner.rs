@@ -13,7 +13,10 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::check::{CheckType, HealthCheck};
 use tokio::{sync::watch, task::AbortHandle, time::Instant};
 
-use super::{CheckKind, CheckSpec, Status, alias::Alias, docker::DockerHost, periodic, probe::Probe, ttl::TtlTimer};
+use super::{
+    CheckKind, CheckSpec, Status, alias::Alias, docker::DockerHost, periodic, probe::Probe, remote_nodes::RemoteNodes,
+    ttl::TtlTimer,
+};
 use crate::{Host, outbound::tls::TlsClient};
 
 /// Epoch of a runner that was dropped.
@@ -33,7 +36,8 @@ pub trait CheckSink: Send + Sync + 'static {
     /// Returns true if the check may copy the names and outputs of the checks of the service with this name.
     fn may_read<'a>(&'a self, service: &'a GoStr) -> BoxFuture<'a, bool>;
 
-    /// Returns a receiver that is marked as changed when a service or check is added or removed, or a check's status changes.
+    /// Returns a receiver that is marked as changed when a service or check is added or removed, or a check's status changes. Changes
+    /// that concern neither the node nor the aliased service may be omitted.
     fn local_changes(&self) -> watch::Receiver<()>;
 }
 
@@ -41,7 +45,7 @@ pub trait CheckSink: Send + Sync + 'static {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LocalHealth {
-    /// The service's checks and the node's checks. Checks of other services are ignored.
+    /// The service's checks and the node's checks, or only the worst of each. Checks of other services are ignored.
     pub checks: Vec<HealthCheck>,
     /// True if the service is registered.
     pub service_exists: bool,
@@ -86,8 +90,7 @@ pub enum StartError {
 /// Starts runners, and holds what they share. Clones are cheap.
 #[derive(Clone)]
 pub struct Runners {
-    backend: SharedBackend,
-    datacenter: GoStr,
+    remote_nodes: Arc<RemoteNodes>,
     tls: Arc<TlsClient>,
     /// Value of `DOCKER_HOST`.
     docker_host: Arc<str>,
@@ -108,8 +111,7 @@ impl Runners {
     pub(super) fn from_parts(backend: SharedBackend, datacenter: GoStr, tls: TlsClient, docker_host: &str) -> Self {
         let tasks = watch::Sender::new(());
         Self {
-            backend,
-            datacenter,
+            remote_nodes: RemoteNodes::new(backend, datacenter),
             tls: Arc::new(tls),
             docker_host: docker_host.into(),
             created: Instant::now(),
@@ -145,7 +147,7 @@ impl Runners {
                 ttl_timer = Some(timer.clone());
                 async move { timer.run(reporter).await }.boxed()
             }
-            CheckKind::Alias => Alias::new(&spec).run(self.backend.clone(), self.datacenter.clone(), reporter).boxed(),
+            CheckKind::Alias => Alias::new(&spec).run(Arc::clone(&self.remote_nodes), reporter).boxed(),
             _ => {
                 let probe = Probe::new(kind, &spec, &self.docker_host)?;
                 periodic::task(&spec, probe, self.tls.clone(), self.created, reporter).boxed()
