@@ -12,6 +12,7 @@ from pathlib import Path
 from faults.cluster.judge import Write
 from faults.cluster.node import Node
 from faults.lab import Json, work_dir
+from faults.lab.processes import core_waits
 
 _PERIOD = 0.1
 _STALLS_MAX = 12
@@ -95,13 +96,10 @@ class Recorder:
         for pid in (self._client_pid, *(node.process.pid for node in self._nodes)):
             after_name = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
             yield ("major_faults", str(pid)), int(after_name[_MAJOR_FAULTS_COLUMN])
-            for thread in Path(f"/proc/{pid}/task").glob("*"):
+            for thread, seconds in core_waits(pid).items():
                 with contextlib.suppress(OSError):  # the thread has ended
                     group = "client" if pid == self._client_pid else self._group(thread)
-                    yield (
-                        (f"runqueue_ms.{group}", thread.name),
-                        int((thread / "schedstat").read_bytes().split()[1]) / 1e6,
-                    )
+                    yield (f"runqueue_ms.{group}", thread.name), seconds * 1000
 
     def _group(self, thread: Path) -> str:
         if thread.name not in self._groups:

@@ -74,6 +74,15 @@ def raise_priority() -> None:
         os.setpriority(os.PRIO_PROCESS, 0, -5)
 
 
+def core_waits(pid: int) -> dict[Path, float]:
+    """For each thread of a process, by its directory in /proc, the seconds so far in which it waited for a core."""
+    waits = {}
+    for thread in Path(f"/proc/{pid}/task").glob("*"):
+        with contextlib.suppress(OSError):  # the thread has ended
+            waits[thread] = int((thread / "schedstat").read_bytes().split()[1]) / 1e9
+    return waits
+
+
 def free_ports(count: int) -> list[int]:
     """Loopback ports that the operating system picks, free for both TCP and UDP.
 

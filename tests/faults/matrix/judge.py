@@ -36,8 +36,8 @@ class Row(TypedDict):
     began: str
     """The time of day in UTC, to find the fault in the logs."""
     victims: list[str]
-    harness_delay: float
-    """The longest that the harness itself was kept from running, in seconds."""
+    starved: float
+    """The seconds in which the harness or the agent hardly got a core."""
 
 
 Rows: TypeAlias = Mapping[str, Row]
@@ -110,6 +110,6 @@ def measurement_faults(rows: Rows, wanted: Iterable[str]) -> list[str]:
         witness = DEPENDENCIES[dependency].witness
         if mode == "silent" and witness and not row["cells"][witness]["during"]:
             faults.append(f"{name}: the fault had no effect on {witness}")
-        if row["harness_delay"] > PERIOD:
-            faults.append(f"{name}: the harness stalled for {row['harness_delay']:g} s; repeat it on an idle machine")
+        if row["starved"] > DEADLINE:
+            faults.append(f"{name}: the machine was overloaded for {row['starved']:g} s; repeat this row")
     return faults

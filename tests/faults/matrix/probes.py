@@ -12,6 +12,7 @@ from typing import IO, TypeAlias
 
 from faults.lab import CALL_ERRORS, Json, Refused, dns, spawn, until
 from faults.lab.agents import PORTS
+from faults.lab.processes import core_waits
 from faults.matrix import judge, xds
 from faults.matrix.deployment import PEER, Deployment, instance
 from faults.matrix.plan import DEADLINE, PERIOD, PROBES
@@ -21,6 +22,7 @@ Call: TypeAlias = Callable[[], object]
 """An attempt, which fails by raising one of `CALL_ERRORS`."""
 
 _BEACON_TIMEOUT = 6
+_WAITING_SHARE_MAX = 0.75
 _WITH_PEERING = ("query-failover", "query-dns", "peer-read", "peer-watch")
 """The secondary has no peering, and so lacks these probes."""
 
@@ -34,13 +36,14 @@ class Probes:
         self._session = ""
         self._session_creation = threading.Lock()
         self._ports = itertools.count(1)
-        self.delay = 0.0
-        """The longest delay of an attempt's start. The reader resets it."""
+        self.starved = 0.0
+        """The seconds in which the harness or the agent hardly got a core. The reader resets it."""
         self.attempts: dict[str, list[judge.Attempt]] = {
             name: [] for name in PROBES if not (deployment.in_secondary and name in _WITH_PEERING)
         }
         calls = self._calls() | self._watches(rust_client)
         background(self._pace, {name: call for name, call in calls.items() if name in self.attempts})
+        background(self._count_starvation)
         background(self._keep_toggling_maintenance)
 
     def failing(self, seconds: float) -> dict[str, str]:
@@ -97,8 +100,17 @@ class Probes:
         for name, call in itertools.cycle(calls.items()):
             due += PERIOD / len(calls)
             time.sleep(max(0, due - time.monotonic()))
-            self.delay = max(self.delay, time.monotonic() - due)
             background(self._attempt, name, call)
+
+    def _count_starvation(self) -> None:
+        while True:
+            start = time.monotonic()
+            before = core_waits(self._agent.process.pid)
+            time.sleep(PERIOD)
+            waits = [total - before.get(thread, 0) for thread, total in core_waits(self._agent.process.pid).items()]
+            elapsed = time.monotonic() - start
+            if max([elapsed - PERIOD, *waits]) > PERIOD * _WAITING_SHARE_MAX:
+                self.starved += elapsed
 
     def _attempt(self, name: str, call: Call) -> None:
         start = time.monotonic()

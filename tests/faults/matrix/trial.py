@@ -5,7 +5,7 @@ deployment does not recover, so that no row inherits an outage.
 """
 
 import json
-import signal
+import os
 import sys
 import time
 from pathlib import Path
@@ -36,7 +36,7 @@ def main(binary: str, rust_client: str, *rows: str) -> None:
 def _measure(deployment: Deployment, probes: Probes, dependency: str, mode: str) -> judge.Row:
     deployment.victims = _choose_victims(deployment, probes, dependency)
     _require_calm(probes)
-    probes.delay = 0
+    probes.starved = 0
     time_of_day = time.strftime("%T", time.gmtime())
     began = time.monotonic()
     with deployment.fault(dependency, mode):
@@ -44,7 +44,7 @@ def _measure(deployment: Deployment, probes: Probes, dependency: str, mode: str)
     back = time.monotonic()
     for servers in (deployment.servers, deployment.remote, [deployment.peer]):
         healthy_leader(servers)  # until then, a return may still cause an outage, or a watch may have nothing to miss
-    time.sleep(CALM_SECONDS)
+    time.sleep(CALM_SECONDS + PERIOD)
     until(lambda: not probes.failing(CALM_SECONDS), back + BACK_SECONDS_MAX - time.monotonic(), pause=0.5)
     ended = time.monotonic()
     deployment.require_running()
@@ -52,7 +52,7 @@ def _measure(deployment: Deployment, probes: Probes, dependency: str, mode: str)
         "cells": {name: judge.cell(attempts[:], began, back, ended) for name, attempts in probes.attempts.items()},
         "began": time_of_day,
         "victims": [victim.name for victim in deployment.victims],
-        "harness_delay": round(probes.delay, 2),
+        "starved": round(probes.starved, 1),
     }
 
 
@@ -90,7 +90,8 @@ def _require_calm(probes: Probes) -> None:
 
 if __name__ == "__main__":
     # The kernel kills the children with this process, and the parent removes its files.
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    # A session of its own gives each deployment an equal share of the cores, where Linux groups by session.
+    os.setsid()
     try:
         main(*sys.argv[1:])
     except Failure as failure:

@@ -16,7 +16,7 @@ from faults.soak.judge import RESOURCES, growth_faults
 
 def rows(name: str, probe: str, during: float, back: float = 0, recovered: bool = True) -> judge.Rows:
     cell: judge.Cell = {"during": during, "back": back, "recovered": recovered, "errors": {}}
-    return {name: {"cells": {probe: cell}, "began": "", "victims": [], "harness_delay": 0}}
+    return {name: {"cells": {probe: cell}, "began": "", "victims": [], "starved": 0}}
 
 
 class Outages(unittest.TestCase):
@@ -63,12 +63,12 @@ class Goals(unittest.TestCase):
             ours = rows("leader:silent", "write", during, back)
             self.assertEqual(len(judge.comparison_faults(ours, consuls)), faults)
 
-    def test_a_missing_row_a_fault_without_effect_and_a_stalled_harness_prove_nothing(self) -> None:
+    def test_a_missing_row_a_fault_without_effect_and_an_overloaded_machine_prove_nothing(self) -> None:
         measured = rows("leader:silent", "write", 5)
         self.assertFalse(judge.measurement_faults(measured, ["leader:silent"]))
         self.assertTrue(judge.measurement_faults(measured, ["leader:slow"]))
         self.assertTrue(judge.measurement_faults(rows("leader:silent", "write", 0), []))
-        measured["leader:silent"]["harness_delay"] = 2
+        measured["leader:silent"]["starved"] = 4
         self.assertTrue(judge.measurement_faults(measured, []))
 
     def test_the_plan_is_consistent(self) -> None:
