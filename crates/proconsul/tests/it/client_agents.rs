@@ -1,5 +1,7 @@
 //! Client agents in front of a server.
+mod disk; // a data directory that rejects writes
 mod faults; // the cache, and servers that fail
+mod isolation; // dead datacenters, and servers without a leader
 
 use std::{
     fs,
@@ -186,6 +188,21 @@ fn auto_config_gets_keys_and_a_token_and_needs_its_jwt_only_once() {
     }
     let file = fs::metadata(folder.0.path().join("data/auto-config.json")).unwrap();
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
+
+    // The file is damaged, and its successor cannot be written yet.
+    let file = folder.0.path().join("data/auto-config.json");
+    fs::write(&file, "{").unwrap();
+    fs::create_dir(file.with_extension("json.tmp")).unwrap();
+    config["auto_config"]["intro_token"] = JWT.into();
+    let client = folder.client(&config);
+    client.0.logged("set aside a damaged file");
+    config["node_meta"] = json!({"start": "reloaded"});
+    fs::write(folder.0.path().join("client.json"), config.to_string()).unwrap();
+    client.0.signal("HUP");
+    server.await_text("catalog/node/web", "reloaded");
+    fs::remove_dir(file.with_extension("json.tmp")).unwrap();
+    client.0.logged("the changes are saved");
+    assert!(file.exists());
 }
 
 #[test]

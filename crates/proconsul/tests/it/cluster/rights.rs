@@ -110,7 +110,7 @@ fn a_token_that_is_set_while_the_server_runs_holds_until_sighup() {
 }
 
 #[test]
-fn a_persisted_token_outlasts_a_crash_and_a_damaged_file_stops_the_start() {
+fn a_persisted_token_outlasts_a_crash_and_a_damaged_file_is_set_aside() {
     let mut node = Node::new(1);
     node.config["acl"] =
         json!({"enabled": true, "enable_token_persistence": true, "tokens": {"agent_recovery": "old"}});
@@ -123,7 +123,9 @@ fn a_persisted_token_outlasts_a_crash_and_a_damaged_file_stops_the_start() {
     assert!(err(&node.run("rpc call Catalog.ListNodes --token old")).contains("ACL not found"));
     node.stop();
     std::fs::write(node.data().join("acl-tokens.json"), "{").expect("written");
-    assert!(node.refusal().contains("acl-tokens.json is no JSON object"));
+    node.start();
+    node.says("rpc call Catalog.ListNodes --token old");
+    assert!(node.data().join("acl-tokens.json.damaged").exists());
 }
 
 #[test]
