@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{
     dist, faults, interop, licences, metadata, package,
     run::{command, succeed},
-    tidy, ui,
+    signatures, tidy, ui,
 };
 
 /// Help text of `cargo xtask ci`, before the list of steps.
@@ -43,6 +43,7 @@ const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
+    ours("api", "cargo xtask signatures", || signatures::run(&[])),
     // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.
     ours("faults", "cargo xtask faults --check", faults::check),
     ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check),

@@ -18,6 +18,7 @@ mod routes; // the routing diagram
 mod run; // child processes
 mod rustdoc; // the libraries' items as JSON
 mod shapes; // records the public types of a released version
+mod signatures; // released signatures compared with today's sources
 mod sim; // simulated clusters with faults
 mod tidy; // rules that no compiler checks
 mod ui; // the linters of the web UI
@@ -46,6 +47,7 @@ const COMMANDS: &[Command] = &[
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
     command("released", "public APIs beside those of a released version", released::run),
     command("shapes", "COMMIT: records the public types of a released version, for a test", shapes::run),
+    command("signatures", "released functions, traits and constants beside today's sources", signatures::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),
@@ -83,7 +85,7 @@ fn dispatch(args: &[String]) -> Result<()> {
 fn usage() -> String {
     let mut text = String::from("cargo xtask COMMAND [--help]\n");
     for command in COMMANDS {
-        text += &format!("\n  {:<9} {}", command.name, command.about);
+        text += &format!("\n  {:<10} {}", command.name, command.about);
     }
     text
 }

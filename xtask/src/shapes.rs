@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::{
     interop::servers::workspace_root,
     rustdoc::{unpack, write_json},
+    signatures::Record,
 };
 
 /// Help text of `cargo xtask shapes`.
@@ -17,6 +18,7 @@ const USAGE: &str = "\
 cargo xtask shapes COMMIT [FOLDER]
 
 Writes tests/released/COMMIT/types.in: the fields, variants and auto traits of every public struct and enum of that commit.
+Writes names.in beside it: the constants and functions that signatures.txt lacks, because macros define them.
 It runs rustdoc on the commit's sources, unless FOLDER holds rustdoc's JSON files already.";
 
 /// The auto traits that a stable compiler lets a program name.
@@ -29,8 +31,12 @@ const GAINED_FIELDS: &[(&str, &str)] = &[
     ("346c00b", "proconsul_services::Context"),
 ];
 
+/// Libraries whose functions follow from `.proto` files.
+const GENERATED: [&str; 3] = ["proconsul_envoy::", "proconsul_proto::", "proconsul_proto_public::"];
+
 /// Arguments for type parameters with these bounds. Any other parameter gets its default, or `()`.
 const STAND_INS: &[(&str, &str)] = &[
+    ("Method", "proconsul_structs::methods::kvs::Get"),
     ("Topic", "proconsul_client::views::ServiceNames"),
     ("Fold", "<proconsul_client::views::ServiceNames as proconsul_client::views::Topic>::Fold"),
 ];
@@ -50,13 +56,21 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         [commit, folder] => (commit, folder.into()),
         _ => bail!("name a released commit\n\n{USAGE}"),
     };
+    let release = workspace_root().join("tests/released").join(commit);
+    let signatures = Record::read(&release).context("run `cargo xtask signatures --record COMMIT` first")?;
+    let mut names = Vec::new();
     let mut lines = Vec::new();
     for entry in fs::read_dir(&folder).with_context(|| format!("reading {}", folder.display()))? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "json") {
             let json: Value = serde_json::from_slice(&fs::read(&file)?)?;
-            for (path, item) in public_types(&json) {
-                let gained_fields = GAINED_FIELDS.contains(&(commit, &path));
+            for (path, item) in public_items(&json) {
+                names.extend(unrecorded_names(&json, &path, item, &signatures));
+                if is_value(item) {
+                    continue;
+                }
+                // Envoy's messages grow with Envoy's API.
+                let gained_fields = GAINED_FIELDS.contains(&(commit, &path)) || path.starts_with("proconsul_envoy::");
                 lines.push(describe(&json, &path, item, gained_fields).with_context(|| format!("reading {path}"))?);
             }
         }
@@ -65,10 +79,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         bail!("{} has no public type in a format of rustdoc that this command knows", folder.display());
     }
     lines.sort();
-    let release = workspace_root().join("tests/released").join(commit);
-    fs::create_dir_all(&release)?;
     let header = format!("// Written by `cargo xtask shapes {commit}`. Do not edit: change the type back instead.");
     fs::write(release.join("types.in"), format!("{header}\nreleased! {{\n{}\n}}\n", lines.join("\n")))?;
+    names.sort();
+    fs::write(release.join("names.in"), format!("{header}\nnames! {{\n{};\n}}\n", names.join(";\n")))?;
     println!("{commit} has {} public structs and enums", lines.len());
     Ok(())
 }
@@ -81,14 +95,36 @@ fn elements(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// Returns each struct and enum that the crate defines and exports, with its shortest public path. The search is breadth-first.
-fn public_types(json: &Value) -> Vec<(String, &Value)> {
+fn is_value(item: &Value) -> bool {
+    ["constant", "static", "function", "assoc_const"].iter().any(|kind| item["inner"][kind].is_object())
+}
+
+/// Returns the paths of the value, or of the type's own constants and functions, that have no recorded signature. Generic items
+/// cannot be named without arguments, and are left out.
+fn unrecorded_names(json: &Value, path: &str, public: &Value, signatures: &Record) -> Vec<String> {
+    let is_plain = |body: &Value| elements(&body["generics"]["params"]).all(|it| it["kind"]["lifetime"].is_object());
+    let can_be_named = |value: &Value| is_value(value) && is_plain(&value["inner"]["function"]);
+    if GENERATED.iter().any(|library| path.starts_with(library)) {
+        return Vec::new();
+    }
+    if can_be_named(public) && !signatures.has_path(path) {
+        return vec![path.to_owned()];
+    }
+    let bodies = ["struct", "enum"].into_iter().map(|kind| &public["inner"][kind]).filter(|body| is_plain(body));
+    let blocks = bodies.flat_map(|body| elements(&body["impls"])).map(|id| &item(json, id)["inner"]["impl"]);
+    let members = blocks.filter(|block| block["trait"].is_null()).flat_map(|block| elements(&block["items"]));
+    let names = members.map(|id| item(json, id)).filter(|it| can_be_named(it)).filter_map(|it| identifier(it).ok());
+    names.filter(|name| !signatures.has_member(path, name)).map(|name| format!("{path}::{name}")).collect()
+}
+
+/// Returns each struct, enum and value that the crate defines and exports, with its shortest public path. The search is breadth-first.
+fn public_items(json: &Value) -> Vec<(String, &Value)> {
     let root = item(json, &json["root"]);
     let mut queue = VecDeque::from([(root["name"].as_str().unwrap_or_default().to_owned(), root)]);
     let (mut seen, mut types) = (HashSet::new(), Vec::new());
     while let Some((path, next)) = queue.pop_front() {
         let inner = &next["inner"];
-        if inner["struct"].is_object() || inner["enum"].is_object() {
+        if inner["struct"].is_object() || inner["enum"].is_object() || is_value(next) {
             if next["crate_id"] == 0 && seen.insert(next["id"].to_string()) {
                 types.push((path, next));
             }
@@ -105,7 +141,7 @@ fn public_types(json: &Value) -> Vec<(String, &Value)> {
                 None => (child["name"].as_str().unwrap_or_default(), child),
             };
             if import["is_glob"] != true {
-                queue.push_back((format!("{path}::{name}"), target));
+                queue.push_back((format!("{path}::{}", escaped(name)), target));
             } else if target["inner"]["module"].is_object() {
                 queue.push_front((path.clone(), target));
             }
@@ -155,11 +191,14 @@ fn braces(members: Vec<String>, is_open: bool) -> String {
     if members.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", members.join(" ")) }
 }
 
-/// Returns the item's name as source code spells it: `r#type` for a keyword.
 fn identifier(item: &Value) -> Result<String> {
-    let name = item["name"].as_str().context("a member has no name")?;
+    item["name"].as_str().map(escaped).context("a member has no name")
+}
+
+/// Returns a name as source code spells it: `r#type` for a keyword.
+fn escaped(name: &str) -> String {
     let is_plain = name.parse::<usize>().is_ok() || syn::parse_str::<syn::Ident>(name).is_ok();
-    Ok(if is_plain { name.to_owned() } else { format!("r#{name}") })
+    if is_plain { name.to_owned() } else { format!("r#{name}") }
 }
 
 /// Returns generic arguments with which a program can name the type.

@@ -1,0 +1,144 @@
+//! `cargo xtask signatures`: compares the signatures of released items with today's. It parses the sources, and compiles nothing.
+//!
+//! A record lists each public path of a release, with [facts](Fact) about its item. The check looks up the same paths in today's
+//! sources, and names types by their released paths. So an item may move or be renamed, as long as its old path still leads to it.
+mod facts; // what an item promises
+mod index; // modules, and the resolution of names
+mod print; // one spelling for each type
+mod source; // reads and parses files
+#[cfg(test)]
+mod tests;
+
+use std::{fs, path::Path};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use self::{
+    facts::{Api, Fact, describe},
+    index::Index,
+};
+use crate::{interop::servers::workspace_root, rustdoc::unpack};
+
+/// Help text of `cargo xtask signatures`.
+const USAGE: &str = "\
+cargo xtask signatures [--record COMMIT]
+
+Compares the public functions, methods, traits, constants, aliases, fields, re-exports and trait implementations in each
+tests/released/COMMIT/signatures.txt with today's sources.
+
+  --record COMMIT   writes that file from the sources of the commit";
+
+const RECORD: &str = "signatures.txt";
+
+/// Runs the command with the arguments that follow `cargo xtask signatures`.
+///
+/// # Errors
+/// A released item is gone or has changed, or a source file cannot be parsed.
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let releases = workspace_root().join("tests/released");
+    match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => check(&releases)?,
+        ["--record", commit] => {
+            let scratch = tempfile::tempdir()?;
+            let text = record(&source::read_workspace(&unpack(commit, scratch.path())?)?);
+            let header = format!(
+                "# Written by `cargo xtask signatures --record {commit}`. Do not edit: change the item back instead."
+            );
+            fs::create_dir_all(releases.join(commit))?;
+            fs::write(releases.join(commit).join(RECORD), format!("{header}\n{text}"))?;
+        }
+        ["-h" | "--help"] => println!("{USAGE}"),
+        _ => bail!("{args:?}: no such arguments\n\n{USAGE}"),
+    }
+    Ok(())
+}
+
+/// The recorded signatures of a release.
+pub(crate) struct Record(Api);
+
+impl Record {
+    /// Reads the record in a release's folder.
+    pub(crate) fn read(release: &Path) -> Result<Self> {
+        parse(&fs::read_to_string(release.join(RECORD))?).map(Self)
+    }
+
+    pub(crate) fn has_path(&self, path: &str) -> bool {
+        self.0.contains_key(path)
+    }
+
+    /// True if the type at `path` has a function or a constant of this name.
+    pub(crate) fn has_member(&self, path: &str, name: &str) -> bool {
+        let heads = [format!("fn {name}("), format!("fn {name}<"), format!("const {name}:")];
+        self.0.get(path).into_iter().flatten().map(Fact::to_string).any(|fact| match fact.strip_prefix("use ") {
+            Some(first) => self.has_member(first, name),
+            None => heads.iter().any(|head| fact.contains(head)),
+        })
+    }
+}
+
+fn check(releases: &Path) -> Result<()> {
+    let today = source::read_workspace(&workspace_root())?;
+    let mut signatures = 0;
+    for release in fs::read_dir(releases)? {
+        let file = release?.path().join(RECORD);
+        if !file.exists() {
+            continue;
+        }
+        let released = parse(&fs::read_to_string(&file)?)?;
+        let breaks = breaks(&released, &today);
+        ensure!(
+            breaks.is_empty(),
+            "{}\n\nThese items differ from {}. Keep each as it was released, and add the new form under a new name.",
+            breaks.join("\n"),
+            file.display()
+        );
+        signatures += released.values().flatten().count();
+    }
+    ensure!(signatures > 0, "no release in {} has a {RECORD}: write one with --record", releases.display());
+    println!("{signatures} released signatures hold");
+    Ok(())
+}
+
+/// Returns a line for each public path, and below it an indented line for each fact.
+fn record(index: &Index) -> String {
+    let mut text = String::new();
+    for (path, facts) in describe(index, index.public_paths()) {
+        text += &format!("{path}\n");
+        text.extend(facts.iter().map(|fact| format!("  {fact}\n")));
+    }
+    text
+}
+
+fn parse(record: &str) -> Result<Api> {
+    let mut api = Api::new();
+    let mut path = None;
+    for line in record.lines().filter(|line| !line.starts_with('#')) {
+        if let Some(fact) = line.strip_prefix("  ") {
+            api.entry(path.clone().context("the record does not begin with a path")?)
+                .or_default()
+                .insert(Fact::parse(fact));
+        } else {
+            path = Some(line.to_owned());
+        }
+    }
+    Ok(api)
+}
+
+/// Describes each released path whose facts no longer hold.
+fn breaks(released: &Api, today: &Index) -> Vec<String> {
+    let today = describe(today, released.keys().cloned().collect());
+    let mut breaks = Vec::new();
+    for (path, old) in released {
+        let Some(new) = today.get(path) else {
+            breaks.push(format!("{path} is gone"));
+            continue;
+        };
+        let lost = old.iter().filter(|old| !new.iter().any(|new| new.implies(old)));
+        let lost: String = lost.map(|fact| format!("\n  - {fact}")).collect();
+        if !lost.is_empty() {
+            let gained: String = new.difference(old).map(|fact| format!("\n  + {fact}")).collect();
+            breaks.push(format!("{path}{lost}{gained}"));
+        }
+    }
+    breaks
+}
