@@ -110,6 +110,7 @@ def measurement_faults(rows: Rows, wanted: Iterable[str]) -> list[str]:
         witness = DEPENDENCIES[dependency].witness
         if mode == "silent" and witness and not row["cells"][witness]["during"]:
             faults.append(f"{name}: the fault had no effect on {witness}")
-        if row["starved"] > DEADLINE:
+        avoidable = [found for probe, found in row["cells"].items() if dependency not in PROBES[probe].needs]
+        if row["starved"] > DEADLINE and any(found["during"] or found["back"] for found in avoidable):
             faults.append(f"{name}: the machine was overloaded for {row['starved']:g} s; repeat this row")
     return faults

@@ -68,8 +68,10 @@ class Goals(unittest.TestCase):
         self.assertFalse(judge.measurement_faults(measured, ["leader:silent"]))
         self.assertTrue(judge.measurement_faults(measured, ["leader:slow"]))
         self.assertTrue(judge.measurement_faults(rows("leader:silent", "write", 0), []))
-        measured["leader:silent"]["starved"] = 4
-        self.assertTrue(judge.measurement_faults(measured, []))
+        for seconds in (0, 3):
+            overloaded = rows("leader:slow", "dns", seconds)
+            overloaded["leader:slow"]["starved"] = 4
+            self.assertEqual(bool(judge.measurement_faults(overloaded, [])), seconds > 0)
 
     def test_the_plan_is_consistent(self) -> None:
         for probe in PROBES.values():

@@ -18,7 +18,7 @@ RESOURCES = {
     "memory_mib": Resource(0.05, 1),
     "descriptors": Resource(0, 4),
     # The log grows and is cut in segments of 16 MiB, so its peaks are compared.
-    "raft_log_mib": Resource(0, 8, max),
+    "raft_log_mib": Resource(0, 16, max),
     # A gossip snapshot is compacted only at 128 KiB.
     "other_data_kib": Resource(0.05, 128),
     # An application with a proxy has about ten files while it lives.
