@@ -7,7 +7,12 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use nix::sys::socket::{getsockopt, setsockopt, sockopt::RcvBuf};
 use tokio::net::UdpSocket;
+
+/// Size that is requested for the receive buffer. When a destination is given up, all its queries are answered at once, and new queries
+/// wait in the buffer meanwhile. Linux's default holds about 250 queries.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
 /// Both ends of a datagram.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +33,9 @@ impl Datagrams {
         let address = socket.local_addr()?;
         let reports_destination = address.ip().is_unspecified() && packet_info::enable(&socket, address)?;
         socket.set_nonblocking(true)?;
+        if getsockopt(&socket, RcvBuf).is_ok_and(|bytes| bytes < RECEIVE_BUFFER_BYTES) {
+            let _the_default_works_too = setsockopt(&socket, RcvBuf, &RECEIVE_BUFFER_BYTES);
+        }
         Ok(Self { socket: UdpSocket::from_std(socket)?, reports_destination })
     }
 
