@@ -54,6 +54,11 @@ macro_rules! pattern {
     ([$($path:tt)*] { $($field:tt)* }) => { $($path)* { $($field: _,)* } };
 }
 
+/// Names each constant and function that a macro defines, and that `cargo xtask signatures` therefore cannot see.
+macro_rules! names {
+    ($($name:path;)*) => { fn _names_exist() { $(let _ = &$name;)* } };
+}
+
 fn any<T>() -> T {
     unreachable!("the functions that call this one are only compiled")
 }
@@ -68,6 +73,12 @@ mod v0_1_1 {
     include!("../../released/8473260/types.in");
 }
 
+mod v0_1_2 {
+    use super::*;
+    include!("../../released/226dc594/types.in");
+    include!("../../released/226dc594/names.in");
+}
+
 #[test]
 fn every_folder_of_a_release_is_held() {
     let folders = std::fs::read_dir(sources::workspace().join("tests/released")).unwrap().map(|entry| entry.unwrap());
@@ -80,7 +91,10 @@ fn every_folder_of_a_release_is_held() {
 #[test]
 fn a_new_public_type_is_not_exhaustive() {
     // `proconsul_mux::driver::Quiet<()>` becomes the crate, the module and the name.
-    let paths = [v0_1_0::types(), v0_1_1::types()].concat().into_iter().filter_map(|name| name.split('<').next());
+    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types()]
+        .concat()
+        .into_iter()
+        .filter_map(|name| name.split('<').next());
     let mut released: Vec<Vec<&str>> =
         paths.collect::<BTreeSet<_>>().iter().map(|path| path.split("::").collect()).collect();
 

@@ -1,5 +1,7 @@
 //! Commands, flags, configuration keys and data of released versions, which later ones must accept (`docs/compatibility.md`).
 //! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
+mod agents; // whole data directories of servers and client agents
+
 use std::{
     collections::{HashMap, HashSet},
     fs,
@@ -13,7 +15,10 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["346c00b", "8473260"];
+const RELEASES: &[&str] = &["346c00b", "8473260", "226dc594"];
+
+/// The releases that have the HTTP API and client agents.
+const AGENT_RELEASES: &[&str] = RELEASES.split_at(2).1;
 
 /// Archives in `tests/released/data`, one for each format of the data directory.
 const DATA_DIRECTORIES: &[&str] = &["format-1.tar.gz"];
@@ -56,6 +61,22 @@ fn every_released_command_and_flag_is_taken() {
             // A flag that wants a value finds none, which is no refusal of the flag.
             let is_taken = code(&output) == Some(0) || text.contains("a value is required for");
             assert!(is_taken, "{release}: {line}: {text}");
+        }
+    }
+}
+
+/// Each line is a method, a path, and its query parameters.
+#[test]
+fn every_released_http_route_is_served_with_its_parameters() {
+    // A client does not see the names between braces.
+    let fixed_parts = |path: &str| path.split(['{', '}']).step_by(2).collect::<Vec<_>>().join("*");
+    for line in AGENT_RELEASES.iter().flat_map(|release| lines(release, "routes.txt")) {
+        let words: Vec<_> = line.split(' ').collect();
+        let route = proconsul_http::routes()
+            .find(|route| route.verb.as_str() == words[0] && fixed_parts(route.path) == fixed_parts(words[1]));
+        let params = route.unwrap_or_else(|| panic!("{line} is gone")).query_params();
+        for name in &words[2..] {
+            assert!(params.iter().any(|param| param.name == *name), "{line} has lost {name}");
         }
     }
 }
