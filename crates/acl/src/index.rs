@@ -1,6 +1,8 @@
 //! Rules sorted for look-ups.
 use std::{cmp::Ordering, sync::Arc};
 
+use proconsul_types::fold::fold;
+
 use crate::{Resource, Rule};
 
 /// Resource, true for a prefix, and the name or prefix.
@@ -24,6 +26,9 @@ pub(crate) struct Index {
     /// Position of each group's first slot, and the end of the last group. Positions have 32 bits, because every node identity and every
     /// service identity has an index, and a policy of 2 MiB has fewer than a million rules.
     starts: [u32; GROUPS + 1],
+    /// Lower-case copies of the rules that have upper-case letters and whose resource ignores case. The `line` of a copy is the position of
+    /// its original in `slots`.
+    folded: Option<Box<Index>>,
 }
 
 #[derive(Debug)]
@@ -72,7 +77,18 @@ impl<'a> Name<'a> {
 
 impl Index {
     /// Sorts rules. Among rules with the same key, only the highest-ranking rule stays.
-    pub(crate) fn new(mut rules: Vec<Arc<Rule>>) -> Self {
+    pub(crate) fn new(rules: Vec<Arc<Rule>>) -> Self {
+        let index = Self::sorted(rules);
+        let copy = |(line, rule): (usize, &Arc<Rule>)| {
+            let name = fold(rule.name.as_bytes());
+            (rule.resource.ignores_case() && *name != *rule.name.as_bytes())
+                .then(|| Arc::new(Rule { name: String::from_utf8_lossy(&name).into(), line, ..**rule }))
+        };
+        let copies: Vec<_> = index.rules().enumerate().filter_map(copy).collect();
+        Self { folded: (!copies.is_empty()).then(|| Box::new(Self::sorted(copies))), ..index }
+    }
+
+    fn sorted(mut rules: Vec<Arc<Rule>>) -> Self {
         rules.sort_by(|one, other| key(one).cmp(&key(other)));
         rules.dedup_by(|later, kept| {
             let is_repeated = key(later) == key(kept);
@@ -90,12 +106,25 @@ impl Index {
                 covering(&slots[starts[group_of(rule.resource, rule.is_prefix)] as usize..], name).map(|at| at as u32);
             slots.push(Slot { head: name.head, rule, within });
         }
-        Self { slots: slots.into(), starts }
+        Self { slots: slots.into(), starts, folded: None }
     }
 
     /// Memory of the index, without its rules.
     pub(crate) fn bytes(&self) -> usize {
-        size_of_val(&*self.slots)
+        let copies = self.folded.iter().flat_map(|folded| folded.rules());
+        size_of_val(&*self.slots) + copies.map(|copy| size_of::<(Slot, Rule)>() + copy.name.len()).sum::<usize>()
+    }
+
+    /// True if a rule whose resource ignores case has an upper-case letter.
+    pub(crate) fn has_upper_case(&self) -> bool {
+        self.folded.is_some()
+    }
+
+    /// Returns the closest lower-case rule and the closest other rule for a lower-case name. Each is a pair of the rule in lower case and
+    /// the rule as it is written.
+    pub(crate) fn closest_in_any_case(&self, resource: Resource, name: Name<'_>) -> [Option<(&Rule, &Rule)>; 2] {
+        let copy = self.folded.as_ref().and_then(|folded| folded.closest(resource, name));
+        [self.closest(resource, name).map(|rule| (rule, rule)), copy.map(|copy| (copy, &*self.slots[copy.line].rule))]
     }
 
     pub(crate) fn rules(&self) -> impl Iterator<Item = &Arc<Rule>> {

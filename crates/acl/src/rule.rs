@@ -77,6 +77,11 @@ impl Resource {
         !matches!(self, Self::Acl | Self::Keyring | Self::Operator | Self::Mesh | Self::Peering)
     }
 
+    /// True if the state store looks up the names of this resource without regard to letter case.
+    pub const fn ignores_case(self) -> bool {
+        matches!(self, Self::Node | Self::Service | Self::Intention | Self::Session | Self::Query)
+    }
+
     /// Levels that a caller can ask for, the lowest first.
     pub const fn levels(self) -> &'static [Level] {
         match self {

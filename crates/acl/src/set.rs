@@ -1,6 +1,8 @@
 //! Decisions of several policies. Source: Consul 1.21.4, `acl`.
 use std::sync::Arc;
 
+use proconsul_types::fold::fold;
+
 use crate::{
     Level, Policy, Resource, Rule,
     index::{Index, Key, Name, key},
@@ -55,6 +57,8 @@ pub struct PolicySet {
     policies: Box<[Arc<Policy>]>,
     /// All rules in one index, if the policies are more than [`SEARCHED_MAX`].
     merged: Option<[Arc<Policy>; 1]>,
+    /// See [`Index::has_upper_case`].
+    has_upper_case: bool,
 }
 
 impl PolicySet {
@@ -62,7 +66,8 @@ impl PolicySet {
     pub fn new(policies: Vec<Arc<Policy>>) -> Self {
         let all = || policies.iter().flat_map(|policy| policy.0.rules()).cloned().collect();
         let merged = (policies.len() > SEARCHED_MAX).then(|| [Arc::new(Policy(Index::new(all())))]);
-        Self { policies: policies.into(), merged }
+        let has_upper_case = policies.iter().any(|policy| policy.0.has_upper_case());
+        Self { policies: policies.into(), merged, has_upper_case }
     }
 
     /// Memory of the set in bytes, without the policies that it shares with other sets.
@@ -70,8 +75,11 @@ impl PolicySet {
         size_of_val(&*self.policies) + self.merged.iter().flatten().map(|merged| merged.0.bytes()).sum::<usize>()
     }
 
-    /// Decides without an allocation. A rule for the exact name counts before the longest prefix. Among rules for the same name or
+    /// Decides on an access. A rule for the exact name counts before the longest prefix. Among rules for the same name or
     /// prefix `deny` wins, then the highest level.
+    ///
+    /// A rule grants access only in its own spelling. If the resource [ignores case](Resource::ignores_case), the rule restricts all
+    /// spellings, except a lower-case name that has an exact rule. Only a name with upper-case or non-ASCII letters causes an allocation.
     pub fn decide(&self, Question { resource, level, scope }: Question<'_>) -> Decision<'_> {
         let whole = |resource| self.at((resource, false, b""));
         let any =
@@ -86,7 +94,10 @@ impl PolicySet {
             (Resource::Intention, Scope::Name(b"*")) if level == Level::Write => all(b""),
             (Resource::Intention, Scope::Name(b"*")) | (_, Scope::Any) => any(),
             (_, Scope::Prefix(prefix)) => all(prefix),
-            (_, Scope::Name(name)) => self.closest(resource, Name::new(name)),
+            (_, Scope::Name(name)) => match self.closest(resource, Name::new(name)) {
+                own if !resource.ignores_case() || own.is_some_and(|rule| rule.level < level) => own,
+                own => self.closest_in_any_case(resource, name, own).filter(|rule| rule.level < level).or(own),
+            },
         };
         match rule {
             Some(rule) if rule.level >= level => Decision::Allow(rule),
@@ -124,6 +135,24 @@ impl PolicySet {
         closest
     }
 
+    /// Returns the rule that would decide if all names were in lower case; `None` if `own`, the closest rule in the name's spelling, decides
+    /// alone.
+    #[inline]
+    fn closest_in_any_case(&self, resource: Resource, name: &[u8], own: Option<&Rule>) -> Option<&Rule> {
+        let is_exact = own.is_some_and(|rule| !rule.is_prefix);
+        let is_plain = || name.iter().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
+        if !self.has_upper_case && (is_exact || is_plain()) {
+            return None;
+        }
+        let folded = fold(name);
+        if is_exact && *folded == *name {
+            return None;
+        }
+        let name = Name::new(&folded);
+        let found = self.indexes().flat_map(|index| index.closest_in_any_case(resource, name)).flatten();
+        found.reduce(|earlier, later| if overrules(later.0, earlier.0) { later } else { earlier }).map(|(_, rule)| rule)
+    }
+
     fn longest_prefix(&self, resource: Resource, name: Name<'_>) -> Option<&Rule> {
         self.indexes().filter_map(|index| index.longest_prefix(resource, name)).reduce(stronger)
     }
@@ -137,6 +166,10 @@ impl PolicySet {
 
 /// Chooses between two rules that cover one name.
 fn stronger<'a>(earlier: &'a Rule, later: &'a Rule) -> &'a Rule {
+    if overrules(later, earlier) { later } else { earlier }
+}
+
+fn overrules(later: &Rule, earlier: &Rule) -> bool {
     let [had, has] = [earlier, later].map(|rule| (rule.name.len(), !rule.is_prefix));
-    if has > had || has == had && later.rank.beats(earlier.rank) { later } else { earlier }
+    has > had || has == had && later.rank.beats(earlier.rank)
 }

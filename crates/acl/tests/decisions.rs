@@ -143,3 +143,57 @@ fn a_missing_comma_ends_a_json_object() {
     let [cut, first] = [r#"{"operator":"read" "acl":"read"}"#, r#"{"operator":"read"}"#].map(|rules| set([rules]));
     assert_eq!(decisions(&cut.unwrap()), decisions(&first.unwrap()));
 }
+
+#[test]
+fn a_rule_restricts_every_spelling_and_grants_only_its_own() {
+    // A star marks a prefix. The decisions are for writing `db`, `DB` and `Db`.
+    for (rules, expected) in [
+        ("*=write db=deny", "---"),
+        ("*=write DB=deny", "---"),
+        ("*=write db=read", "---"),
+        ("*=write D*=deny", "---"),
+        ("db=deny", "---"),
+        ("db=deny DB=write", "---"),
+        ("db=write DB=deny", "+--"),
+        ("db=write", "+.."),
+        ("DB=write", ".+."),
+        ("*=read DB=write", "-+-"),
+        ("d*=deny DB=write", "-+."),
+        ("db=read DB=write", "-+."),
+        ("*=write d*=deny db=write", "+++"),
+    ] {
+        for resource in [Resource::Service, Resource::Node, Resource::Session, Resource::Query] {
+            let text = |rule: &str| {
+                let (name, level) = rule.split_once('=').unwrap();
+                let suffix = if name.ends_with('*') { "_prefix" } else { "" };
+                format!("{}{suffix} {:?} {{ policy = {level:?} }}", resource.as_str(), name.trim_end_matches('*'))
+            };
+            let policies: Vec<_> = rules.split(' ').map(text).collect();
+            // A large set has a merged index.
+            for count in [policies.len(), 12] {
+                let set = set(policies.iter().map(String::as_str).cycle().take(count)).unwrap();
+                let sign = |name: &str| match set.decide(Question {
+                    resource,
+                    level: Level::Write,
+                    scope: Scope::Name(name.as_bytes()),
+                }) {
+                    Decision::Allow(_) => '+',
+                    Decision::Deny(rule) => set.policy_of(rule).map_or('?', |_| '-'),
+                    Decision::Default => '.',
+                };
+                assert_eq!(String::from_iter(["db", "DB", "Db"].map(sign)), expected, "{policies:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn letter_case_is_ignored_as_in_the_state_store() {
+    let set = set([r#"service "k" { policy = "deny" } key "k" { policy = "deny" }"#]).unwrap();
+    for name in ["K", "\u{212a}"] {
+        let read =
+            |resource| set.decide(Question { resource, level: Level::Read, scope: Scope::Name(name.as_bytes()) });
+        assert!(matches!([Resource::Service, Resource::Intention].map(read), [Decision::Deny(_), Decision::Deny(_)]));
+        assert_eq!(read(Resource::Key), Decision::Default);
+    }
+}

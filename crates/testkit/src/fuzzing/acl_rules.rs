@@ -15,6 +15,8 @@ pub fn acl_rules(data: &[u8]) {
             rule.resource == resource && if rule.is_prefix { name.starts_with(&*rule.name) } else { name == *rule.name }
         });
         let found = match set.decide(Question { resource, level: Level::Read, scope: Scope::Name(name.as_bytes()) }) {
+            // A rule in another letter case may only deny.
+            Decision::Deny(rule) if resource.ignores_case() && !covering.clone().any(|own| own == rule) => continue,
             Decision::Allow(rule) | Decision::Deny(rule) => Some(rule),
             Decision::Default => None,
         };
