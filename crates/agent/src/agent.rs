@@ -36,6 +36,7 @@ mod aliases; // wakes the alias checks that a change concerns
 mod anti_entropy; // the task that syncs the local state to the catalog
 mod central; // follows the central settings of proxies
 mod commit; // saves and applies a change, and runs its checks
+mod precheck; // authorizes the names of a registration
 pub(crate) mod report; // how far the services have reached the catalog
 mod requests; // the changes that clients request
 #[cfg(test)]

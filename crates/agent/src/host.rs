@@ -10,6 +10,8 @@ use bytes::Bytes;
 pub use futures_util::future::BoxFuture;
 use proconsul_backend::CallError;
 pub use proconsul_services::{Access, Rights};
+#[doc(hidden)]
+pub use proconsul_state::acl::ANONYMOUS_SECRET;
 use proconsul_structs::{Token, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest};
 use serde_json::Value;
 use tokio::{

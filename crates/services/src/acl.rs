@@ -17,6 +17,8 @@ mod resolver; // from a token to its permissions
 pub(crate) mod rights; // access checks
 mod roles; // methods of roles
 mod settings; // the `acl` block
+#[doc(hidden)]
+pub mod spellings; // service names that differ only in letter case
 mod stored; // records as callers see them
 mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
@@ -24,6 +26,8 @@ pub(crate) mod token_writer; // creation, change and deletion of tokens
 pub(crate) mod transcript; // the questions of a read to the permissions of its caller
 pub(crate) mod visible; // ACL filters for the catalog
 
+#[doc(hidden)]
+pub use authorize::registration;
 pub use expanded::synthetic_policy;
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;

@@ -36,7 +36,8 @@ impl Agent {
     ///
     /// # Errors
     /// The definition is invalid, or has a script that is not enabled. The token lacks `service:write` on the service, on the
-    /// destination of a proxy, or on a service or check that is replaced. The central settings of a proxy cannot be read.
+    /// destination of a proxy, or on a service or check that is replaced, or `mesh:write` for code in a proxy. The
+    /// central settings of a proxy cannot be read.
     pub async fn register_service(&self, definition: &ServiceDefinition, replaces_checks: bool) -> Result {
         validate_name_and_address(definition)?;
         let own_rights = self.rights(&definition.token).await?;
@@ -46,11 +47,8 @@ impl Agent {
             let rights =
                 if new.token == definition.token { own_rights.clone() } else { self.rights(&new.token).await? };
             // The lock is not held while the servers are asked, so the permissions are checked again below.
-            let query = {
-                let current = self.lock_registrations().await;
-                current.authorize_service(&rights, &new)?;
-                current.central_query(&new.service)
-            };
+            Box::pin(self.precheck(&rights, &new)).await?;
+            let query = self.lock_registrations().await.central_query(&new.service);
             if let Some(query) = query {
                 new.central = Some(self.initial_central(&new, query).await?);
             }

@@ -152,6 +152,7 @@ fn a_registration_needs_write_access_to_everything_that_it_replaces() {
         (with_check("Service:DB"), db),
         (with_check("disk"), node),
         (with_check("serfhealth"), node),
+        (with_check("_Node_Maintenance"), node),
         (sidecar_of("taken"), db),
         (sidecar_of("y"), db),
     ];

@@ -13,6 +13,7 @@
 pub(crate) mod envoy; // settings that make a proxy run the caller's code
 mod in_flight; // entries that are appended and not yet applied
 mod owners; // permissions that each write needs
+pub mod registration; // permissions for a service instance, which agents check too
 mod writes; // records that an entry would change
 
 use proconsul_netrpc::Fault;

@@ -159,6 +159,12 @@ pub trait Authorizer: Send + Sync {
         self.allows_all()
     }
 
+    /// True if a rule for exactly the name of this access grants it, rather than a prefix or the default policy.
+    #[doc(hidden)]
+    fn has_exact_rule(&self, _access: Access<'_>) -> bool {
+        false
+    }
+
     /// The accessor id of the caller's token; `None` for the anonymous caller.
     fn accessor(&self) -> Option<GoStr>;
 
@@ -323,6 +329,14 @@ impl Rights {
     pub fn demand_service_prefix(&self, prefix: &GoStr) -> Result<(), Fault> {
         let allows = self.0.as_ref().is_none_or(|authorizer| authorizer.allows_service_prefix(prefix));
         if allows { Ok(()) } else { Err(self.refusal(Access::ServiceRead(prefix))) }
+    }
+
+    /// True if the name of this access is in lower case, and a rule for exactly that name grants the access. No record in another spelling
+    /// locks such a caller out.
+    #[doc(hidden)]
+    pub fn owns_lower_case(&self, access: Access<'_>) -> bool {
+        access.subject().is_some_and(|name| super::spellings::is_lower_case(name))
+            && self.0.as_ref().is_some_and(|authorizer| authorizer.has_exact_rule(access))
     }
 
     /// The authorizer that decides; `None` if ACLs are off.

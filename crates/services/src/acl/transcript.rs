@@ -150,6 +150,11 @@ impl Authorizer for Recorder {
         self.note(OwnedAccess::new(read_all).map(Question::AllowsImported), self.authorizer.allows_imported(read_all))
     }
 
+    fn has_exact_rule(&self, access: Access<'_>) -> bool {
+        self.discard();
+        self.authorizer.has_exact_rule(access)
+    }
+
     fn accessor(&self) -> Option<GoStr> {
         self.discard();
         self.authorizer.accessor()

@@ -142,13 +142,18 @@ pub(crate) fn check_service_node(rights: &Rights, item: &CheckServiceNode) -> bo
     }
 }
 
-/// Filters a node's services, keyed by id. Like Consul, demands access to a service with the id as its name.
+/// Filters a node's services, keyed by id. Like Consul, demands access to a service with the id as its name. Unlike Consul, also
+/// demands access to the stored name.
 pub(crate) fn node_services(rights: &Rights, of: &Node, services: &mut BTreeMap<GoStr, Shared<NodeService>>) -> bool {
     if rights.allows_all() {
         return false;
     }
     let before = services.len();
-    services.retain(|id, own| node(rights, &own.peer_name, &of.node) && service_if_any(rights, &own.peer_name, id));
+    services.retain(|id, own| {
+        node(rights, &own.peer_name, &of.node)
+            && service_if_any(rights, &own.peer_name, id)
+            && (own.service == *id || service_if_any(rights, &own.peer_name, &own.service))
+    });
     services.len() != before
 }
 
@@ -183,6 +188,10 @@ pub(crate) fn service_infos(rights: &Rights, list: &mut List<Shared<ServiceInfo>
         let peer = item.service.as_ref().map_or(GoStr::EMPTY, imported_from);
         sees(&by.gateway.name)
             && sees(&by.service.name)
+            && item
+                .service
+                .as_ref()
+                .is_none_or(|own| own.service == by.service.name || service(rights, &peer, &own.service))
             && item.node.as_ref().is_none_or(|of| node(rights, &peer, &of.node))
     })
 }

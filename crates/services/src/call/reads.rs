@@ -16,7 +16,7 @@ use proconsul_structs::{
 
 use crate::{
     Context, Rights, View,
-    acl::visible,
+    acl::{spellings, visible},
     blocking::Query,
     methods::{catalog, health},
 };
@@ -92,6 +92,7 @@ impl Reads<'_> {
     /// The method's errors.
     pub fn virtual_address(&self, service: &GoStr, peer: &GoStr) -> Result<Option<Ipv4Addr>, Fault> {
         visible::demand_service(self.rights()?, peer, service)?;
+        spellings::demand_stored_service(self.rights()?, &self.at, peer, service)?;
         Ok(self.at.virtual_ip(Peer::named(peer), service))
     }
 

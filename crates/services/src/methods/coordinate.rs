@@ -105,6 +105,11 @@ impl Query for OneNode {
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedCoordinates>, Fault> {
         rights.demand(Access::NodeRead(&request.node))?;
+        if let (_, Some(stored)) = at.node(Peer::LOCAL, &request.node, &mut WatchSet::off())
+            && stored.node != request.node
+        {
+            rights.demand(Access::NodeRead(&stored.node))?;
+        }
         let (index, stored) = at.node_coordinates(&request.node, watches);
         // The name is returned as requested; the stored one may differ in letter case.
         let named = |stored: &Coordinate| Coordinate { node: request.node.clone(), ..stored.clone() };

@@ -11,6 +11,7 @@ use proconsul_types::WireText;
 
 use crate::{
     Access, View,
+    acl::spellings,
     blocking::{Found, Query, fingerprint_of, query},
     call::Methods,
     methods::{catalog::filtered, intention::in_mesh},
@@ -36,6 +37,7 @@ impl Query for Chain {
         if request.name.is_empty() {
             return Err(WireText::MUST_PROVIDE_SERVICE_NAME.into());
         }
+        spellings::demand_stored_chain(rights, at, &request.name)?;
         let mut request = request.clone();
         if request.evaluate_in_datacenter.is_empty() {
             request.evaluate_in_datacenter = context.datacenter.clone();

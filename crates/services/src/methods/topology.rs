@@ -21,7 +21,7 @@ use proconsul_structs::{
 
 use crate::{
     Access, Context, View,
-    acl::visible,
+    acl::{spellings, visible},
     blocking::{Found, Query, fingerprint_of, query},
     call::{Handler, Methods},
     methods::{
@@ -99,6 +99,7 @@ impl Query for Topology {
     ) -> Result<Found<IndexedServiceTopology>, Fault> {
         check_named(request)?;
         rights.demand(Access::ServiceRead(&request.service_name))?;
+        spellings::demand_stored_service(rights, at, b"", &request.service_name)?;
         let mut survey = Survey { at, watches, index: 0 };
         let mut topology = neighbours::of(&mut survey, request, self.default_allow, &self.forms)?;
         let hidden = visible::check_service_nodes(rights, &mut topology.upstreams)

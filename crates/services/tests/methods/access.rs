@@ -1,6 +1,7 @@
 //! Access checks of each method: the same as Consul's, in the same order.
 mod harness; // server with real policies, whose log holds entries until a test applies them
 mod in_flight; // writes that race with entries in the log
+mod letter_case; // names that differ only in letter case
 mod ownership; // writes that name one record and would change another
 mod property; // random writes change only what their tokens may write
 mod rows; // expected access checks, method by method

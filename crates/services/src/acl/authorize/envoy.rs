@@ -5,15 +5,18 @@ use proconsul_state::{Peer, Tables, WatchSet};
 use proconsul_structs::{
     config_entry::{ConfigEntry, ServiceDefaults},
     proxy::{ConnectProxyConfig, EnvoyExtension, Opaque},
-    service::{NodeService, ServiceKind},
+    service::NodeService,
+    service_config::ServiceConfig,
 };
 use proconsul_types::ColdSort;
+
+use super::registration::identity;
 
 /// Extensions that run code.
 const CODE_EXTENSIONS: [&str; 2] = ["builtin/lua", "builtin/wasm"];
 
 /// One such setting, in a form that is equal however it was encoded.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Setting {
     Scalar(GoStr),
     List(Vec<Setting>),
@@ -29,26 +32,59 @@ pub(crate) fn has_code(entry: &ConfigEntry) -> bool {
     matches!(entry, ConfigEntry::ServiceDefaults(defaults) if !of_defaults(defaults).is_empty())
 }
 
-/// True if a sidecar has such a setting that neither its stored instance nor the config entries for it have. An agent merges config
-/// entries into its sidecars, and sends a sidecar again with each update of a check, all with the service's token.
-pub(super) fn adds_code(tables: &Tables, node: &GoStr, service: &NodeService) -> bool {
-    let wanted = if service.kind == ServiceKind::ConnectProxy { of_proxy(&service.proxy) } else { Vec::new() };
-    if wanted.is_empty() {
-        return false;
+/// The code in the configuration of a sidecar or a gateway.
+///
+/// Only new code needs `mesh:write`. An agent merges config entries into its proxies, and sends a proxy again with each update of a check,
+/// all with the service's token.
+#[derive(Debug, Default)]
+pub struct ProxyCode(Settings);
+
+impl ProxyCode {
+    pub(super) fn of(proxy: &ConnectProxyConfig) -> Self {
+        Self(of_proxy(proxy))
     }
-    let watches = &mut WatchSet::off();
-    let stored = tables.node_service(Peer::LOCAL, node, &service.id, watches).1;
-    let stored = stored.filter(|stored| stored.kind == ServiceKind::ConnectProxy);
-    let mut known = stored.map(|stored| of_proxy(&stored.proxy)).unwrap_or_default();
-    if let Some(all) = tables.proxy_defaults(watches).1 {
-        known.extend(overrides(&all.config).chain(extensions(all.envoy_extensions.iter().flatten())));
+
+    /// Returns the code that an agent knows for a proxy: from its earlier registration, and from its resolved config entries.
+    pub fn at_agent(service: &NodeService, stored: Option<&NodeService>, central: Option<&ServiceConfig>) -> Self {
+        let mut known = kept(service, stored);
+        if let Some(central) = central {
+            let upstreams = central.upstream_configs.iter().flatten().map(|upstream| &upstream.config);
+            known.extend(upstreams.chain([&central.proxy_config]).flat_map(overrides));
+            known.extend(extensions(central.envoy_extensions.iter().flatten()));
+        }
+        Self(known)
     }
-    let own = tables.record::<ConfigEntry>(&[b"service-defaults", &service.proxy.destination_service_name], watches).1;
-    if let Some(ConfigEntry::ServiceDefaults(own)) = own.as_deref() {
-        known.extend(of_defaults(own));
+
+    /// Returns the code that the state store has for a proxy: in its instance, and in its config entries.
+    pub(super) fn in_catalog(tables: &Tables, node: &GoStr, service: &NodeService) -> Self {
+        let watches = &mut WatchSet::off();
+        let mut known = kept(service, tables.node_service(Peer::LOCAL, node, &service.id, watches).1.as_deref());
+        if let Some(all) = tables.proxy_defaults(watches).1 {
+            known.extend(overrides(&all.config).chain(extensions(all.envoy_extensions.iter().flatten())));
+        }
+        let own = tables.record::<ConfigEntry>(&[b"service-defaults", identity(service)], watches).1;
+        if let Some(ConfigEntry::ServiceDefaults(own)) = own.as_deref()
+            && own.name == *identity(service)
+        {
+            known.extend(of_defaults(own));
+        }
+        Self(known)
     }
-    known.cold_sort();
-    wanted.iter().any(|setting| known.binary_search(setting).is_err())
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn is_within(&self, Self(mut known): Self) -> bool {
+        known.cold_sort();
+        self.0.iter().all(|setting| known.binary_search(setting).is_ok())
+    }
+}
+
+/// Returns the code of the stored instance, unless the registration would move it to another service or another kind of proxy.
+fn kept(service: &NodeService, stored: Option<&NodeService>) -> Settings {
+    let stored = stored.filter(|stored| stored.kind == service.kind && identity(stored) == identity(service));
+    stored.map(|stored| of_proxy(&stored.proxy)).unwrap_or_default()
 }
 
 fn of_proxy(proxy: &ConnectProxyConfig) -> Settings {

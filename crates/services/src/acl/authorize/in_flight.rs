@@ -10,8 +10,11 @@ use proconsul_msgpack::GoStr;
 use proconsul_state::{Entry, Outcome, Peer, Store, Tables, WatchSet, query_name};
 use proconsul_types::{WireText, fold};
 
-use super::writes::{self, NodeWrite, Write};
-use crate::{Appended, Log, call::Attempt};
+use super::{
+    registration,
+    writes::{self, NodeWrite, Write},
+};
+use crate::{Appended, Log, acl::spellings::SERVICE_KINDS, call::Attempt};
 
 /// Table of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -20,6 +23,8 @@ pub(super) enum Table {
     /// Nodes by their ids.
     NodeIds,
     Services,
+    /// Spellings of service names, in instances and config entries.
+    ServiceNames,
     Checks,
     ConfigEntries,
     Queries,
@@ -99,6 +104,7 @@ impl InFlight {
     /// removed node back.
     fn versions_of(&self, tables: &Tables, write: &Write<'_>) -> Vec<(Key, Version)> {
         let named = |key, name: &GoStr| (key, Version::Named(name.clone()));
+        let spelling = |name: &GoStr| named(Key::one(Table::ServiceNames, name), name);
         match write {
             Write::PutNode(node) if !self.keeps_node(tables, node) => {
                 let key = Key::one(Table::Nodes, node.name);
@@ -111,13 +117,15 @@ impl InFlight {
             }
             Write::RemoveNode(name) => vec![(Key::one(Table::Nodes, name), Version::Removed)],
             Write::PutService { node, service } => {
-                vec![named(Key::two(Table::Services, node, &service.id), &service.service)]
+                let instance = named(Key::two(Table::Services, node, &service.id), &service.service);
+                registration::names(service).map(spelling).chain([instance]).collect()
             }
             Write::PutCheck(check) => {
                 vec![named(Key::two(Table::Checks, &check.node, &check.check_id), &check.service_id)]
             }
             Write::ConfigEntry { kind, name } => {
-                vec![named(Key::two(Table::ConfigEntries, &GoStr::from(kind), name), name)]
+                let entry = named(Key::two(Table::ConfigEntries, &GoStr::from(kind), name), name);
+                SERVICE_KINDS.contains(kind).then(|| spelling(name)).into_iter().chain([entry]).collect()
             }
             Write::Query(query) => {
                 query_name(query).map(|name| named(Key::query(&query.id), name)).into_iter().collect()

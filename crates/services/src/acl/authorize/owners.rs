@@ -12,15 +12,21 @@ use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryKind},
     newer::RATE_LIMIT,
     prepared_query::PreparedQuery,
+    service::NodeService,
 };
 use proconsul_types::{WireText, fold};
 
 use super::{
-    Denial, envoy,
+    Denial,
     in_flight::{InFlight, Key, Table},
+    registration::{self, ProxyCode, Registry},
     writes::{NodeWrite, Removal, Write},
 };
-use crate::{Access, Rights, call::echo::repeating};
+use crate::{
+    Access, Rights,
+    acl::spellings::{self, Spellings},
+    call::echo::repeating,
+};
 
 const IMPORTED: &str = "cannot change a record with a PeerName: only its peering writes it";
 
@@ -33,11 +39,13 @@ pub(super) struct Authorization<'a> {
     granted: HashSet<(&'static str, GoStr)>,
     /// Results by record. Many steps may name one record, which may have many versions in flight.
     decided: HashMap<Key, Result<(), Fault>>,
+    /// Spellings in use, by the names that were looked up. A lookup may scan the instances of a service.
+    spellings: HashMap<GoStr, Spellings>,
 }
 
 impl<'a> Authorization<'a> {
     pub(super) fn new(rights: &'a Rights, tables: &'a Tables, in_flight: &'a InFlight) -> Self {
-        Self { rights, tables, in_flight, granted: HashSet::new(), decided: HashMap::new() }
+        Self { rights, tables, in_flight, granted: HashSet::new(), decided: HashMap::new(), spellings: HashMap::new() }
     }
 
     /// Returns the first refusal of each step that has one.
@@ -56,9 +64,7 @@ impl<'a> Authorization<'a> {
             Write::PutNode(ref node) => self.put_node(node),
             Write::RemoveNode(name) => self.node(name),
             Write::PutService { node, service } => {
-                self.instance(node, &service.id).map_err(|_| WireText::PERMISSION_DENIED)?;
-                let is_new_code = envoy::adds_code(self.tables, node, service);
-                if is_new_code { self.demand(Access::MeshWrite) } else { Ok(()) }
+                registration::authorize(self.rights, &mut CatalogNode { authorization: self, node }, service)
             }
             Write::PutCheck(check) => {
                 self.owner_of_check(&check.node, &check.service_id)?;
@@ -154,9 +160,18 @@ impl<'a> Authorization<'a> {
 
     /// Requires write access to the instance with this id, if there is one.
     fn instance(&mut self, node: &GoStr, id: &GoStr) -> Result<(), Fault> {
+        self.instance_unless(node, id, &|_| false)
+    }
+
+    /// Like [`Self::instance`], but for the exempt service names. The result holds for the later writes of the entry too.
+    fn instance_unless(&mut self, node: &GoStr, id: &GoStr, is_exempt: &dyn Fn(&GoStr) -> bool) -> Result<(), Fault> {
         let stored = self.tables.stored_instance(Peer::LOCAL, node, id);
         let (key, stored) = (Key::two(Table::Services, node, id), stored.map(|stored| stored.name()));
-        self.each_version(key, stored, |this, name| this.demand(Access::ServiceWrite(name)))
+        self.each_version(
+            key,
+            stored,
+            |this, name| if is_exempt(name) { Ok(()) } else { this.demand(Access::ServiceWrite(name)) },
+        )
     }
 
     /// Requires write access to the check with this id, if there is one. Its own `ServiceName` does not count: that is outdated after
@@ -173,18 +188,65 @@ impl<'a> Authorization<'a> {
 
     /// Requires write access to a config entry under its other spellings. The method has checked the name in the request.
     fn config_entry(&mut self, kind: &ConfigEntryKind, name: &GoStr) -> Result<(), Fault> {
+        let owner = config_entry_owner(kind, name);
+        if self.rights.owns_lower_case(owner) {
+            return Ok(());
+        }
         let word = GoStr::from(kind);
         let stored = self.tables.record::<ConfigEntry>(&[&word, name], &mut WatchSet::off()).1;
         let (key, stored) = (Key::two(Table::ConfigEntries, &word, name), stored.as_ref().map(|stored| stored.name()));
+        if stored.is_none() && owner.subject().is_some() {
+            for other in self.spellings_in_use(name).against_entry(name) {
+                self.demand(config_entry_owner(kind, other)).map_err(|denial| spellings::second_spelling(&denial))?;
+            }
+        }
         self.each_version(key, stored, |this, other| {
             if other == name { Ok(()) } else { this.demand(config_entry_owner(kind, other)) }
         })
+    }
+
+    fn spellings_in_use(&mut self, name: &GoStr) -> Spellings {
+        let look_up = || {
+            let mut found = Spellings::of(self.tables, name);
+            found.others.extend(self.in_flight.names(&Key::one(Table::ServiceNames, name)).cloned());
+            found
+        };
+        self.spellings.entry(name.clone()).or_insert_with(look_up).clone()
     }
 
     fn query(&mut self, query: &PreparedQuery) -> Result<(), Fault> {
         let stored = self.tables.record::<PreparedQuery>(&[&query.id], &mut WatchSet::off()).1;
         let (key, stored) = (Key::query(&query.id), stored.as_deref().and_then(query_name));
         self.each_version(key, stored, |this, name| this.demand(Access::PreparedQueryWrite(name)))
+    }
+}
+
+/// The node of the catalog on which an instance is registered.
+struct CatalogNode<'a, 'b> {
+    authorization: &'a mut Authorization<'b>,
+    node: &'a GoStr,
+}
+
+impl Registry for CatalogNode<'_, '_> {
+    fn demand(&mut self, access: Access<'_>) -> Result<(), Fault> {
+        self.authorization.demand(access)
+    }
+
+    fn demand_replaced(&mut self, id: &GoStr, is_exempt: &dyn Fn(&GoStr) -> bool) -> Result<(), Fault> {
+        self.authorization.instance_unless(self.node, id, is_exempt).map_err(|_| WireText::PERMISSION_DENIED.into())
+    }
+
+    fn is_update(&self, service: &NodeService) -> bool {
+        let stored = self.authorization.tables.stored_instance(Peer::LOCAL, self.node, &service.id);
+        stored.is_some_and(|stored| spellings::names_of(stored).eq(registration::names(service)))
+    }
+
+    fn spellings(&mut self, name: &GoStr) -> Spellings {
+        self.authorization.spellings_in_use(name)
+    }
+
+    fn approved_code(&self, service: &NodeService) -> ProxyCode {
+        ProxyCode::in_catalog(self.authorization.tables, self.node, service)
     }
 }
 

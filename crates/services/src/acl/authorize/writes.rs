@@ -8,11 +8,12 @@ use proconsul_structs::{
     config_entry::ConfigEntryKind,
     node::{Locality, Node},
     prepared_query::PreparedQuery,
-    service::{NodeService, ServiceKind},
+    service::NodeService,
     session::SessionOp,
     txn::{RecordOp, TxnOp, TxnServiceOp},
 };
 
+use super::registration;
 use crate::Access;
 
 /// Change of one record, by the names under which the state store looks it up.
@@ -199,6 +200,5 @@ fn by_verb<'a>(
 
 /// Services that an instance stands for: its service, and a proxy's destination.
 fn service_names(service: &NodeService) -> impl Iterator<Item = Write<'_>> {
-    let destination = (service.kind == ServiceKind::ConnectProxy).then_some(&service.proxy.destination_service_name);
-    [&service.service].into_iter().chain(destination).map(|name| Write::Named(Access::ServiceWrite(name)))
+    registration::names(service).map(|name| Write::Named(Access::ServiceWrite(name)))
 }

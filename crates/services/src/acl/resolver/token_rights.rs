@@ -64,6 +64,10 @@ impl Authorizer for TokenRights {
             || (matches!(self.fallback, Fallback::Allow) && self.allows(Access::NodeReadAll))
     }
 
+    fn has_exact_rule(&self, access: Access<'_>) -> bool {
+        matches!(self.rules.set.decide(question(access)), Decision::Allow(rule) if !rule.is_prefix)
+    }
+
     fn accessor(&self) -> Option<GoStr> {
         self.accessor.clone()
     }

@@ -7,8 +7,8 @@ use proconsul_structs::{
 
 use super::filtered;
 use crate::{
-    Access, View,
-    acl::visible,
+    View,
+    acl::{spellings, visible},
     blocking::{Found, Query},
 };
 
@@ -24,7 +24,7 @@ impl Query for Services {
         request: &ServiceSpecificRequest,
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedGatewayServices>, Fault> {
-        rights.demand(Access::ServiceRead(&request.service_name))?;
+        spellings::demand_gateway(rights, at, &request.service_name)?;
         let (index, mut services) = at.gateway_services(&request.service_name, watches);
         let hidden = visible::gateway_services(rights, &mut services);
         let reply = IndexedGatewayServices { services: Some(services), query_meta: filtered(index, hidden) };

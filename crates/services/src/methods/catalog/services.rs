@@ -17,7 +17,7 @@ use proconsul_types::{WireText, metric};
 use super::{filtered, is_unmodified, list, meta};
 use crate::{
     Rights, View,
-    acl::visible,
+    acl::{spellings, visible},
     blocking::{Found, Query},
     methods::{
         central,
@@ -151,6 +151,12 @@ impl Query for Instances {
         let peer = Peer::named(&request.peer_name);
         let filter = RowFilter::new(&request.query_options.filter)?;
         let (mut index, mut rows) = find(request, view.at, &self.forms, watches);
+        if request.connect
+            && spellings::demand_stored_service(view.rights, view.at, &request.peer_name, &request.service_name)
+                .is_err()
+        {
+            rows.clear();
+        }
         if request.merge_central_config {
             for row in &mut rows {
                 let (own, merged) = central::in_service_node(view.at, row.clone(), watches);

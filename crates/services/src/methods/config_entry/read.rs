@@ -50,7 +50,10 @@ impl Query for One {
     ) -> Result<Found<ConfigEntryResponse>, Fault> {
         check_kind(kind).map_err(Fault::answer)?;
         access::to_read(rights, kind, name).map_or(Ok(()), |access| rights.demand(access))?;
-        let (index, entry) = at.record(&[&GoStr::from(kind), name], watches);
+        let (index, entry) = at.record::<ConfigEntry>(&[&GoStr::from(kind), name], watches);
+        if let Some(stored) = entry.as_ref().map(|entry| entry.name()).filter(|stored| *stored != name) {
+            access::to_read(rights, kind, stored).map_or(Ok(()), |access| rights.demand(access))?;
+        }
         let reply = ConfigEntryResponse { entry: entry.map(Arc::unwrap_or_clone), query_meta: filtered(index, false) };
         Ok(Found { something: reply.entry.is_some(), also: None, reply })
     }

@@ -15,7 +15,7 @@ use proconsul_types::{WireText, metric};
 
 use crate::{
     View,
-    acl::visible,
+    acl::{spellings, visible},
     blocking::{Found, Query},
     methods::{
         catalog::{filtered, list},
@@ -113,10 +113,13 @@ impl Query for Instances {
 }
 
 /// Checks that the request names a service. Asking for its proxies or gateways also needs read access to the service itself.
-fn vet(View { rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
+fn vet(View { at, rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
     let name = &request.service_name;
     check_named(request)?;
-    if (request.connect || request.ingress) && !visible::service(rights, &request.peer_name, name) {
+    let peer = &request.peer_name;
+    let is_visible =
+        || visible::service(rights, peer, name) && spellings::demand_stored_service(rights, at, peer, name).is_ok();
+    if (request.connect || request.ingress) && !is_visible() {
         return Err(WireText::PERMISSION_DENIED.into());
     }
     Ok(())

@@ -25,6 +25,7 @@ use proconsul_types::WireText;
 use super::{check_id, check_namespace};
 use crate::{
     Access, Caller, Rights, View,
+    acl::spellings,
     blocking::{Found, Query, fingerprint_of},
     call::faults::require,
     methods::{
@@ -135,7 +136,10 @@ impl Query for Covering {
             require!(count <= MATCHED_MAX, "more than {MATCHED_MAX} intentions match: ask for fewer names at a time");
             let (own_index, found) = match &query.match_type {
                 IntentionMatchType::Source => intentions::from_source(at, name, Target::Service, watches),
-                IntentionMatchType::Destination => intentions::to_destination(at, name, watches),
+                IntentionMatchType::Destination => {
+                    spellings::demand_stored_intentions(rights, at, name)?;
+                    intentions::to_destination(at, name, watches)
+                }
                 IntentionMatchType::Unknown(other) => {
                     return Err(Fault::answer(format!("invalid intention match type: {other}")));
                 }
@@ -194,7 +198,7 @@ impl Query for BehindGateway {
             return Err(Fault::answer(format!("Expected 1 gateway name, got {}", entries.len())));
         };
         check_namespace("match entry namespace", &gateway.namespace)?;
-        rights.demand(Access::ServiceRead(&gateway.name))?;
+        spellings::demand_gateway(rights, at, &gateway.name)?;
         let (mut index, served) = at.gateway_services(&gateway.name, watches);
         let (mut ids, mut all) = (HashSet::new(), Vec::new());
         for link in served {

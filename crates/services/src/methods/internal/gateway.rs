@@ -12,8 +12,8 @@ use proconsul_structs::{
 use proconsul_types::WireText;
 
 use crate::{
-    Access, View,
-    acl::visible,
+    View,
+    acl::{spellings, visible},
     blocking::{Found, Query},
     methods::catalog::{filtered, list},
 };
@@ -85,9 +85,10 @@ impl Query for GatewaysOfService {
 }
 
 /// Checks that the request names a gateway or service, and that the caller may read it.
-fn vet(View { rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
+fn vet(View { at, rights, .. }: View<'_>, request: &ServiceSpecificRequest) -> Result<(), Fault> {
     check_named(request)?;
-    rights.demand(Access::ServiceRead(&request.service_name))
+    spellings::demand_gateway(rights, at, &request.service_name)?;
+    spellings::demand_stored_service(rights, at, b"", &request.service_name)
 }
 
 /// Checks that the request names a gateway or service.

@@ -37,7 +37,6 @@ async fn a_record_belongs_to_its_next_owner_as_soon_as_the_entry_is_appended() {
         (remove_n1(), "web", on_n1("Service", service("web", "web"))),
         (register("other", 1), "web", on_n1("Service", service("web", "web"))),
         (register("n1", 1), "web", ("Catalog.Register", unchanged)),
-        (defaults("db"), "DB", defaults("DB")),
     ] {
         drop(in_flight(&fixture(), token, &second).await);
         let server = fixture();

@@ -219,6 +219,10 @@ async fn code_for_a_proxy_needs_mesh_write() {
     let upstream = |key: &str| json!([{"DestinationName": "db", "LocalBindPort": 2, "Config": {key: "{}"}}]);
     let defaults =
         |field: &str, value| ("ConfigEntry.Apply", json!({"Kind": "service-defaults", "Name": "web", field: value}));
+    let gateway = |kind: &str| {
+        let config = json!({"envoy_extra_static_listeners_json": "{}"});
+        json!({"Kind": kind, "ID": "gate", "Service": "web", "Port": 1, "Proxy": {"Config": config}})
+    };
     let mut requests = Vec::new();
     for proxy in [
         sidecar("Config", json!({"envoy_bootstrap_json_tpl": "{}"})),
@@ -227,6 +231,10 @@ async fn code_for_a_proxy_needs_mesh_write() {
         sidecar("Upstreams", upstream("envoy_cluster_json")),
         sidecar("Upstreams", upstream("EnvoyListenerJSON")),
         sidecar("EnvoyExtensions", lua.clone()),
+        gateway("mesh-gateway"),
+        gateway("terminating-gateway"),
+        gateway("ingress-gateway"),
+        gateway("api-gateway"),
     ] {
         requests.extend([on_n1("Service", proxy.clone()), txn([step("Service", "set", proxy)])]);
     }

@@ -109,7 +109,7 @@ struct Judge<'a> {
 
 impl Judge<'_> {
     fn owns(&self, record: &Record) -> bool {
-        self.rights.allows(match record {
+        let access = match record {
             Record::Imported(_) => return false,
             Record::Node(Node { node, .. }) | Record::Check(node, None, _) => Access::NodeWrite(node),
             Record::Service(_, service) => Access::ServiceWrite(&service.service),
@@ -120,12 +120,18 @@ impl Judge<'_> {
             Record::Entry(entry) => Access::ServiceWrite(entry.name()),
             Record::Query(query) if query.name.is_empty() => return true,
             Record::Query(query) => Access::PreparedQueryWrite(&query.name),
-        })
+        };
+        // An exact rule for a lower-case service may displace the records of its other spellings.
+        let lower_case = GoStr::from(access.subject().unwrap().to_ascii_lowercase());
+        self.rights.allows(access)
+            || matches!(access, Access::ServiceWrite(_) | Access::IntentionWrite(_))
+                && self.rights.allows(Access::ServiceWrite(&lower_case))
     }
 
     fn may_create(&self, record: &Record) -> bool {
         self.owns(record)
             && match record {
+                Record::Service(_, service) if !self.rights.allows(Access::ServiceWrite(&service.service)) => false,
                 Record::Service(_, service) if !service.proxy.destination_service_name.is_empty() => {
                     self.rights.allows(Access::ServiceWrite(&service.proxy.destination_service_name))
                 }

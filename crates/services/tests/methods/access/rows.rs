@@ -49,7 +49,11 @@ fn catalog() -> Vec<Row> {
         row("Catalog.ListServices", &[], "node:read n, service:read db, node:read n, service:read web"),
         row("Catalog.NodeServiceList", &[n()], "node:read n, service:read db, service:read web"),
         // Services are checked by their ids, as in Consul.
-        row("Catalog.NodeServices", &[n()], "node:read n, node:read n, service:read db, node:read n, service:read w1"),
+        row(
+            "Catalog.NodeServices",
+            &[n()],
+            "node:read n, node:read n, service:read db, node:read n, service:read w1, service:read web",
+        ),
         row("Catalog.NodeServices", &[text("Node", "other")], ""),
         row("Catalog.Register", &[n(), text("Address", "10.0.0.1")], ""),
         row("Catalog.Register", &[n(), text("Address", "10.0.0.2")], "node:write n"),
