@@ -146,9 +146,9 @@ impl Request {
         self.set_header_value(INDEX, index.max(1).into());
     }
 
-    /// Sets `X-Consul-Results-Filtered-By-ACLs` if results were left out.
+    /// Sets `X-Consul-Results-Filtered-By-ACLs` if results were left out. The anonymous token's well-known secret does not reveal that.
     pub(crate) fn set_filtered_by_acls(&self, is_filtered: bool) {
-        if is_filtered {
+        if is_filtered && self.token().reveal() != proconsul_agent::host::ANONYMOUS_SECRET {
             self.set_header("x-consul-results-filtered-by-acls", "true");
         }
     }
