@@ -3,6 +3,7 @@ mod diagnose; // from facts to findings
 mod versions; // versions of Consul, and features of newer ones
 
 use std::{
+    collections::BTreeSet,
     io::{self, Read},
     time::Duration,
 };
@@ -11,7 +12,10 @@ use anyhow::{Context, Result};
 use clap::Args;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::client::CallError;
-use proconsul_services::duties::{self, Duty};
+use proconsul_services::{
+    acl::spellings,
+    duties::{self, Duty},
+};
 use proconsul_state::Snapshot;
 use proconsul_structs::{
     acl::AclPolicyBatchGetRequest,
@@ -57,6 +61,8 @@ struct Facts {
     /// Servers and client agents whose version is known.
     agents: Vec<Agent>,
     newer_addresses: NewerAddresses,
+    /// Spellings of each service name that has more than one.
+    spellings: Vec<BTreeSet<GoStr>>,
     /// Failure of the question to the server of the command line, which is asked only if it knows no leader.
     own_failure: Option<Failure>,
     /// Errors of questions that were not answered.
@@ -140,6 +146,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
             Ok((snapshot, is_secondary)) => {
                 facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));
                 facts.newer_addresses = NewerAddresses::of(&snapshot.tables);
+                facts.spellings = spellings::conflicts(&snapshot.tables);
             }
             Err(error) => facts.unanswered.push(format!("the leader tasks in use are not known: {error:#}")),
         }

@@ -178,6 +178,8 @@ causes! {
     NewerVersion = "newer-version",
     /// The cluster uses a feature of a newer Consul that proconsul does not understand.
     NewerFeature = "newer-feature",
+    /// Instances or config entries spell one service name in different letter case.
+    TwoSpellings = "two-spellings",
 }
 
 impl Cause {

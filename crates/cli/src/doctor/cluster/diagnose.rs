@@ -28,6 +28,11 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);
         warning(Cause::DutyMissing, what, "keep Consul servers as voters")
     }));
+    findings.extend(facts.spellings.iter().map(|spellings| {
+        let names: Vec<_> = spellings.iter().map(|name| format!("{:?}", name.to_str_lossy())).collect();
+        let what = format!("the services {} differ only in letter case, so lookups mix them", names.join(" and "));
+        warning(Cause::TwoSpellings, what, "keep one spelling: remove or rename the other instances and config entries")
+    }));
     findings.cold_sort_by_key(|finding| finding.severity);
     findings
 }
