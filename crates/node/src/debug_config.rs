@@ -2,6 +2,8 @@
 //!
 //! `debug_config.json` has the fields that no key of proconsul changes, and every secret as `hidden`. Definitions of services, checks,
 //! watches and config entries may hold credentials anywhere, so only their names are shown.
+pub(crate) mod reloaded; // the fields that a reload changes
+
 use std::{
     fmt::Display,
     net::{IpAddr, SocketAddr},

@@ -122,8 +122,8 @@ impl NodeHost {
     }
 
     /// Applies reloaded settings. Call it before [`LocalNode::reload_tokens`], which announces the change of tokens.
-    pub(crate) fn reconfigure(&self, settings: HostSettings) {
-        *self.settings.write() = Arc::new(settings);
+    pub(crate) fn reconfigure(&self, change: impl FnOnce(&mut HostSettings)) {
+        change(Arc::make_mut(&mut self.settings.write()));
     }
 
     fn settings(&self) -> Arc<HostSettings> {

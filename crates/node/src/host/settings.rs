@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::debug_config::{self, Listening};
 
 /// Keys of the configuration that the host applies itself.
+#[derive(Clone)]
 pub(crate) struct HostSettings {
     /// `acl.tokens.config_file_service_registration`.
     pub(crate) registration_token: Token,
@@ -18,13 +19,12 @@ pub(crate) struct HostSettings {
 }
 
 impl HostSettings {
-    /// Takes the keys that need a restart from `started`, and the others from `current`.
-    pub(crate) fn new(started: &Loaded, current: &Loaded, listening: &Listening<'_>) -> Self {
+    pub(crate) fn new(config: &Loaded, listening: &Listening<'_>) -> Self {
         Self {
-            registration_token: current.node.registration_token.clone(),
-            enable_agent_tls_for_checks: started.node.enable_agent_tls_for_checks,
-            disable_coordinates: started.agent.disable_coordinates,
-            debug_config: debug_config::describe(current, listening),
+            registration_token: config.node.registration_token.clone(),
+            enable_agent_tls_for_checks: config.node.enable_agent_tls_for_checks,
+            disable_coordinates: config.agent.disable_coordinates,
+            debug_config: debug_config::describe(config, listening),
         }
     }
 }

@@ -6,7 +6,12 @@ use proconsul_tls::Policy;
 use tokio::task::spawn_blocking;
 
 use super::Node;
-use crate::{ReloadError, debug_config::Listening, dns, error::text, host::HostSettings};
+use crate::{
+    ReloadError,
+    debug_config::{self, Listening, reloaded},
+    dns,
+    error::text,
+};
 
 impl Node {
     /// Applies the keys of `config` that may change at run time. Returns the changed keys that need a restart, and logs them.
@@ -20,29 +25,47 @@ impl Node {
             config.http.tls = self.config().http.tls.clone();
         }
         config.http.tls.use_auto_cert = self.started.http.tls.use_auto_cert;
+        config.dns.translate_wan_addrs = self.started.dns.translate_wan_addrs;
+        let mut applied = reloaded::ALWAYS.to_vec();
+        if self.role.server().is_none() {
+            applied.extend(reloaded::AFTER_TLS);
+        }
         let mut failures = Vec::new();
-        let mut record = |part: &str, outcome: Result<(), String>| {
-            failures.extend(outcome.err().map(|cause| format!("Failed reloading {part}: {cause}")));
+        let mut record = |part: &str, fields: &[&'static str], outcome: Result<(), String>| match outcome {
+            Ok(()) => applied.extend(fields),
+            Err(cause) => failures.push(format!("Failed reloading {part}: {cause}")),
         };
         if let Some(log) = &self.observability.log {
-            record("the log level", log.set_level(&config.log.level).map_err(text));
+            record("the log level", reloaded::LOG, log.set_level(&config.log.level).map_err(text));
         }
         if let Some(telemetry) = &self.observability.telemetry {
             telemetry.reconfigure(&config.metrics);
         }
         // Tokens come before the services and checks, which are registered with them.
-        self.host.reconfigure(self.reloaded_host_settings(&config));
-        record("ACL tokens", self.host.local().reload_tokens(config.features.acl.tokens.clone()).await.map_err(text));
-        record("tls configuration", Box::pin(self.role.reload(&self.started, &config)).await);
-        record("the HTTP API", self.reload_http(&config).await);
+        self.host.reconfigure(|settings| settings.registration_token = config.node.registration_token.clone());
+        record(
+            "ACL tokens",
+            &[],
+            self.host.local().reload_tokens(config.features.acl.tokens.clone()).await.map_err(text),
+        );
+        record(
+            "tls configuration",
+            &[reloaded::TLS, reloaded::AFTER_TLS].concat(),
+            Box::pin(self.role.reload(&self.started, &config)).await,
+        );
+        record("the HTTP API", reloaded::HTTP, self.reload_http(&config).await);
         self.xds.set_update_rate(config.node.xds_update_rate);
         self.watches.reload(&config.watches);
         self.dns.reload(dns::responses(&self.started, &config), config.dns.clone());
         if let Some(server) = self.role.server() {
             let entries = config.features.bootstrap_entries.clone();
-            record("config entries", Box::pin(server.create_config_entries(entries)).await);
+            record("config entries", &[], Box::pin(server.create_config_entries(entries)).await);
         }
-        failures.extend(self.agent.reload(config.agent.clone()).await.err().map(text));
+        match self.agent.reload(config.agent.clone()).await {
+            Ok(()) => applied.extend(reloaded::DEFINITIONS),
+            Err(error) => failures.push(text(error)),
+        }
+        self.show_reloaded(&config, &applied);
 
         let need_restart = self.started.keys_needing_restart(&config);
         if !need_restart.is_empty() {
@@ -71,10 +94,12 @@ impl Node {
         }
     }
 
-    fn reloaded_host_settings(&self, config: &Loaded) -> HostSettings {
+    /// Updates these fields of `/v1/agent/self`.
+    fn show_reloaded(&self, config: &Loaded, fields: &[&str]) {
         let (local, addresses) = (self.host.local(), &self.role.addresses());
         let listening = Listening { local, addresses, http: self.http.endpoints(), dns: &self.dns_addresses };
-        HostSettings::new(&self.started, config, &listening)
+        let new = debug_config::describe(config, &listening);
+        self.host.reconfigure(|settings| reloaded::copy(fields, &new, &mut settings.debug_config));
     }
 
     async fn reload_http(&self, config: &Loaded) -> Result<(), String> {

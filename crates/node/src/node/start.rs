@@ -70,7 +70,7 @@ impl Node {
             let (local, addresses) = (role.local(), role.addresses());
             let listening =
                 Listening { local: &local, addresses: &addresses, http: http_ports.endpoints(), dns: &dns_addresses };
-            let host_settings = HostSettings::new(&config, &config, &listening);
+            let host_settings = HostSettings::new(&config, &listening);
             let (host, reload_requests) =
                 NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone());
             let mut settings = config.agent.clone();
