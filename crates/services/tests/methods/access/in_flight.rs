@@ -18,7 +18,6 @@ async fn in_flight(server: &Harness, token: &str, request: &Request) -> proconsu
 #[tokio::test]
 async fn a_record_belongs_to_its_next_owner_as_soon_as_the_entry_is_appended() {
     let register = |name: &str, id| ("Catalog.Register", json!({"ID": uuid(id), "Node": name, "Address": "a"}));
-    let defaults = |name: &str| ("ConfigEntry.Apply", json!({"Kind": "service-defaults", "Name": name}));
     let new_db = || on_n1("Service", service("new", "db"));
     let remove_n1 = || ("Catalog.Deregister", json!({"Node": "n1"}));
     let mut unchanged = n1();
