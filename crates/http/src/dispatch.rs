@@ -43,6 +43,8 @@ const HEADER_BYTES_DEFAULT: usize = 1 << 20;
 /// Bytes that a header counts beyond its name and value, as in HTTP/2.
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
+const BLOCKED: &str = "Endpoint is blocked by agent configuration";
+
 const INDEX_PAGE: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
 
@@ -194,11 +196,9 @@ fn redirect(request: &Request, method: &Method, path: String, query: Option<&str
     response.with_status(StatusCode::TEMPORARY_REDIRECT)
 }
 
-/// Applies `http_config.block_endpoints`.
-fn reject_if_blocked(request: &Request) -> Result<()> {
-    let is_blocked =
-        request.settings().block_endpoints.iter().any(|prefix| request.path.starts_with(prefix.as_bytes()));
-    if is_blocked { Err(Error::forbidden("Endpoint is blocked by agent configuration")) } else { Ok(()) }
+/// True if `http_config.block_endpoints` covers the request's path.
+fn is_blocked(request: &Request) -> bool {
+    request.settings().block_endpoints.iter().any(|prefix| request.path.starts_with(prefix.as_bytes()))
 }
 
 /// Responds to `OPTIONS`, or to a method that the pattern has no row for.
@@ -241,6 +241,9 @@ impl Exchange {
     async fn run(self: Box<Self>, target: Target, in_flight: InFlight) -> HttpResponse {
         let is_ui = matches!(target, Target::Ui);
         let (pattern, result) = match target {
+            Target::Ui | Target::Settled(_) | Target::Profiles if is_blocked(&self.request) => {
+                (None, Err(Error::forbidden(BLOCKED)))
+            }
             Target::Ui => (None, Box::pin(ui::respond(&self.request, &self.method)).await),
             Target::Settled(response) => (None, Ok(*response)),
             Target::Profiles => (None, Box::pin(profiles::respond(&self.request)).await),
@@ -264,7 +267,9 @@ impl Exchange {
     /// Applies `block_endpoints`, the verbs of the pattern and `allow_write_http_from`, then runs the handler.
     async fn handle(&self, pattern: &Pattern) -> Result<Response> {
         let Self { request, method, .. } = self;
-        reject_if_blocked(request)?;
+        if is_blocked(request) {
+            return Err(Error::forbidden(BLOCKED));
+        }
         let Some((route, _)) = pattern.route(method, &request.path) else {
             return list_verbs(request, method, pattern);
         };
@@ -291,7 +296,8 @@ impl Exchange {
         };
         let (mut status, content_type, mut body) = encoded.unwrap_or_else(|error| {
             log::failed(request, method, &error);
-            (error.status, Some(PLAIN_TEXT), ResponseBody::bytes(error.text.into_bytes()))
+            let text = error.text.to_str().and_then(url::hide_tokens).map_or(error.text, GoStr::from);
+            (error.status, Some(PLAIN_TEXT), ResponseBody::bytes(text.into_bytes()))
         });
         let mut headers = std::mem::take(&mut *request.response_headers.lock());
         if let Some(content_type) = content_type {

@@ -5,7 +5,7 @@ use http::Method;
 use percent_encoding::percent_encode;
 use proconsul_structs::GoDuration;
 
-use super::url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError};
+use super::url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError, hide_tokens};
 use crate::{clients::Peer, error::Error, request::Request};
 
 /// Number of characters of a URL or an error text that are logged.
@@ -43,9 +43,7 @@ fn url(request: &Request) -> String {
     for (position, (name, value)) in request.params.iter().enumerate() {
         url.push(if position == 0 { '?' } else { '&' });
         url.extend(percent_encode(name, QUERY_ESCAPES));
-        if name.eq_ignore_ascii_case(b"token") {
-            url.push_str("=<hidden>");
-        } else if !value.is_empty() {
+        if !value.is_empty() {
             url.push('=');
             url.extend(percent_encode(value, QUERY_ESCAPES));
         }
@@ -53,10 +51,16 @@ fn url(request: &Request) -> String {
     loggable(request, url)
 }
 
-/// Shortens a text to one line, and hides the request's token wherever the client or an error has repeated it.
+/// Shortens a text to one line, and hides the request's token wherever the client or an error has repeated it. It also hides a
+/// token that was not recognized, as in the mistyped `?stale?token=…`.
 fn loggable(request: &Request, mut text: String) -> String {
     if let Some(secret) = request.own_token().reveal().to_str().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
         text = text.replace(secret, "<hidden>");
     }
-    text.chars().take(TEXT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
+    hide_tokens(&text)
+        .unwrap_or(text)
+        .chars()
+        .take(TEXT_CHARS_MAX)
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect()
 }

@@ -71,6 +71,8 @@ pub(super) async fn respond(request: &Request) -> Result<Response> {
         }
         _ => return Err(Error::not_found("Unknown profile\n")),
     };
+    // A recording may have outlasted its token.
+    request.rights().await?.demand(Access::OperatorRead).map_err(|denied| Error::forbidden(denied.text))?;
     Ok(Response::bytes("application/octet-stream", file))
 }
 

@@ -101,9 +101,28 @@ pub(super) fn parse_query(query: &str) -> Result<Vec<(GoStr, GoStr)>, QueryError
             return Err(QueryError::TooManyParams);
         }
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        params.push((decode(name)?, decode(value)?));
+        // In `?dc=east?token=…` the token would become part of a name, which servers log and checks store.
+        let hidden = (name != "filter" && value.contains('?')).then(|| hide_tokens(value)).flatten();
+        params.push((decode(name)?, decode(hidden.as_deref().unwrap_or(value))?));
     }
     Ok(params)
+}
+
+/// Hides what follows `token=` in a text, in any letter case and also if the `=` is escaped. `None`: there is no such token.
+pub(super) fn hide_tokens(text: &str) -> Option<String> {
+    let lowercase = text.to_ascii_lowercase();
+    let mut shown = String::new();
+    let mut copied = 0;
+    for (at, name) in lowercase.match_indices("token") {
+        let after_name = at + name.len();
+        let equals = ["=", "%3d", "%253d"].into_iter().find(|sign| lowercase[after_name..].starts_with(sign));
+        let Some(equals) = equals.filter(|_| at >= copied) else { continue };
+        let start = after_name + equals.len();
+        shown.push_str(&text[copied..start]);
+        shown.push_str("<hidden>");
+        copied = text[start..].find(['&', '"', ' ', '\n']).map_or(text.len(), |length| start + length);
+    }
+    (copied > 0).then(|| shown + &text[copied..])
 }
 
 /// The `Location` of a redirect to a clean path.
@@ -133,6 +152,7 @@ pub fn check_url(url: &str) {
     let location = location(&clean, Some(query));
     assert!(location.starts_with('/') && !location.starts_with("//") && !location.starts_with("/\\"));
     assert!(decode_path(path).is_none_or(|path| is_printable(&path) || !path.iter().all(u8::is_ascii_graphic)));
+    assert!(hide_tokens(url).is_none_or(|shown| shown.contains("<hidden>")));
     assert!(parse_query(query).map_or(0, |params| params.len()) <= PARAMS_MAX);
 }
 

@@ -5,12 +5,15 @@ mod view; // a service as these routes show it
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use proconsul_agent::{RegistrationError, host::Access};
+use proconsul_agent::{DEFINITION_BYTES_MAX, RegistrationError, host::Access};
 use proconsul_bexpr::{CREATE_PREFIX, Filter, FilterError, Selectable, go_bool};
 use proconsul_structs::{filter::Consul, service::ServiceDefinition};
 use proconsul_types::GoQuoted;
 
 use crate::prelude::*;
+
+/// Size that even an empty check or upstream exceeds in a registration.
+const PART_BYTES_MIN: usize = 128;
 
 const MAINTENANCE: &[Param] = &[
     Param::new("enable", "`true` enables the maintenance mode, and `false` disables it. Required."),
@@ -116,6 +119,22 @@ async fn read(request: &Request) -> Result<Response> {
     Ok(Response::plain(&view::service_with_hash(&service, request.local_datacenter(), &hash.into())))
 }
 
+/// Rejects a definition that is far beyond the size of a registration, before validation copies its checks and upstreams.
+fn limit_parts(definition: &ServiceDefinition) -> Result<()> {
+    let services = std::iter::successors(Some(definition), |it| it.connect.as_ref()?.sidecar_service.as_deref());
+    let count = |it: &ServiceDefinition| {
+        let upstreams = it.proxy.as_ref().and_then(|proxy| proxy.upstreams.as_ref());
+        it.checks.as_ref().map_or(0, Vec::len) + upstreams.map_or(0, Vec::len)
+    };
+    let parts: usize = services.map(count).sum();
+    if parts > DEFINITION_BYTES_MAX / PART_BYTES_MIN {
+        return Err(Error::bad_request(format!(
+            "The registration's {parts} checks and upstreams exceed the limit of {DEFINITION_BYTES_MAX} bytes; use fewer"
+        )));
+    }
+    Ok(())
+}
+
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     let is_large = request.content_length().is_none_or(|bytes| bytes >= proconsul_budget::LARGE_REQUEST_BYTES as u64);
@@ -125,6 +144,7 @@ async fn register(request: &Request) -> Result<Response> {
         let rights = request.rights().await?;
         rights.demand(Access::ServiceWrite(&definition.name)).map_err(|denied| Error::other(denied.text))?;
     }
+    limit_parts(&definition)?;
     definition.token = request.token();
     let replaces_checks =
         request.params("replace-existing-checks").next().is_some_and(|it| it.is_empty() || *it == "true");

@@ -1,4 +1,6 @@
 //! Metrics, logs, members, tokens, limits and profiles of a running agent.
+mod guards; // streams, blocked paths, secrets and limits
+
 use std::{
     fs,
     io::BufRead,

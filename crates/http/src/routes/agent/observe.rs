@@ -1,9 +1,9 @@
 //! Metrics and the log.
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::stream;
-use proconsul_agent::host::LogLevel;
+use futures_util::{StreamExt, stream};
+use proconsul_agent::host::{Access, LogLevel, TokenKind};
 
 use super::require_agent_read;
 use crate::{json::Style, prelude::*};
@@ -12,6 +12,9 @@ const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Consul's streams have no content type.
 const NO_CONTENT_TYPE: &str = "";
+
+/// Time between two checks of a stream's token.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn metrics(request: &Request) -> Result<Response> {
     require_agent_read(request).await?;
@@ -44,7 +47,7 @@ pub(super) async fn stream_metrics(request: &Request) -> Result<Response> {
         let json: io::Result<Bytes> = Document::plain(&interval).encode_now(Style::Pretty).map_err(io::Error::other);
         Some((json, host))
     });
-    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(intervals)))
+    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(intervals.take_until(permission_lost(request)))))
 }
 
 pub(super) async fn monitor(request: &Request) -> Result<Response> {
@@ -53,7 +56,24 @@ pub(super) async fn monitor(request: &Request) -> Result<Response> {
     let level = LogLevel::parse(&name).ok_or_else(|| Error::bad_request(format!("Unknown log level: {name}")))?;
     let mut lines = request.host().monitor(level, request.has("logjson"))?;
     let lines = stream::poll_fn(move |cx| lines.poll_recv(cx).map(|line| line.map(Ok)));
-    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(lines)))
+    Ok(Response::stream(NO_CONTENT_TYPE, Box::pin(lines.take_until(permission_lost(request)))))
+}
+
+/// Completes when a new request with the same token would be rejected.
+fn permission_lost(request: &Request) -> impl Future<Output = ()> + use<> {
+    let host = Arc::clone(request.host());
+    let node = request.node_name().clone();
+    let own = request.own_token();
+    async move {
+        loop {
+            tokio::time::sleep(TOKEN_CHECK_INTERVAL).await;
+            let token = if own.is_anonymous() { host.token(TokenKind::Default) } else { own.clone() };
+            if !host.rights(&token).await.is_ok_and(|rights| rights.allows(Access::AgentRead(&node))) {
+                tracing::info!("closed a stream of logs or metrics, because its token no longer has agent:read");
+                return;
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The aggregated health of local services, for load balancers that look at the HTTP status.
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use proconsul_agent::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, host::Access};
 use proconsul_structs::{
@@ -15,6 +15,12 @@ use super::{
     view,
 };
 use crate::prelude::*;
+
+/// Size of the node's checks that one response may repeat for the second and further instances of a service.
+const REPEATED_CHECK_BYTES_MAX: usize = 16 << 20;
+
+/// Size of a check in a response, without its texts.
+const CHECK_BYTES: usize = 512;
 
 /// A local service with its checks and the node's checks.
 struct Instance {
@@ -41,13 +47,49 @@ pub(super) async fn by_name(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     request.rights().await?.demand(Access::ServiceRead(name)).map_err(|denied| Error::forbidden(denied.text))?;
     let services = request.agent().services().into_iter().filter(|service| service.service == *name);
-    let instances: Vec<_> = services.map(|service| Instance::of(request, service)).collect();
-    let content = Content::List(instances.iter().map(|instance| instance.content(request)).collect());
+    let services: Vec<_> = services.collect();
+    let mut checks: HashMap<GoStr, Vec<_>> = HashMap::new();
+    for check in request.agent().checks() {
+        checks.entry(check.service_id.clone()).or_default().push(check);
+    }
+    let of_node = checks.remove(&GoStr::EMPTY).unwrap_or_default();
+    // The text format has only a status, for which the node's worst check is enough.
+    let of_node = if wants_text(request) {
+        of_node.into_iter().max_by_key(|it| severity(it)).into_iter().collect()
+    } else {
+        limit_repetition(&of_node, services.len())?;
+        of_node
+    };
+    let instance = |service: Arc<NodeService>| {
+        let mut checks = checks.remove(&service.id).unwrap_or_default();
+        checks.extend(of_node.iter().cloned());
+        checks.sort_by(|one, other| one.check_id.cmp(&other.check_id));
+        Instance { service, checks }
+    };
+    let instances: Vec<_> = services.into_iter().map(instance).collect();
+    let content = if wants_text(request) {
+        Nil
+    } else {
+        Content::List(instances.iter().map(|instance| instance.content(request)).collect())
+    };
     // Of several that are equally bad, the first counts.
     Ok(match instances.iter().rev().map(Instance::status).max_by_key(|status| status_code(status)) {
         Some(worst) => respond(request, status_code(worst), worst, &content),
         None => respond(request, StatusCode::NOT_FOUND, &format!("ServiceName {name} Not Found"), &content),
     })
+}
+
+fn limit_repetition(of_node: &[Arc<HealthCheck>], instances: usize) -> Result<()> {
+    let sizes =
+        of_node.iter().map(|it| CHECK_BYTES + it.check_id.len() + it.name.len() + it.notes.len() + it.output.len());
+    let repeated = sizes.sum::<usize>().saturating_mul(instances.saturating_sub(1));
+    if repeated > REPEATED_CHECK_BYTES_MAX {
+        return Err(Error::bad_request(format!(
+            "Repeating the node's checks for {instances} instances takes {repeated} bytes, and the limit is \
+             {REPEATED_CHECK_BYTES_MAX}; use ?format=text, or ask by service ID"
+        )));
+    }
+    Ok(())
 }
 
 /// Consul responds to a missing argument with status 500 on these two routes.
@@ -57,10 +99,25 @@ fn required<'a>(request: &'a Request, missing: &'static str) -> Result<&'a GoStr
 
 fn respond(request: &Request, code: StatusCode, reason: &str, content: &Content<'_>) -> Response {
     request.set_header("x-consul-reason", reason);
-    let wants_text = request.header("accept").is_some_and(|accept| accept.starts_with(b"text/plain"))
-        || request.param("format").is_some_and(|format| *format == "text");
-    let response = if wants_text { Response::bytes("text/plain", reason.to_owned()) } else { Response::plain(content) };
+    let response =
+        if wants_text(request) { Response::bytes("text/plain", reason.to_owned()) } else { Response::plain(content) };
     response.with_status(code)
+}
+
+fn wants_text(request: &Request) -> bool {
+    request.header("accept").is_some_and(|accept| accept.starts_with(b"text/plain"))
+        || request.param("format").is_some_and(|format| *format == "text")
+}
+
+/// Returns the rank and the name of a check's status.
+fn severity(check: &HealthCheck) -> (u8, &'static str) {
+    let id = &check.check_id;
+    match check.status.to_str() {
+        _ if *id == NODE_MAINTENANCE_ID || id.starts_with(SERVICE_MAINTENANCE_PREFIX.as_bytes()) => (3, MAINTENANCE),
+        Some(PASSING) => (0, PASSING),
+        Some(WARNING) => (1, WARNING),
+        _ => (2, CRITICAL),
+    }
 }
 
 fn status_code(status: &str) -> StatusCode {
@@ -78,15 +135,7 @@ impl Instance {
 
     /// The worst status of the checks. A service without checks passes.
     fn status(&self) -> &'static str {
-        let is_maintenance =
-            |id: &GoStr| *id == NODE_MAINTENANCE_ID || id.starts_with(SERVICE_MAINTENANCE_PREFIX.as_bytes());
-        let ranked = self.checks.iter().map(|check| match check.status.to_str() {
-            _ if is_maintenance(&check.check_id) => (3, MAINTENANCE),
-            Some(PASSING) => (0, PASSING),
-            Some(WARNING) => (1, WARNING),
-            _ => (2, CRITICAL),
-        });
-        ranked.max().map_or(PASSING, |(_, status)| status)
+        self.checks.iter().map(|it| severity(it)).max().map_or(PASSING, |(_, status)| status)
     }
 
     fn content<'a>(&'a self, request: &'a Request) -> Content<'a> {
