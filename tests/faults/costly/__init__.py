@@ -1,4 +1,4 @@
-"""Checks that no call harms the other callers, for every method of the server. docs/rpc/limits.md states the rule."""
+"""Checks that no call harms the other callers, over RPC, HTTP, DNS and xDS. docs/rpc/limits.md states the rule."""
 
 import argparse
 import json
@@ -7,6 +7,8 @@ import re
 import subprocess
 from pathlib import Path
 
+from faults.costly import interfaces
+from faults.costly.case import Case
 from faults.costly.cases import CASES
 from faults.costly.measure import Cost
 from faults.costly.trial import Caller, Trials
@@ -23,8 +25,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def main(options: Options) -> int:
     check_coverage(methods_of(options.binary))
     selected = [case for case in CASES if re.search(options.only, f"{case.method}: {case.request}")]
-    if not selected:
+    of_interfaces = interfaces.matching(options.only)
+    if not selected and not of_interfaces:
         raise Failure(f"no case matches {options.only!r}")
+    code = run_methods(options, selected) if selected else 0
+    return max(code, interfaces.run(options, of_interfaces) if of_interfaces else 0)
+
+
+def run_methods(options: Options, selected: list[Case]) -> int:
     methods = list(dict.fromkeys(case.method for case in selected))
     failed = 0
     print(f"{'':5} {'method':46} {'caller':10} {Cost.HEADING}  most costly request")

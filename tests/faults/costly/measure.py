@@ -2,6 +2,7 @@
 
 import select
 import signal
+import socket
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -60,7 +61,7 @@ class Cost:
 
 def measure(datacenter: Datacenter, calls: Sequence[Call]) -> tuple[Cost, list[Response]]:
     """Runs the calls at once, and pings the called server until all servers have applied their writes."""
-    meters = [_Meter(server, len(calls)) for server in datacenter.servers]
+    meters = [Meter(server, len(calls)) for server in datacenter.servers]
     longest_ping, stopped = 0.0, False
     with ThreadPoolExecutor(len(calls) + 1) as threads, datacenter.called.conn() as conn:
         running = [threads.submit(call.run) for call in calls]
@@ -71,7 +72,7 @@ def measure(datacenter: Datacenter, calls: Sequence[Call]) -> tuple[Cost, list[R
                 time.sleep(0.002)
             for meter in meters:
                 meter.update()
-        except (*CALL_ERRORS, StopIteration, _Runaway):  # an ended process has no figures
+        except (*CALL_ERRORS, StopIteration, Runaway):  # an ended process has no figures
             stopped = True
             for server in datacenter.servers:
                 server.stop(signal.SIGKILL)
@@ -91,11 +92,11 @@ def _wait_for_effects(calls: Sequence[Future[Response]], datacenter: Datacenter)
     datacenter.wait_until_applied()
 
 
-class _Runaway(Exception):
+class Runaway(Exception):
     """A server is far beyond a bound."""
 
 
-class _Meter:
+class Meter:
     """CPU time for each call, and peak memory, of one server from now on."""
 
     def __init__(self, server: Server, calls: int) -> None:
@@ -109,23 +110,28 @@ class _Meter:
         self.cpu_seconds = (self.server.cpu() - self._cpu_before) / self._calls
         memory_mib = (self.peak - self.resident_before) / self._calls
         if max(memory_mib / MEMORY_MIB_MAX, self.cpu_seconds / CPU_SECONDS_MAX) > _RUNAWAY_FACTOR:
-            raise _Runaway
+            raise Runaway
 
 
-def _ping(server: Server, conn: Conn, meters: Sequence[_Meter]) -> float:
+def _ping(server: Server, conn: Conn, meters: Sequence[Meter]) -> float:
+    conn.send("Status.Ping", {}, "")
+    waited = cpu_until_readable(server, conn.s, meters)
+    conn.reply()
+    return waited
+
+
+def cpu_until_readable(server: Server, pinged: socket.socket, meters: Sequence[Meter]) -> float:
     """Returns the CPU time that the server spent while a ping was certainly unanswered.
 
     The clock is read after the ping is sent, and before each look that finds no response. So the result does not grow
     when this process has to wait for a core.
     """
-    conn.send("Status.Ping", {}, "")
     sent, waited = server.cpu(), 0.0
     while True:
         for meter in meters:
             meter.update()
-        select.select([conn.s], [], [], 0.002)
+        select.select([pinged], [], [], 0.002)
         now = server.cpu()
-        if select.select([conn.s], [], [], 0)[0]:
-            conn.reply()
+        if select.select([pinged], [], [], 0)[0]:
             return waited
         waited = now - sent

@@ -12,7 +12,7 @@ from faults.costly.measure import MEMORY_MIB_MAX, PING_SECONDS_MAX, Cost, measur
 from faults.lab import ROOT
 
 _HALVINGS_MAX = 24
-_PING_ATTEMPTS = 3
+PING_ATTEMPTS = 3
 """A busy machine can delay a ping by not scheduling its thread. A delay that the request causes comes every time."""
 
 
@@ -56,7 +56,7 @@ class Trials:
 
     def _run(self, case: Case, caller: Caller, halvings: int) -> Result:
         result = self._attempt(case, caller, halvings)
-        for _ in range(_PING_ATTEMPTS - 1):
+        for _ in range(PING_ATTEMPTS - 1):
             if result.cost.ping_seconds < PING_SECONDS_MAX or len(result.violations) > 1:
                 break
             result = self._attempt(case, caller, halvings)

@@ -102,7 +102,8 @@ class Server:
         """Starts the process with `conf` as it is now. It writes to the log file, unless `output` is given."""
         config = self.dir / "conf.json"
         config.write_text(json.dumps(self.conf))
-        command = [self.binary, "agent" if self.consul else "server", "--config-file", config]
+        is_agent = self.consul or self.conf.get("server") is False
+        command = [self.binary, "agent" if is_agent else "server", "--config-file", config]
         with (self.dir / "log").open("ab") as log:
             self.p = spawn(command, stdout=output or log, stderr=output or log, cwd=self.dir, env=self.env)
         return self
