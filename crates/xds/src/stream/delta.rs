@@ -1,4 +1,6 @@
 //! The server's side of one delta ADS stream, without sockets or clocks.
+use std::collections::BTreeSet;
+
 use super::{
     DeltaRequest, DeltaResponse, Resource, ResourceType,
     ResourceType::{Cluster, Endpoints, Listener, Route, Secret},
@@ -61,11 +63,15 @@ pub enum ProtocolError {
 /// versions in between, and a proxy that never answers costs one response of each type.
 ///
 /// - Each type has at most one unanswered response.
-/// - Listeners and routes wait until clusters and endpoints are accepted. Removals of clusters and secrets wait until listeners and
+/// - Listeners and routes wait until clusters and endpoints are answered. Removals of clusters and secrets wait until listeners and
 ///   routes are answered. [Guarded clusters](Resources::with_guarded_clusters) have the opposite order.
+/// - A change of an inbound listener and its routes does not wait, because it may carry a denial, and Envoy does not answer while a
+///   cluster is warming.
 /// - A cluster's endpoints and a listener's routes are sent again after their parent, because Envoy does not finish warming the
 ///   parent without them.
-/// - A rejected response is sent again after the next change of the resources or of the subscriptions, and not before.
+/// - A rejected response is divided until each rejected resource is alone, so that all other resources arrive. A rejected resource is
+///   sent again after the next change of the resources or of its type's subscriptions. Listeners and routes are also sent again
+///   after the proxy has accepted clusters.
 ///
 /// ```
 /// use proconsul_envoy::{cluster::Cluster, discovery::DeltaDiscoveryRequest};
@@ -106,7 +112,7 @@ impl DeltaStream {
             }
         }
         self.resources = Some(resources);
-        self.retry_rejected();
+        self.retry_rejected(ResourceType::ALL);
     }
 
     /// The configuration that the proxy should have; `None` before the first.
@@ -134,15 +140,29 @@ impl DeltaStream {
             false => Received::Other,
         };
         subscription.change(request, is_first, self.resources.as_ref())?;
-        // A retry after an ACK would never end: the endpoints of a rejected cluster are sent with it, and accepted.
-        if !is_nack && (is_first || request.subscribe().next().is_some()) {
-            self.retry_rejected();
+        if !is_nack && request.subscribe().next().is_some() {
+            subscription.retry();
+        }
+        // A retry after any ACK would never end: the endpoints of a rejected cluster are sent with it, and accepted.
+        if received == Received::Ack(Cluster) {
+            self.retry_rejected([Listener, Route]);
         }
         Ok(received)
     }
 
     /// Returns the next response to send; `None`: the proxy is up to date, or has to answer first.
     pub fn poll_response(&mut self) -> Option<DeltaResponse> {
+        let nonce = self.last_nonce + 1;
+        let response =
+            self.next_in_order(nonce).or_else(|| self.next_inbound(nonce)).or_else(|| self.next_retry(nonce))?;
+        self.last_nonce = nonce;
+        if let Some(children) = response.kind.child().and_then(|child| self.subscriptions[child as usize].as_mut()) {
+            children.send_again(response.resources.iter().flat_map(|parent| parent.children()));
+        }
+        Some(response)
+    }
+
+    fn next_in_order(&mut self, nonce: u64) -> Option<DeltaResponse> {
         // A proxy that has nothing yet has no listener either, and asks for listeners only after it has clusters.
         let is_guarded = self.resources.as_ref()?.has_guarded_clusters()
             && self.any_of([Cluster, Listener], Subscription::holds_any);
@@ -151,8 +171,8 @@ impl DeltaStream {
                 (Cluster, Changes::Additions) if is_guarded => !self.holds_listeners(),
                 (Cluster, Changes::Removals) if is_guarded => false,
                 (_, Changes::All) if is_guarded => self.any_of([Cluster], Subscription::is_unanswered),
-                (_, Changes::Additions) => false,
-                (_, Changes::All) => self.any_of([Cluster, Endpoints], |it| it.is_unanswered() || it.is_rejected()),
+                (_, Changes::Additions | Changes::Retry) => false,
+                (_, Changes::All) => self.any_of([Cluster, Endpoints], Subscription::is_unanswered),
                 (_, Changes::Removals) => self.any_of([Listener, Route], Subscription::is_unanswered),
             };
             if must_wait {
@@ -160,14 +180,33 @@ impl DeltaStream {
             }
             let resources = self.resources.as_ref()?;
             let Some(subscription) = &mut self.subscriptions[kind as usize] else { continue };
-            let Some(response) = subscription.respond(resources, changes, self.last_nonce + 1) else { continue };
-            self.last_nonce += 1;
-            if let Some(children) = kind.child().and_then(|child| self.subscriptions[child as usize].as_mut()) {
-                children.send_again(response.resources.iter().flat_map(|parent| parent.children()));
+            if let Some(response) = subscription.respond(resources, changes, nonce) {
+                return Some(response);
             }
-            return Some(response);
         }
         None
+    }
+
+    /// Returns the changes of the inbound listeners that the proxy has, or of their routes.
+    fn next_inbound(&mut self, nonce: u64) -> Option<DeltaResponse> {
+        let resources = self.resources.as_ref().filter(|resources| !resources.has_guarded_clusters())?;
+        let listeners = self.subscriptions[Listener as usize].as_mut()?;
+        let inbound: Vec<_> =
+            resources.of(Listener).iter().filter(|it| it.is_inbound() && listeners.knows(it)).collect();
+        if let Some(response) = listeners.respond_among(&inbound, nonce) {
+            return Some(response);
+        }
+        let names: BTreeSet<_> = inbound.iter().flat_map(|listener| listener.children()).collect();
+        let routes: Vec<_> = names.into_iter().filter_map(|name| resources.get(Route, name)).collect();
+        self.subscriptions[Route as usize].as_mut()?.respond_among(&routes, nonce)
+    }
+
+    /// Returns a rejected change. It is likely to be rejected again, so all other changes go first.
+    fn next_retry(&mut self, nonce: u64) -> Option<DeltaResponse> {
+        let resources = self.resources.as_ref().filter(|_| !self.has_unanswered())?;
+        let holds_clusters_back = resources.has_guarded_clusters() && !self.holds_listeners();
+        let mut kinds = ResourceType::ALL.into_iter().filter(|kind| *kind != Cluster || !holds_clusters_back);
+        kinds.find_map(|kind| self.subscriptions[kind as usize].as_mut()?.respond(resources, Changes::Retry, nonce))
     }
 
     /// Returns whether the proxy has not yet answered a response.
@@ -195,8 +234,10 @@ impl DeltaStream {
         kinds.into_iter().filter_map(|kind| self.subscriptions[kind as usize].as_ref()).any(test)
     }
 
-    fn retry_rejected(&mut self) {
-        self.subscriptions.iter_mut().flatten().for_each(Subscription::retry);
+    fn retry_rejected<const N: usize>(&mut self, kinds: [ResourceType; N]) {
+        for kind in kinds {
+            self.subscriptions[kind as usize].iter_mut().for_each(Subscription::retry);
+        }
     }
 }
 

@@ -105,6 +105,7 @@ struct Encoded {
     /// One element of `DeltaDiscoveryResponse.resources`, with its key and length. The message is at its end.
     entry: Box<[u8]>,
     message_len: usize,
+    is_inbound: bool,
 }
 
 impl Resource {
@@ -136,7 +137,14 @@ impl Resource {
             _ => Box::default(),
         };
         let (name, entry, message_len) = (name.into(), entry.into(), message.len());
-        Self(Arc::new(Encoded { kind, name, version, children, entry, message_len }))
+        // `traffic_direction` is `INBOUND`.
+        let is_inbound = kind == ResourceType::Listener && varint(message, 16) == 1;
+        Self(Arc::new(Encoded { kind, name, version, children, entry, message_len, is_inbound }))
+    }
+
+    /// True for a listener of inbound traffic, which is where intentions are enforced.
+    pub(super) fn is_inbound(&self) -> bool {
+        self.0.is_inbound
     }
 
     /// The resource's type.
@@ -261,8 +269,8 @@ impl Resources {
         self.may_be_empty[kind as usize]
     }
 
-    /// Declares that a cluster is open to anyone unless a listener has a filter chain for it, as on a terminating gateway, whose last
-    /// chain forwards by SNI. A proxy then gets a cluster after its listeners and routes, and loses it before them.
+    /// Declares that a cluster is open to anyone unless a listener has a filter chain for it, because a last chain
+    /// forwards by SNI. A proxy then gets a cluster after its listeners and routes, and loses it before them.
     #[must_use]
     pub fn with_guarded_clusters(self) -> Self {
         Self { listeners_guard_clusters: true, ..self }

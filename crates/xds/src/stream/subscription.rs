@@ -1,5 +1,8 @@
 //! What a proxy wants, has and was last sent of one resource type.
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{DeltaRequest, DeltaResponse, ProtocolError, Resource, ResourceType, Resources, Version};
 
@@ -16,6 +19,8 @@ pub(super) enum Changes {
     Additions,
     Removals,
     All,
+    /// One change that the proxy has rejected before.
+    Retry,
 }
 
 /// State of one resource type on one stream.
@@ -29,7 +34,15 @@ pub(super) struct Subscription {
     held: BTreeMap<Arc<str>, Option<Version>>,
     held_bytes: usize,
     unanswered: Option<Unanswered>,
-    is_rejected: bool,
+    /// The changes that the proxy has rejected in a response of their own: a version, or `None` for a removal. They never share a
+    /// response with other changes.
+    rejected: BTreeMap<Arc<str>, Option<Version>>,
+    /// The names in `rejected` that are due for another attempt.
+    retries: BTreeSet<Arc<str>>,
+    has_rejected_empty: bool,
+    /// Most changes in the next response. A NACK does not say which resource is at fault, and Envoy may have dropped the others too.
+    /// So each NACK halves the size of responses until the faulty resource is alone, and each ACK doubles it.
+    batch_max: usize,
     /// Envoy's initialization waits for a first response, so one is sent even if it is empty.
     has_accepted: bool,
     /// Nothing that could cause an addition has happened since the last comparison. It saves a pass over the resources for each ACK.
@@ -58,7 +71,10 @@ impl Subscription {
             held: BTreeMap::new(),
             held_bytes: 0,
             unanswered: None,
-            is_rejected: false,
+            rejected: BTreeMap::new(),
+            retries: BTreeSet::new(),
+            has_rejected_empty: false,
+            batch_max: usize::MAX,
             has_accepted: false,
             additions_are_sent: false,
             removals_are_sent: false,
@@ -70,7 +86,7 @@ impl Subscription {
     }
 
     pub(super) fn is_rejected(&self) -> bool {
-        self.is_rejected
+        self.has_rejected_empty || !self.rejected.is_empty()
     }
 
     /// True if the proxy may have a resource of this type.
@@ -83,9 +99,15 @@ impl Subscription {
         self.held.get(resource.name()) == Some(&Some(resource.version()))
     }
 
-    /// Allows a rejected response to be sent again.
+    /// True if the proxy may have any version of the resource.
+    pub(super) fn knows(&self, resource: &Resource) -> bool {
+        self.held.contains_key(resource.name())
+    }
+
+    /// Allows the rejected changes to be sent again.
     pub(super) fn retry(&mut self) {
-        self.is_rejected = false;
+        self.has_rejected_empty = false;
+        self.retries = self.rejected.keys().cloned().collect();
     }
 
     /// Notes that the resources may differ from what the proxy has.
@@ -100,17 +122,27 @@ impl Subscription {
             return false;
         };
         if is_nack {
-            self.is_rejected = true;
-            self.compare_again();
-            // Envoy applies the valid resources of a response that it rejects. So it is unknown which versions it has, and they
-            // must be sent even if the configuration returns to the accepted one.
-            if added.len() + removed.len() > 1 {
-                for name in added.into_iter().map(|(name, _)| name).chain(removed) {
-                    self.record(name, None);
+            match (&added[..], &removed[..]) {
+                ([], []) => self.has_rejected_empty = true,
+                ([(name, version)], []) => {
+                    if version.is_some() && (self.is_wildcard || self.held.contains_key(name)) {
+                        self.rejected.insert(Arc::clone(name), *version);
+                    }
+                }
+                ([], [name]) => _ = self.rejected.insert(Arc::clone(name), None),
+                _ => {
+                    self.batch_max = (added.len() + removed.len()) / 2;
+                    self.compare_again();
+                    // Envoy may apply the valid resources of a response that it rejects. So it is unknown which versions it has, and
+                    // they must be sent even if the configuration returns to the accepted one.
+                    for name in added.into_iter().map(|(name, _)| name).chain(removed) {
+                        self.record(name, None);
+                    }
                 }
             }
         } else {
             self.has_accepted = true;
+            self.batch_max = self.batch_max.saturating_mul(2);
             removed.iter().for_each(|name| self.remove(name));
             added.into_iter().for_each(|(name, version)| self.record(name, version));
         }
@@ -142,6 +174,7 @@ impl Subscription {
     /// Forgets the versions of these resources, also in the unanswered response: its ACK must not count as the delivery.
     pub(super) fn send_again<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
         for name in names {
+            self.rejected.remove(name);
             if let Some(version) = self.held.get_mut(name) {
                 *version = None;
             }
@@ -156,27 +189,71 @@ impl Subscription {
 
     /// Builds the next response and records it as unanswered; `None`: there is nothing to send now.
     pub(super) fn respond(&mut self, resources: &Resources, changes: Changes, nonce: u64) -> Option<DeltaResponse> {
-        let (kind, current) = (self.kind, resources.of(self.kind));
-        if self.is_unanswered() || self.is_rejected || (current.is_empty() && !resources.may_be_empty(kind)) {
+        let kind = self.kind;
+        if self.is_unanswered() {
             return None;
         }
-        let (mut added, mut removed) = (Vec::new(), Vec::new());
-        if changes != Changes::Removals && !std::mem::replace(&mut self.additions_are_sent, true) {
-            let is_due = |resource: &&Resource| match self.held.get(resource.name()) {
-                Some(version) => *version != Some(resource.version()),
-                None => self.is_wildcard,
+        if !self.additions_are_sent {
+            self.rejected.retain(|name, version| resources.get(kind, name).map(Resource::version) == *version);
+        }
+        if resources.of(kind).is_empty() && !resources.may_be_empty(kind) {
+            return None;
+        }
+        if changes == Changes::Retry {
+            let name = std::iter::from_fn(|| self.retries.pop_first()).find(|name| self.rejected.contains_key(name))?;
+            return Some(match resources.get(kind, &name) {
+                Some(resource) => self.send(vec![resource.clone()], Vec::new(), nonce),
+                None => self.send(Vec::new(), vec![name], nonce),
+            });
+        }
+        // Removals come first, because a new listener may need the address of a removed listener.
+        let mut removed = Vec::new();
+        if changes != Changes::Additions && !self.removals_are_sent {
+            let is_gone = |name: &&Arc<str>| {
+                self.is_wildcard && resources.get(kind, name).is_none() && !self.rejected.contains_key(*name)
             };
-            added.extend(current.iter().filter(is_due).cloned());
+            removed.extend(self.held.keys().filter(is_gone).take(self.batch_max).cloned());
+            self.removals_are_sent = removed.len() < self.batch_max;
         }
-        if changes != Changes::Additions && self.is_wildcard && !std::mem::replace(&mut self.removals_are_sent, true) {
-            removed.extend(self.held.keys().filter(|name| resources.get(kind, name).is_none()).cloned());
+        let mut added = Vec::new();
+        if changes != Changes::Removals && !self.additions_are_sent {
+            let room = self.batch_max - removed.len();
+            added.extend(resources.of(kind).iter().filter(|resource| self.is_due(resource)).take(room).cloned());
+            self.additions_are_sent = added.len() < room;
         }
-        if added.is_empty() && removed.is_empty() && self.has_accepted {
+        if self.additions_are_sent && self.removals_are_sent {
+            self.batch_max = usize::MAX;
+        }
+        if added.is_empty() && removed.is_empty() && (self.has_accepted || self.is_rejected()) {
             return None;
+        }
+        Some(self.send(added, removed, nonce))
+    }
+
+    /// As [`respond`](Self::respond), but considers only `candidates`, which are sorted by name.
+    pub(super) fn respond_among(&mut self, candidates: &[&Resource], nonce: u64) -> Option<DeltaResponse> {
+        if self.is_unanswered() {
+            return None;
+        }
+        let due = candidates.iter().copied().filter(|resource| self.is_due(resource));
+        let added: Vec<_> = due.take(self.batch_max).cloned().collect();
+        (!added.is_empty()).then(|| self.send(added, Vec::new(), nonce))
+    }
+
+    fn is_due(&self, resource: &Resource) -> bool {
+        let version = Some(resource.version());
+        self.held.get(resource.name()).map_or(self.is_wildcard, |held| *held != version)
+            && self.rejected.get(resource.name()) != Some(&version)
+    }
+
+    fn send(&mut self, added: Vec<Resource>, removed: Vec<Arc<str>>, nonce: u64) -> DeltaResponse {
+        for name in added.iter().map(Resource::shared_name).chain(&removed) {
+            self.rejected.remove(name);
+            self.retries.remove(name);
         }
         let versions = added.iter().map(|resource| (Arc::clone(resource.shared_name()), Some(resource.version())));
         self.unanswered = Some(Unanswered { nonce, added: versions.collect(), removed: removed.clone() });
-        Some(DeltaResponse { kind, nonce: nonce_text(nonce), resources: added, removed })
+        DeltaResponse { kind: self.kind, nonce: nonce_text(nonce), resources: added, removed }
     }
 
     /// Records the version of a resource that was sent, unless the proxy has unsubscribed from it since.
@@ -211,6 +288,7 @@ impl Subscription {
     }
 
     fn remove(&mut self, name: &str) {
+        self.rejected.remove(name);
         if self.held.remove(name).is_some() {
             self.held_bytes -= ENTRY_BYTES + name.len();
         }

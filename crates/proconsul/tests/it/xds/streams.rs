@@ -30,15 +30,16 @@ fn a_changed_cluster_gets_its_endpoints_although_their_ack_is_late() {
     let late = proxy.stream().receive().unwrap();
     assert_eq!(late.type_url, Endpoints.url());
     server.deny("crawler", "web");
+    // A denial does not wait for the ACK of the endpoints.
+    proxy.run_until_held(Listener, "crawler");
     server.write_entry(json!({"Kind": "service-resolver", "Name": "db", "ConnectTimeout": "17s"}));
     let cluster = proxy.stream().receive().unwrap();
-    assert_eq!(cluster.type_url, Cluster.url(), "the listener waits for the ACK of the endpoints");
+    assert_eq!(cluster.type_url, Cluster.url());
 
     proxy.take(&late);
     proxy.take(&cluster);
     assert_eq!(proxy.held(Endpoints), json!({}), "the changed cluster is warming");
     proxy.run_until_held(Endpoints, "127.0.2.1");
-    proxy.run_until_held(Listener, "crawler");
 }
 
 #[test]

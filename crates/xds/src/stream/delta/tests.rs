@@ -207,15 +207,51 @@ fn a_late_proxy_skips_versions_and_a_stale_nonce_answers_nothing() {
 }
 
 #[test]
-fn a_rejected_cluster_holds_the_listeners_back_and_is_retried_by_the_next_change() {
+fn a_rejected_cluster_holds_no_listener_back_and_is_retried_after_the_next_change() {
     let mut talk = Conversation::synced();
     assert_eq!(talk.change(&[(Cluster, "a", 1), (Listener, "a", 1)]), "clusters a, endpoints a");
     assert_eq!(talk.nack(Cluster), "");
-    assert_eq!(talk.ack(Endpoints), "");
-    assert!(talk.stream.has_rejected());
-    assert_eq!(talk.change(&[(Route, "a", 1)]), "clusters a, endpoints a");
-    assert_eq!(talk.ack(Cluster), "");
     assert_eq!(talk.ack(Endpoints), "listeners a, routes a");
+    assert_eq!(talk.ack(Listener) + &talk.ack(Route), "");
+    assert!(talk.stream.has_rejected());
+    assert_eq!(talk.change(&[(Route, "a", 1)]), "routes a");
+    assert_eq!(talk.ack(Route), "clusters a, endpoints a");
+    assert_eq!(talk.ack(Cluster) + &talk.ack(Endpoints), "");
+    assert!(!talk.stream.has_rejected());
+}
+
+#[test]
+fn a_rejected_resource_is_found_and_then_shares_no_response() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&["b", "c", "d", "e"].map(|name| (Listener, name, 0))), "listeners b c d e");
+    assert_eq!(talk.nack(Listener), "listeners b c");
+    assert_eq!(talk.nack(Listener), "listeners b");
+    assert_eq!(talk.nack(Listener), "listeners c");
+    assert_eq!(talk.ack(Listener), "listeners d e");
+    assert_eq!(talk.ack(Listener), "");
+    assert_eq!(talk.change(&[(Listener, "c", 1)]), "listeners c");
+    assert_eq!(talk.ack(Listener), "listeners b");
+    assert_eq!(talk.nack(Listener), "");
+}
+
+#[test]
+fn a_change_that_precedes_a_nack_is_sent_after_it() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&[(Listener, "b", 0)]), "listeners b");
+    assert_eq!(talk.change(&[(Listener, "a", 1)]), "");
+    assert_eq!(talk.nack(Listener), "listeners a, routes a");
+}
+
+#[test]
+fn an_inbound_listener_does_not_wait_for_a_warming_cluster() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&[(Cluster, "b", 0), (Listener, "b", 0)]), "clusters b");
+    let direction = ListenerMessage { traffic_direction: 1, ..Default::default() }.encode_to_vec();
+    let inbound = Resource::from_encoded(Listener, &[resource(Listener, "a", 1).message(), &direction].concat());
+    talk.stream.set_resources(talk.stream.resources().cloned().expect("a configuration").with([inbound]));
+    assert_eq!(talk.responses(), "listeners a, routes a");
+    assert_eq!(talk.ack(Listener) + &talk.ack(Route), "");
+    assert_eq!(talk.ack(Cluster), "listeners b");
 }
 
 #[test]
@@ -223,9 +259,9 @@ fn what_a_rejected_response_may_have_changed_is_undone() {
     let mut talk = Conversation::synced();
     let accepted = talk.stream.resources().cloned().expect("a configuration");
     assert_eq!(talk.change(&[(Listener, "a", 1), (Listener, "b", 0)]), "listeners a b, routes a");
-    assert_eq!(talk.nack(Listener) + &talk.ack(Route), "");
     talk.stream.set_resources(accepted);
-    assert_eq!(talk.responses(), "listeners a -b, routes a");
+    assert_eq!(talk.ack(Route) + &talk.nack(Listener), "listeners -b");
+    assert_eq!(talk.ack(Listener), "listeners a, routes a");
 }
 
 #[test]
