@@ -14,6 +14,8 @@ mod untyped; // entries from and to untyped maps
 mod validate; // checks of one entry by itself
 
 pub use normalize::{ENTRY_BYTES_MAX, REPEATED_BYTES_MAX, normalize, same_content, stored_hash};
+#[doc(hidden)]
+pub use syntax::compiles_in_envoy;
 pub use syntax::{ENTRY_REGEX_STEPS_MAX, REGEX_STEPS_MAX, json::check as check_json};
 pub use untyped::from_document;
 pub use validate::validate;

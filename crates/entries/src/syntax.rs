@@ -72,11 +72,28 @@ pub(crate) fn bounded_regexes<'a>(patterns: impl Iterator<Item = &'a GoStr>) -> 
     Ok(())
 }
 
-fn regex_steps(mut pattern: &[u8]) -> Result<u64, WireText> {
+/// Returns true if a pattern has RE2's syntax, which is also Go's, and an estimate of its program fits into RE2's memory limit.
+pub fn compiles_in_envoy(pattern: &[u8]) -> bool {
+    // RE2 has room for about six instructions for each allowed step. It matches bytes, so a Unicode class takes up to 1,500.
+    let weight = |item: &[u8]| match item {
+        [b'.' | b'[' | b'\\', ..] => {
+            2 + 250 * item.windows(2).filter(|pair| pair.eq_ignore_ascii_case(b"\\p")).count() as u64
+        }
+        _ => 1,
+    };
+    !pattern.is_empty() && weighted_steps(pattern, weight).is_ok() && proconsul_bexpr::GoRegex::check(pattern).is_ok()
+}
+
+fn regex_steps(pattern: &[u8]) -> Result<u64, WireText> {
+    weighted_steps(pattern, |_| 1)
+}
+
+/// `weight` returns the steps of one character, class or escape, which are at least 1.
+fn weighted_steps(mut pattern: &[u8], weight: fn(&[u8]) -> u64) -> Result<u64, WireText> {
     // `last` is the size of the item that a repetition would apply to; `groups` has the total at each open parenthesis.
     let (mut total, mut last, mut groups) = (0_u64, 0_u64, Vec::new());
     while let [first, rest @ ..] = pattern {
-        pattern = rest;
+        let item = std::mem::replace(&mut pattern, rest);
         if *first == b'{'
             && let Some((times, after)) = repetition(rest)
         {
@@ -89,9 +106,11 @@ fn regex_steps(mut pattern: &[u8]) -> Result<u64, WireText> {
                 (b')', _) => last = groups.pop().map_or(1, |start| total - start),
                 (b'[', _) => pattern = after_closing(rest, b']'),
                 (b'\\', [b'x' | b'p' | b'P', b'{', ..]) => pattern = after_closing(rest, b'}'),
-                (b'\\', [_, after @ ..]) => pattern = after,
+                (b'\\', [b'p' | b'P', _, after @ ..] | [_, after @ ..]) => pattern = after,
                 _ => {}
             }
+            let extra = weight(&item[..item.len() - pattern.len()]) - 1;
+            (total, last) = (total + extra, last + extra);
         }
         require!(total <= REGEX_STEPS_MAX, "regular expression expands to more than {REGEX_STEPS_MAX} steps");
     }

@@ -3,7 +3,7 @@
 //! A proxy gets the extensions of its own service in their order: first from `proxy-defaults`, then from `service-defaults`. From its
 //! upstreams it gets only `builtin/aws/lambda`, so that a service cannot run code in the proxies of its callers. An extension applies
 //! completely or not at all. If it fails and is `Required`, the proxy keeps its last configuration; otherwise it is left out with a
-//! warning.
+//! warning. A required extension of an upstream that fails makes only that upstream unreachable.
 mod authorization; // builtin/ext-authz
 mod callout; // the service that a proxy calls for authorization or logging
 mod filters; // filter chains, and where a filter is inserted
@@ -24,7 +24,7 @@ use proconsul_structs::{proxy::EnvoyExtension, service::ServiceKind};
 use proconsul_types::metric::{self, Metric};
 
 use self::scope::{Scope, Upstream};
-use crate::translate::{Context, Messages, TranslateError, Warnings, values::items};
+use crate::translate::{Context, Messages, TranslateError, Warnings, clusters::make_unreachable, values::items};
 
 /// The version that `ConsulVersion` is compared with.
 const CONSUL_VERSION: [u32; 3] = [1, 21, 4];
@@ -47,7 +47,7 @@ type Faults = Vec<String>;
 /// Applies the extensions that concern a proxy to its resources.
 ///
 /// # Errors
-/// [`TranslateError::Extension`] if a required extension fails. `messages` must then be dropped.
+/// [`TranslateError::Extension`] if a required extension of the proxy's own service fails. `messages` must then be dropped.
 pub(crate) fn apply(context: &Context<'_>, messages: &mut Messages) -> Result<(), TranslateError> {
     let snapshot = context.snapshot;
     let own = items(&snapshot.proxy.envoy_extensions);
@@ -74,7 +74,12 @@ impl Scope<'_> {
             let untouched = (!extension.required).then(|| messages.clone());
             match (self.apply_one(extension, service, upstream, messages, warnings), untouched) {
                 (Ok(()), _) => {}
-                (Err(cause), None) => return Err(TranslateError::Extension(cause)),
+                (Err(cause), None) => {
+                    let Some(upstream) = upstream else { return Err(TranslateError::Extension(cause)) };
+                    let clusters = messages.clusters.iter_mut().filter(|it| self.may_replace(upstream, &it.name));
+                    clusters.for_each(make_unreachable);
+                    warnings.add(format!("{}; {service:?} gets no traffic", cause.trim_end().replace("\n\t*", "")));
+                }
                 (Err(cause), Some(untouched)) => {
                     *messages = untouched;
                     warnings.add(format!("{}; the extension is left out", cause.trim_end().replace("\n\t*", "")));

@@ -5,6 +5,7 @@
 //! registration and equal permissions form a group, which gathers and translates once for all its proxies. A stream follows its proxy
 //! through a [`ProxyWatch`].
 mod address; // the address at which an instance is dialled
+mod fallback; // current intentions and certificates while a change cannot be translated
 mod fetch; // the ways in which a query is made
 pub(crate) mod gateways; // what the four kinds of gateways need
 mod gather; // the snapshot of any kind of proxy

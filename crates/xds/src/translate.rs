@@ -14,6 +14,7 @@ mod gateways; // the four kinds of gateways
 mod hatches; // resources that users write in Envoy's own JSON
 mod instance; // inbound listeners, before they have the address of one sidecar
 mod jwt; // JWT authentication
+pub(crate) mod limits; // the size of a configuration, counted before it is built
 pub(crate) mod listeners; // listeners and filter chains
 pub(crate) mod names; // names of clusters, SNIs and SPIFFE IDs
 pub(crate) mod proxying; // TCP proxies and HTTP connection managers
@@ -22,6 +23,7 @@ pub(crate) mod routes; // route configurations
 pub(crate) mod settings; // keys of the opaque `Config` maps
 mod sidecar; // sidecars
 pub(crate) mod tls; // TLS contexts
+mod validation; // leaves out what Envoy would reject
 pub(crate) mod values; // durations, addresses and matchers
 
 pub(crate) use context::{Context, Warnings};
@@ -45,6 +47,9 @@ pub(crate) enum TranslateError {
     /// The settings contradict each other, or an escape hatch is invalid. Consul's status for this is `Unavailable`.
     #[error("{0}")]
     Invalid(String),
+    /// One service cannot be served. [`Messages::add_part`] leaves it out, so that its owner cannot stop a proxy's other updates.
+    #[error("{0}")]
+    Part(String),
     /// An extension with `Required` failed. Consul's status for this is `InvalidArgument`.
     #[error("{0}")]
     Extension(String),
@@ -65,6 +70,29 @@ pub(crate) struct Messages {
     pub(crate) clusters: Vec<Cluster>,
     pub(crate) endpoints: Vec<ClusterLoadAssignment>,
     pub(crate) secrets: Vec<Secret>,
+}
+
+impl Messages {
+    /// Adds the resources of one service, or none of them if `add` fails with [`TranslateError::Part`].
+    fn add_part<T: Default>(
+        &mut self,
+        name: &dyn std::fmt::Display,
+        warnings: &Warnings,
+        add: impl FnOnce(&mut Self) -> Result<T, TranslateError>,
+    ) -> Result<T, TranslateError> {
+        let mut part = Self::default();
+        let outcome = add(&mut part);
+        if let Err(TranslateError::Part(cause)) = outcome {
+            warnings.add(format!("\"{name}\" is left out: {cause}"));
+            return Ok(T::default());
+        }
+        self.listeners.extend(part.listeners);
+        self.routes.extend(part.routes);
+        self.clusters.extend(part.clusters);
+        self.endpoints.extend(part.endpoints);
+        self.secrets.extend(part.secrets);
+        outcome
+    }
 }
 
 /// The configuration of all proxies that share a snapshot.
@@ -89,6 +117,7 @@ pub(crate) fn translate(snapshot: &Snapshot) -> Result<Translation, TranslateErr
         _ => gateways::translate(&mut context, &mut messages)?,
     }
     crate::extensions::apply(&context, &mut messages)?;
+    validation::leave_out_invalid(&mut messages, &context.warnings);
     Ok(Translation::encode(messages, &snapshot.kind, context.warnings))
 }
 
@@ -100,19 +129,16 @@ impl Translation {
             .chain(encode_all(ResourceType::Cluster, &messages.clusters))
             .chain(encode_all(ResourceType::Endpoints, &messages.endpoints))
             .chain(encode_all(ResourceType::Secret, &messages.secrets));
+        // If the only listener is left out, its earlier version must not stay with outdated intentions.
         let may_be_empty: &[ResourceType] = match kind {
-            Kind::Sidecar(_) => &[],
-            Kind::MeshGateway(_) | Kind::TerminatingGateway(_) => &[ResourceType::Cluster],
+            Kind::Sidecar(_) => &[ResourceType::Listener],
+            Kind::MeshGateway(_) | Kind::TerminatingGateway(_) => &[ResourceType::Cluster, ResourceType::Listener],
             Kind::IngressGateway(_) | Kind::ApiGateway(_) => {
                 &[ResourceType::Cluster, ResourceType::Listener, ResourceType::Route]
             }
         };
         let shared = may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty);
-        Self {
-            shared: if matches!(kind, Kind::TerminatingGateway(_)) { shared.with_guarded_clusters() } else { shared },
-            unbound: unbound.into_iter().map(UnboundListener::new).collect(),
-            warnings: warnings.into_vec(),
-        }
+        Self { shared, unbound: unbound.into_iter().map(UnboundListener::new).collect(), warnings: warnings.into_vec() }
     }
 
     /// Returns all resources of the proxy that is registered with this address and port. Only a sidecar's inbound listeners are new

@@ -15,7 +15,9 @@ use tokio::{
 };
 
 use super::{
-    Environment, EnvoyVersion, Reader, Registration, Snapshot, gather,
+    Environment, EnvoyVersion, Reader, Registration, Snapshot,
+    fallback::Untranslated,
+    gather,
     principal::Credentials,
     registry::{Registry, shrink},
     table::{Listener, Read, Reads, Table, Wait},
@@ -44,6 +46,7 @@ pub(super) struct GroupKey {
 /// A configuration that was translated from a complete snapshot.
 pub(super) struct Published {
     pub(super) translation: Translation,
+    pub(super) snapshot: Snapshot,
     /// The leaves whose private keys the resources may contain.
     pub(super) leaves: Vec<Arc<IssuedCert>>,
 }
@@ -55,6 +58,8 @@ pub(super) struct Output {
     pub(super) published: Option<Arc<Published>>,
     /// Why the latest snapshot gave no configuration.
     pub(super) failure: Option<TranslateError>,
+    /// That snapshot, while the group has no good configuration. Each proxy then refreshes the configuration of its previous group.
+    pub(super) untranslated: Option<Arc<Untranslated>>,
     /// The last gathering was complete.
     pub(super) is_current: bool,
     /// Why the proxies cannot share this group, and must each join another.
@@ -219,12 +224,15 @@ impl GroupState {
                 let began = std::time::Instant::now();
                 let translated = translate(&snapshot);
                 metrics::histogram!(metric::PROXYCFG_TRANSLATE.name).record(began.elapsed().as_secs_f64() * 1000.0);
-                self.publish(translated, leaves);
+                match translated {
+                    Ok(translation) => self.publish(Published { translation, snapshot, leaves }),
+                    Err(error) => self.fail(error, Some(Untranslated { snapshot, leaves })),
+                }
             }
             wait
         });
         catch_unwind(attempt).unwrap_or_else(|_| {
-            self.publish(Err(TranslateError::new("internal error; the log has the cause")), Vec::new());
+            self.fail(TranslateError::new("internal error; the log has the cause"), None);
             Wait::No
         })
     }
@@ -260,31 +268,35 @@ impl GroupState {
         (snapshot, leaves, wait)
     }
 
-    fn publish(&self, translated: Result<Translation, TranslateError>, leaves: Vec<Arc<IssuedCert>>) {
+    fn publish(&self, mut published: Published) {
+        let service = self.registration.identity();
+        let last = self.output.lock().published.clone();
+        let is_new = |warning: &&String| last.as_ref().is_none_or(|it| !it.translation.warnings.contains(warning));
+        for warning in published.translation.warnings.iter().filter(is_new) {
+            tracing::warn!(?service, ?warning, "ignored a setting of a proxy");
+        }
+        if let Some(last) = &last {
+            // Streams that have not caught up hold the previous resources, which are then in memory only once.
+            published.translation.shared = published.translation.shared.sharing_with(&last.translation.shared);
+        }
+        let mut output = self.output.lock();
+        (output.published, output.failure, output.untranslated) = (Some(Arc::new(published)), None, None);
+        drop(output);
+        self.notify_members();
+    }
+
+    fn fail(&self, error: TranslateError, untranslated: Option<Untranslated>) {
         let service = self.registration.identity();
         let Output { published: last, failure: last_failure, .. } = self.output.lock().clone();
-        match translated {
-            Ok(mut translation) => {
-                let is_new =
-                    |warning: &&String| last.as_ref().is_none_or(|it| !it.translation.warnings.contains(warning));
-                for warning in translation.warnings.iter().filter(is_new) {
-                    tracing::warn!(?service, ?warning, "ignored a setting of a proxy");
-                }
-                if let Some(last) = &last {
-                    // Streams that have not caught up hold the previous resources, which are then in memory only once.
-                    translation.shared = translation.shared.sharing_with(&last.translation.shared);
-                }
-                let mut output = self.output.lock();
-                (output.published, output.failure) = (Some(Arc::new(Published { translation, leaves })), None);
-            }
-            Err(error) => {
-                metrics::counter!(metric::PROXYCFG_TRANSLATE_FAILED.name).increment(1);
-                if last_failure.as_ref() != Some(&error) {
-                    tracing::warn!(?service, error = ?error.to_string(), "failed to make the configuration of a proxy, which keeps its last one");
-                }
-                self.output.lock().failure = Some(error);
-            }
+        metrics::counter!(metric::PROXYCFG_TRANSLATE_FAILED.name).increment(1);
+        if last_failure.as_ref() != Some(&error) {
+            tracing::warn!(?service, error = ?error.to_string(), "failed to make the configuration of a proxy, which keeps its last one");
         }
+        let refreshed = untranslated.as_ref().and_then(|untranslated| untranslated.refresh(last.as_ref()?));
+        let mut output = self.output.lock();
+        output.untranslated = untranslated.filter(|_| last.is_none()).map(Arc::new);
+        (output.published, output.failure) = (refreshed.or(last), Some(error));
+        drop(output);
         self.notify_members();
     }
 
@@ -294,6 +306,6 @@ impl GroupState {
 }
 
 /// Runs a step on the pool for costly work. Unit tests run it in place, as their paused clock would jump while it runs elsewhere.
-async fn off_connection_threads(step: impl FnOnce() -> Wait + Send + 'static) -> Wait {
+pub(super) async fn off_connection_threads<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
     if cfg!(test) { step() } else { proconsul_budget::run_on_pool(step).await }
 }

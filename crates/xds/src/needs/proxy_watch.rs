@@ -15,7 +15,8 @@ use tonic::{Code, Status};
 
 use super::{
     ProxyProbe, ProxyRequest, Registration,
-    group::{GroupKey, GroupState, Membership, Output, Published, Split},
+    fallback::Untranslated,
+    group::{GroupKey, GroupState, Membership, Output, Published, Split, off_connection_threads},
     principal::LentToken,
     registration::{self, Found, Lookup},
     table::{Listener, Read},
@@ -79,6 +80,8 @@ struct Joined {
     permissions: Option<u64>,
     /// The group's configuration from which the proxy's resources were made last.
     taken: Option<Arc<Published>>,
+    /// The group's failed snapshot with which the proxy's last configuration was refreshed, and the result.
+    refreshed: Option<(Arc<Untranslated>, Option<Arc<Published>>)>,
 }
 
 /// Follows the configuration of one proxy. Dropping it releases all that only this proxy has needed.
@@ -95,6 +98,8 @@ pub(crate) struct ProxyWatch {
     joined: Option<Joined>,
     /// The previous group, which keeps its queries running until the new group has joined them.
     leaving: Option<Joined>,
+    /// The configuration that the proxy took last, from any group.
+    last: Option<Arc<Published>>,
 }
 
 impl ProxyWatch {
@@ -102,7 +107,17 @@ impl ProxyWatch {
         let watcher = &proxy.watcher;
         let local_changes = watcher.is_own_node(&proxy.request.node).then(|| watcher.table.process.local_changes());
         let (lookup, split) = (Lookup::Pending, Split::default());
-        Self { proxy, catalog: None, local_changes, is_local: false, lookup, split, joined: None, leaving: None }
+        Self {
+            proxy,
+            catalog: None,
+            local_changes,
+            is_local: false,
+            lookup,
+            split,
+            joined: None,
+            leaving: None,
+            last: None,
+        }
     }
 
     /// Returns a handle for reports about this proxy.
@@ -124,6 +139,9 @@ impl ProxyWatch {
                 Ok(rights) => {
                     if let Some(resources) = self.advance(&rights)? {
                         return Ok(resources);
+                    }
+                    if self.refresh_last().await {
+                        continue;
                     }
                 }
                 // The servers cannot be reached. The periodic check of tokens wakes the stream again.
@@ -160,6 +178,17 @@ impl ProxyWatch {
             return Err(Status::aborted("the token's permissions have changed; reconnect to get a new configuration"));
         }
         delivered.leaves.iter().try_for_each(|leaf| demand(&rights, access_to(leaf)))
+    }
+
+    /// Refreshes the proxy's last configuration if its group has none. Returns true if there was a new snapshot to do that with.
+    async fn refresh_last(&mut self) -> bool {
+        let (Some(joined), Some(last)) = (&mut self.joined, self.last.clone()) else { return false };
+        let untranslated = joined.membership.state().output.lock().untranslated.clone();
+        let is_new = |it: &Arc<Untranslated>| joined.refreshed.as_ref().is_none_or(|(used, _)| !Arc::ptr_eq(used, it));
+        let Some(untranslated) = untranslated.filter(is_new) else { return false };
+        let step = move || (Arc::clone(&untranslated), untranslated.refresh(&last));
+        joined.refreshed = Some(Box::pin(off_connection_threads(step)).await);
+        true
     }
 
     /// Takes in all that has changed, and returns the proxy's resources if they are new.
@@ -266,6 +295,7 @@ impl ProxyWatch {
             found: found.clone(),
             permissions: rights.version(),
             taken: None,
+            refreshed: None,
         });
         Ok(())
     }
@@ -273,7 +303,8 @@ impl ProxyWatch {
     /// Makes the proxy's resources from its group's configuration, unless it has them already.
     fn take(&mut self, output: Output, rights: &Rights) -> Result<Option<Resources>, Status> {
         let Some(joined) = &mut self.joined else { return Ok(None) };
-        let Some(published) = output.published else {
+        joined.refreshed.take_if(|_| output.published.is_some());
+        let Some(published) = output.published.or_else(|| joined.refreshed.as_ref()?.1.clone()) else {
             let is_first = self.proxy.seen.lock().delivered.is_none();
             return output
                 .failure
@@ -294,6 +325,7 @@ impl ProxyWatch {
             kind: registration.kind.clone(),
             permissions: joined.permissions,
         };
+        self.last = Some(Arc::clone(&published));
         joined.taken = Some(published);
         let mut seen = self.proxy.seen.lock();
         match seen.delivered.take().filter(|last| last.resources == resources) {
@@ -322,7 +354,7 @@ fn status_of(failure: TranslateError, proxy: &NodeService) -> Status {
         TranslateError::Extension(text) => {
             Status::invalid_argument(bind_names(&text, &proxy.address.to_str_lossy(), proxy.port))
         }
-        TranslateError::Invalid(text) => {
+        TranslateError::Invalid(text) | TranslateError::Part(text) => {
             Status::unavailable(format!("failed to generate all xDS resources from the snapshot: {text}"))
         }
     }

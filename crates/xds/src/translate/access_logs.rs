@@ -11,7 +11,7 @@ use proconsul_envoy::{
 use proconsul_structs::proxy::{ACCESS_LOG_FIELDS, AccessLogsConfig, LogSink};
 use prost_types::Any;
 
-use super::{TranslateError, values::inline};
+use super::{TranslateError, validation::syntax::is_format, values::inline};
 
 /// Returns the loggers of a listener if `is_listener`, and otherwise the loggers of a TCP proxy or an HTTP connection manager. A
 /// listener logs only the connections that match no filter chain.
@@ -19,7 +19,11 @@ pub(crate) fn access_logs(logs: &AccessLogsConfig, is_listener: bool) -> Result<
     if !logs.enabled || (is_listener && logs.disable_listener_logs) {
         return Ok(Vec::new());
     }
-    let invalid = || TranslateError::new("AccessLogs has an unknown Type, or a JSONFormat that is not a JSON object");
+    let invalid = || {
+        TranslateError::new(
+            "AccessLogs has an unknown Type, a JSONFormat that is not a JSON object, or an invalid % command",
+        )
+    };
     let no_route = || FilterSpecifier::ResponseFlagFilter(ResponseFlagFilter { flags: vec!["NR".into()] });
     Ok(vec![AccessLog {
         name: if is_listener { "Consul Listener Log" } else { "Consul Listener Filter Log" }.into(),
@@ -51,13 +55,22 @@ fn format(logs: &AccessLogsConfig) -> Option<Format> {
         if !line.ends_with('\n') {
             line.push('\n');
         }
-        return Some(Format::TextFormatSource(inline(line)));
+        return is_format(&line).then(|| Format::TextFormatSource(inline(line)));
     }
-    let fields = match logs.json_format.is_empty() {
+    let fields: serde_json::Map<String, serde_json::Value> = match logs.json_format.is_empty() {
         true => ACCESS_LOG_FIELDS.iter().map(|&(name, command)| (name.to_owned(), command.into())).collect(),
         false => serde_json::from_slice(&logs.json_format).ok()?,
     };
-    Some(Format::JsonFormat(json::to_struct(&fields)))
+    fields.values().all(has_valid_commands).then(|| Format::JsonFormat(json::to_struct(&fields)))
+}
+
+fn has_valid_commands(value: &serde_json::Value) -> bool {
+    match value {
+        serde_json::Value::String(text) => is_format(text),
+        serde_json::Value::Array(items) => items.iter().all(has_valid_commands),
+        serde_json::Value::Object(fields) => fields.values().all(has_valid_commands),
+        _ => true,
+    }
 }
 
 #[cfg(test)]

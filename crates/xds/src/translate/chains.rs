@@ -2,6 +2,8 @@
 //!
 //! Each resolver node gives a cluster. With failover that is an aggregate cluster over one cluster for each target, in order of
 //! preference. Routers and splitters give routes.
+use std::collections::{BTreeMap, btree_map::Entry};
+
 use proconsul_envoy::{
     aggregate,
     cluster::{
@@ -24,9 +26,10 @@ use proconsul_structs::{
 
 use super::{
     Context, Messages, TranslateError,
-    clusters::{apply_load_balancer, apply_upstream_settings, without_panic_mode},
+    clusters::{apply_load_balancer, apply_upstream_settings, static_cluster, without_panic_mode},
     endpoints::{Network, health_and_weight, instances_assignment},
     hatches,
+    limits::{SERVICE_BYTES_MAX, expanded_bytes, route_bytes},
     names::{EXPORTED_PREFIX, FAILOVER_PREFIX, imported_service_cluster, service_spiffe_id, service_stat_name},
     routes::{HeaderChanges, hash_policies, route_for_all, route_timeout, router_route, to_cluster},
     settings::{Protocol, UpstreamSettings},
@@ -77,16 +80,31 @@ impl<'a> Chain<'a> {
         if start.node_type != DiscoveryGraphNodeType::Router {
             // A resolver's timeout applies only here: a router has its own, and the branches of a split share one action.
             let timeout = start.resolver.as_ref().and_then(|resolver| route_timeout(resolver.request_timeout));
-            return Ok(self
-                .action(start)?
-                .map(|action| route_for_all(RouteAction { timeout, ..action }))
-                .into_iter()
-                .collect());
+            let Some(action) = self.action(start)? else { return Ok(Vec::new()) };
+            self.context.reserve("its splits", route_bytes(&action))?;
+            return Ok(vec![route_for_all(RouteAction { timeout, ..action })]);
         }
+        // Each action is built once, and copied only if all copies fit.
+        let mut actions = BTreeMap::new();
+        let mut bytes = 0;
+        for route in items(&start.routes) {
+            let sized = match actions.entry(&route.next_node) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(self.action(self.node(&route.next_node)?)?.map(|it| (route_bytes(&it), it)))
+                }
+            };
+            bytes +=
+                sized.as_ref().map_or(0, |(bytes, _)| *bytes) + route.definition.as_ref().map_or(0, expanded_bytes);
+            if bytes > SERVICE_BYTES_MAX {
+                break;
+            }
+        }
+        self.context.reserve("its routes times their splits", bytes)?;
         let mut routes = Vec::new();
         for route in items(&start.routes) {
-            if let Some(action) = self.action(self.node(&route.next_node)?)? {
-                routes.push(router_route(route.definition.as_ref().unwrap_or(&Default::default()), action));
+            if let Some(Some((_, action))) = actions.get(&route.next_node) {
+                routes.push(router_route(route.definition.as_ref().unwrap_or(&Default::default()), action.clone()));
             }
         }
         Ok(routes)
@@ -104,7 +122,7 @@ impl<'a> Chain<'a> {
             DiscoveryGraphNodeType::Splitter => self.split(node)?,
             _ => self.resolver_cluster(node)?.map(to_cluster),
         };
-        let hash_policy = hash_policies(node.load_balancer.as_ref())?;
+        let hash_policy = hash_policies(node.load_balancer.as_ref());
         Ok(action.map(|action| RouteAction { hash_policy, ..action }))
     }
 
@@ -149,6 +167,7 @@ impl<'a> Chain<'a> {
         peer_mode: &MeshGatewayMode,
         out: &mut Messages,
     ) -> Result<(), TranslateError> {
+        self.context.reserve("its targets times their instances", self.clusters_bytes()?)?;
         let (first_cluster, first_endpoints) = (out.clusters.len(), out.endpoints.len());
         for node in self.compiled.nodes.iter().flat_map(|nodes| nodes.values()) {
             if let Some(resolver) = &node.resolver {
@@ -168,6 +187,29 @@ impl<'a> Chain<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Estimates the chain's clusters and endpoints. The count stops above the limit.
+    fn clusters_bytes(&self) -> Result<usize, TranslateError> {
+        let mut bytes = 0;
+        for resolver in self.compiled.nodes.iter().flatten().filter_map(|(_, node)| node.resolver.as_ref()) {
+            let failover = resolver.failover.iter().filter(|_| self.upstreams.is_some());
+            for id in std::iter::once(&resolver.target).chain(failover.flat_map(|to| items(&to.targets))) {
+                let target = self.target(id)?;
+                let imported =
+                    self.upstreams.and_then(|upstreams| upstreams.peered.get(&UpstreamId::of_target(target)));
+                let instances = self.upstream.endpoints.get(id).or(imported.map(|peered| &peered.instances));
+                let gateways =
+                    self.upstream.gateways.values().filter(|_| target.datacenter != self.context.datacenter.as_str());
+                let dialled = instances.into_iter().chain(gateways).map(|it| it.as_slice()).max_by_key(|it| it.len());
+                bytes +=
+                    self.context.cluster_bytes(resolver.target.len() + target.sni.len(), dialled.unwrap_or_default());
+                if bytes > SERVICE_BYTES_MAX {
+                    return Ok(bytes);
+                }
+            }
+        }
+        Ok(bytes)
     }
 
     /// Returns whether an upstream's escape hatch is set and counts. It is ignored once config entries shape the chain.
@@ -228,7 +270,10 @@ impl<'a> Chain<'a> {
             out.endpoints.extend(self.assignment(&name, target, peer_mode));
             members.push(name);
         }
-        if failover.is_some() {
+        if failover.is_some() && members.is_empty() {
+            // Envoy rejects an aggregate cluster without members.
+            out.clusters.push(static_cluster(&base_name, connect_timeout, Vec::new()));
+        } else if failover.is_some() {
             let typed_config = Some(pack(&aggregate::ClusterConfig { clusters: members }));
             let aggregate = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config };
             out.clusters.push(Cluster {
@@ -325,7 +370,7 @@ impl<'a> Chain<'a> {
     }
 
     fn fault(&self, predicate: &str) -> TranslateError {
-        TranslateError::new(format!("the discovery chain of {:?} {predicate}", self.compiled.service_name))
+        TranslateError::Part(format!("the discovery chain of {:?} {predicate}", self.compiled.service_name))
     }
 }
 

@@ -63,6 +63,11 @@ pub(crate) fn cluster(name: &str, discovery: DiscoveryType, connect_timeout: Dur
     }
 }
 
+/// Replaces a cluster by one without endpoints. Its name stays, because Envoy rejects some routes to an unknown cluster.
+pub(crate) fn make_unreachable(cluster: &mut Cluster) {
+    *cluster = Cluster { connect_timeout: None, ..static_cluster(&cluster.name, Duration::default(), Vec::new()) };
+}
+
 /// A cluster with one endpoint and Envoy's default timeout. `host` is an IP address or a host name, as `discovery` requires.
 pub(crate) fn single_host_cluster(name: &str, discovery: DiscoveryType, host: &str, port: i64) -> Cluster {
     let endpoints = vec![endpoint(socket_address(host, port))];
@@ -179,7 +184,7 @@ pub(crate) fn apply_load_balancer(
         }
         LoadBalancerPolicy::Unknown(policy) => {
             let name = &cluster.name;
-            return Err(TranslateError::new(format!(
+            return Err(TranslateError::Part(format!(
                 "unsupported load balancer policy {policy:?} for cluster {name:?}"
             )));
         }

@@ -1,10 +1,19 @@
 //! The settings and certificates that apply to all resources of a proxy, converted once.
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+};
 
 use proconsul_envoy::{accesslog::AccessLog, hcm::http_connection_manager::Tracing};
 use proconsul_structs::{config_entry::Mesh, connect_ca::IssuedCert};
 
-use super::{access_logs, hatches, settings::ProxySettings, tls::join_pems, values::items};
+use super::{
+    access_logs, hatches,
+    limits::{WARNING_CHARS_MAX, WARNINGS_MAX},
+    settings::ProxySettings,
+    tls::join_pems,
+    values::items,
+};
 use crate::needs::Snapshot;
 
 /// A snapshot, and the values derived from it that many resources contain.
@@ -29,6 +38,8 @@ pub(crate) struct Context<'a> {
     /// Access loggers of TCP proxies and HTTP connection managers.
     pub(super) filter_logs: Vec<AccessLog>,
     pub(crate) warnings: Warnings,
+    /// The bytes that [`reserve`](Self::reserve) has counted.
+    pub(super) reserved: Cell<usize>,
 }
 
 impl<'a> Context<'a> {
@@ -50,6 +61,7 @@ impl<'a> Context<'a> {
             listener_logs: logs(true),
             filter_logs: logs(false),
             warnings,
+            reserved: Cell::new(0),
         }
     }
 }
@@ -61,7 +73,10 @@ pub(crate) struct Warnings(RefCell<BTreeSet<String>>);
 impl Warnings {
     /// Records a warning, unless it is there already.
     pub(crate) fn add(&self, warning: String) {
-        self.0.borrow_mut().insert(warning);
+        let mut warnings = self.0.borrow_mut();
+        let has_room = warnings.len() < WARNINGS_MAX;
+        let warning = if has_room { warning.as_str() } else { "more settings are ignored than are listed" };
+        warnings.insert(warning.chars().take(WARNING_CHARS_MAX).collect());
     }
 
     /// Returns the value, or records the error and returns the default.

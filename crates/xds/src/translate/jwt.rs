@@ -30,8 +30,9 @@ use proconsul_structs::{
 };
 
 use super::{
-    TranslateError,
+    TranslateError, Warnings,
     proxying::http_filter,
+    validation::syntax::{is_header_name, is_header_text},
     values::{string_matcher, strings},
 };
 
@@ -53,11 +54,15 @@ pub(super) fn claims(
     let mut tokens = Vec::new();
     for wanted in requirement.iter().flat_map(|requirement| requirement.providers.iter().flatten()) {
         let claim = |path: Vec<String>, value: &GoStr| {
-            let keys = [payload_key(&wanted.name)].into_iter().chain(path);
+            // Envoy rejects an empty key. Such a claim is looked up where no payload is, so no token has it.
+            let keys = match path.iter().any(String::is_empty) {
+                true => vec!["invalid_claim".to_owned()],
+                false => [vec![payload_key(&wanted.name)], path].concat(),
+            };
             let value = string_matcher(MatchPattern::Exact(value.to_string()));
             MetadataMatcher {
                 filter: FILTER.into(),
-                path: keys.map(|key| PathSegment { segment: Some(Segment::Key(key)) }).collect(),
+                path: keys.into_iter().map(|key| PathSegment { segment: Some(Segment::Key(key)) }).collect(),
                 value: Some(ValueMatcher { match_pattern: Some(value_matcher::MatchPattern::StringMatch(value)) }),
                 invert: false,
             }
@@ -70,11 +75,22 @@ pub(super) fn claims(
     Ok(tokens)
 }
 
+/// Estimates the memory of the rules for [`claims`], each of which repeats the provider's name.
+pub(super) fn claims_bytes(requirement: Option<&IntentionJwtRequirement>, providers: &Providers) -> usize {
+    let mut bytes = 0;
+    for wanted in requirement.iter().flat_map(|requirement| requirement.providers.iter().flatten()) {
+        let rule = 3 * size_of::<MetadataMatcher>() + wanted.name.len();
+        bytes += rule + providers.get(&wanted.name).map_or(0, |provider| provider.issuer.len());
+        for claim in wanted.verify_claims.iter().flatten() {
+            let path: usize = claim.path.iter().flatten().map(|key| 2 * size_of::<PathSegment>() + key.len()).sum();
+            bytes += rule + path + claim.value.len();
+        }
+    }
+    bytes
+}
+
 /// Returns the filter for the providers that the intentions name; `None`: they name no provider.
-pub(super) fn filter(
-    intentions: &[Shared<Intention>],
-    entries: &Providers,
-) -> Result<Option<HttpFilter>, TranslateError> {
+pub(super) fn filter(intentions: &[Shared<Intention>], entries: &Providers, warnings: &Warnings) -> Option<HttpFilter> {
     let requirements = intentions.iter().flat_map(|intention| {
         let of_permissions = intention.permissions.iter().flatten().filter_map(|permission| permission.jwt.as_ref());
         of_permissions.chain(&intention.jwt)
@@ -85,21 +101,25 @@ pub(super) fn filter(
         if providers.contains_key(&name) {
             continue;
         }
-        providers.insert(name.clone(), provider(find(entries, &wanted.name)?)?);
+        // Without the entry, the RBAC filter denies every request.
+        let entry = find(entries, &wanted.name).ok()?;
+        let usable =
+            provider(entry).inspect_err(|cause| warnings.add(format!("{cause}; none of its tokens is accepted")));
+        providers.insert(name.clone(), usable.unwrap_or_else(|_| without_keys(entry)));
         let requirements =
             [RequiresType::ProviderName(name), RequiresType::AllowMissingOrFailed(())].map(requires).into();
         attempts.push(requires(RequiresType::RequiresAny(JwtRequirementOrList { requirements })));
     }
     let attempt_all = match <[JwtRequirement; 1]>::try_from(attempts) {
         Ok([only]) => only,
-        Err(requirements) if requirements.is_empty() => return Ok(None),
+        Err(requirements) if requirements.is_empty() => return None,
         Err(requirements) => requires(RequiresType::RequiresAll(JwtRequirementAndList { requirements })),
     };
     let rule = RequirementRule {
         r#match: Some(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".into())), ..Default::default() }),
         requirement_type: Some(RequirementType::Requires(attempt_all)),
     };
-    Ok(Some(http_filter(FILTER, pack(&JwtAuthentication { providers, rules: vec![rule], ..Default::default() }))))
+    Some(http_filter(FILTER, pack(&JwtAuthentication { providers, rules: vec![rule], ..Default::default() })))
 }
 
 fn provider(entry: &JwtProvider) -> Result<jwt_authn::JwtProvider, TranslateError> {
@@ -126,7 +146,22 @@ fn provider(entry: &JwtProvider) -> Result<jwt_authn::JwtProvider, TranslateErro
             provider.from_cookies.push(cookie.name.to_string());
         }
     }
+    let is_valid = |header: &JwtHeader| is_header_name(&header.name) && is_header_text(&header.value_prefix);
+    if !provider.from_headers.iter().all(is_valid) || !is_header_text(&provider.forward_payload_header) {
+        return Err(TranslateError::new(format!("the JWT provider {:?} has an invalid header", entry.name)));
+    }
     Ok(provider)
+}
+
+/// A provider that verifies no token. It still removes a caller's own value of the header in which the service expects the payload.
+fn without_keys(entry: &JwtProvider) -> jwt_authn::JwtProvider {
+    let header = entry.forwarding.as_ref().map(|forwarding| forwarding.header_name.to_string());
+    jwt_authn::JwtProvider {
+        issuer: entry.issuer.to_string(),
+        forward_payload_header: header.filter(|name| is_header_text(name)).unwrap_or_default(),
+        jwks_source_specifier: Some(key_sets::unavailable()),
+        ..Default::default()
+    }
 }
 
 fn find<'a>(providers: &'a Providers, name: &GoStr) -> Result<&'a JwtProvider, TranslateError> {

@@ -9,7 +9,6 @@ use proconsul_envoy::{
     listener_filters::{
         http_inspector::v3::HttpInspector, original_dst::v3::OriginalDst, tls_inspector::v3::TlsInspector,
     },
-    network_filters::sni_cluster::v3::SniCluster,
     pack,
 };
 use proconsul_structs::proxy::Upstream;
@@ -75,11 +74,6 @@ pub(crate) fn matching_sni(server_names: Vec<String>) -> FilterChainMatch {
 /// A network filter.
 pub(crate) fn network_filter(name: &str, config: Any) -> Filter {
     Filter { name: name.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) }
-}
-
-/// The network filter that chooses the cluster whose name is the connection's SNI.
-pub(crate) fn sni_cluster() -> Filter {
-    network_filter("envoy.filters.network.sni_cluster", pack(&SniCluster::default()))
 }
 
 /// The listener filter that reads the SNI of a connection.

@@ -74,12 +74,12 @@ impl Context<'_> {
             }
             Routing::Cluster(cluster) => Ok(self.tcp_proxy(proxying.stat_prefix, proxying.name, cluster)),
             Routing::Discovered | Routing::Route(_) => {
-                Err(TranslateError::new("RDS is not compatible with the tcp proxy filter"))
+                Err(TranslateError::Part("RDS is not compatible with the tcp proxy filter".to_owned()))
             }
         }
     }
 
-    /// A TCP proxy. `cluster` may be empty if an earlier filter chooses the cluster.
+    /// A TCP proxy. With an empty `cluster` it closes every connection.
     pub(crate) fn tcp_proxy(&self, stat_prefix: &str, name: &str, cluster: &str) -> Filter {
         let proxy = TcpProxy {
             stat_prefix: full_stat_prefix(stat_prefix, name),

@@ -32,7 +32,9 @@ use proconsul_structs::{
 use proconsul_types::ColdSort;
 
 use self::principals::{Callers, Source};
-use super::{TranslateError, Warnings, jwt, listeners::network_filter, proxying::http_filter};
+use super::{
+    TranslateError, Warnings, jwt, limits::INTENTIONS_BYTES_MAX, listeners::network_filter, proxying::http_filter,
+};
 use crate::needs::Snapshot;
 
 /// The intentions towards one service, with all else that decides whether a caller may reach the service.
@@ -115,9 +117,27 @@ impl<'a> Authorization<'a> {
 
     /// Returns the HTTP filter that decides each request. It follows the [JWT filter](Self::jwt_filter).
     ///
-    /// # Errors
-    /// An intention names a JWT provider that does not exist.
-    pub(crate) fn http_filter(&self) -> Result<HttpFilter, TranslateError> {
+    /// If the intentions cannot be translated, the filter denies every request. An error would leave the old intentions in force.
+    pub(crate) fn http_filter(&self, warnings: &Warnings) -> HttpFilter {
+        let rules = Some(self.http_rules(warnings).unwrap_or_else(|cause| {
+            warnings.add(format!("every request is denied, because {cause}"));
+            Rbac { action: Action::Allow.into(), ..Default::default() }
+        }));
+        http_filter("envoy.filters.http.rbac", pack(&http_filters::rbac::v3::Rbac { rules, ..Default::default() }))
+    }
+
+    fn http_rules(&self, warnings: &Warnings) -> Result<Rbac, TranslateError> {
+        let mut bytes = 0_usize;
+        for intention in self.intentions {
+            bytes = bytes.saturating_add(permissions::estimated_bytes(intention, self.jwt_providers));
+            if bytes > INTENTIONS_BYTES_MAX {
+                return Err(TranslateError::new(format!(
+                    "the intentions for {:?} exceed the limit of {} MiB; use fewer permissions or JWT claims",
+                    intention.destination_name,
+                    INTENTIONS_BYTES_MAX >> 20
+                )));
+            }
+        }
         let callers = Callers::new(self, true);
         let (mut whole_sources, mut by_request, mut position) = (Vec::new(), Vec::new(), 0);
         let rules = self.rules(&callers);
@@ -132,7 +152,7 @@ impl<'a> Authorization<'a> {
                 whole_sources.extend(principals::without_token(caller(), &tokens));
             }
             if has_permissions(intention) {
-                let permissions = permissions::listed(intention, self.default_allow, self.jwt_providers)?;
+                let permissions = permissions::listed(intention, self.default_allow, self.jwt_providers, warnings)?;
                 if permissions.is_empty() {
                     continue;
                 }
@@ -145,16 +165,12 @@ impl<'a> Authorization<'a> {
             }
             position += 1;
         }
-        let rules = Some(self.policies(whole_sources, by_request));
-        Ok(http_filter("envoy.filters.http.rbac", pack(&http_filters::rbac::v3::Rbac { rules, ..Default::default() })))
+        Ok(self.policies(whole_sources, by_request))
     }
 
     /// Returns the first HTTP filter of a sidecar's public listener, which verifies tokens; `None`: no intention asks for a token.
-    ///
-    /// # Errors
-    /// An intention names a JWT provider that does not exist, or that has no usable key set.
-    pub(crate) fn jwt_filter(&self) -> Result<Option<HttpFilter>, TranslateError> {
-        jwt::filter(self.intentions, self.jwt_providers)
+    pub(crate) fn jwt_filter(&self, warnings: &Warnings) -> Option<HttpFilter> {
+        jwt::filter(self.intentions, self.jwt_providers, warnings)
     }
 
     /// Returns the intentions that can take effect, highest precedence first.

@@ -26,7 +26,7 @@ use proconsul_structs::{
 use prost_types::Duration;
 
 use super::{
-    Context, TranslateError,
+    Context,
     values::{duration, items, non_empty, nonzero_duration, regex, string_matcher, strings},
 };
 
@@ -186,12 +186,12 @@ pub(crate) fn is_hash_based(balancer: &LoadBalancer) -> bool {
 }
 
 /// The `hash_policy` of a route action that leads to clusters with this load balancer.
-pub(crate) fn hash_policies(balancer: Option<&LoadBalancer>) -> Result<Vec<route_action::HashPolicy>, TranslateError> {
+pub(crate) fn hash_policies(balancer: Option<&LoadBalancer>) -> Vec<route_action::HashPolicy> {
     let policies = balancer.filter(|balancer| is_hash_based(balancer)).map(|balancer| items(&balancer.hash_policies));
     policies.unwrap_or_default().iter().map(hash_policy).collect()
 }
 
-fn hash_policy(policy: &HashPolicy) -> Result<route_action::HashPolicy, TranslateError> {
+fn hash_policy(policy: &HashPolicy) -> route_action::HashPolicy {
     let name = policy.field_value.to_string();
     let specifier = match &policy.field {
         _ if policy.source_ip => PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true }),
@@ -203,7 +203,8 @@ fn hash_policy(policy: &HashPolicy) -> Result<route_action::HashPolicy, Translat
             let ttl = if config.session { Some(Duration::default()) } else { nonzero_duration(config.ttl) };
             PolicySpecifier::Cookie(Cookie { name, ttl, path: config.path.to_string(), ..Default::default() })
         }
-        field => return Err(TranslateError::new(format!("unsupported load balancer hash policy field: {field}"))),
+        // Validation leaves this policy out, and reports it.
+        _ => return route_action::HashPolicy::default(),
     };
-    Ok(route_action::HashPolicy { terminal: policy.terminal, policy_specifier: Some(specifier) })
+    route_action::HashPolicy { terminal: policy.terminal, policy_specifier: Some(specifier) }
 }

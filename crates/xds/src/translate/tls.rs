@@ -19,10 +19,12 @@ use proconsul_structs::{
     connect_ca::IssuedCert,
 };
 use prost_types::Any;
+use x509_parser::pem::Pem;
 
 use super::{
     Context, TranslateError,
     settings::Protocol,
+    validation::syntax::check_sni,
     values::{inline, items, string_matcher},
 };
 
@@ -161,11 +163,28 @@ impl Context<'_> {
         downstream_socket(CommonTlsContext { alpn_protocols: alpn_protocols(protocol), ..common }, true)
     }
 
+    /// Returns true if Envoy can load a peer's trust bundle. Otherwise it would reject the listener that has the intentions.
+    fn is_usable(&self, peer: &PeeringTrustBundle) -> bool {
+        let roots = join_pems(&peer.root_pe_ms);
+        let mut blocks = Pem::iter_from_buffer(roots.as_bytes()).peekable();
+        let is_usable = !peer.trust_domain.is_empty()
+            && blocks.peek().is_some()
+            && blocks.all(|block| block.is_ok_and(|block| block.label == "CERTIFICATE" && block.parse_x509().is_ok()));
+        if !is_usable {
+            self.warnings
+                .add(format!("the peer {:?} is not trusted, because its trust bundle is invalid", peer.peer_name));
+        }
+        is_usable
+    }
+
     /// Checks a certificate only against the roots of the trust domain that it names. One list of all roots would let a peer's CA
     /// issue certificates for local services.
     fn validation_by_domain(&self, peers: &[PeeringTrustBundle]) -> CertificateValidationContext {
-        let mut roots: BTreeMap<_, _> =
-            peers.iter().map(|peer| (&peer.trust_domain, join_pems(&peer.root_pe_ms))).collect();
+        let mut roots: BTreeMap<_, _> = peers
+            .iter()
+            .filter(|peer| self.is_usable(peer))
+            .map(|peer| (&peer.trust_domain, join_pems(&peer.root_pe_ms)))
+            .collect();
         // Inserted last, so that a peer that claims the local trust domain cannot replace the local roots.
         roots.insert(&self.trust_domain, self.roots.clone());
         let domain = |(name, roots): (&String, String)| TrustDomain {
@@ -190,10 +209,11 @@ impl Context<'_> {
         spiffe_ids: &[String],
         peer: Option<&PeeringTrustBundle>,
     ) -> Result<TransportSocket, TranslateError> {
+        check_sni(&sni)?;
         let roots = peer.map_or_else(|| self.roots.clone(), |peer| join_pems(&peer.root_pe_ms));
-        if roots.is_empty() {
+        if roots.is_empty() || peer.is_some_and(|peer| !self.is_usable(peer)) {
             // Envoy would not validate the upstream at all.
-            return Err(TranslateError::new(format!("there are no root certificates to validate {sni:?}")));
+            return Err(TranslateError::Part(format!("there are no root certificates to validate {sni:?}")));
         }
         let leaf =
             self.leaf.ok_or_else(|| TranslateError::new(format!("there is no leaf certificate to dial {sni:?}")))?;

@@ -19,9 +19,10 @@ pub(crate) fn strings(list: &List<GoStr>) -> Vec<String> {
     items(list).iter().map(GoStr::to_string).collect()
 }
 
-/// Converts a duration.
+/// Converts a duration. Envoy rejects a negative duration, and in some fields one of 2³² seconds, so it is clamped.
 pub(crate) fn duration(span: GoDuration) -> Duration {
-    Duration { seconds: span.0 / 1_000_000_000, nanos: (span.0 % 1_000_000_000) as i32 }
+    let nanos = span.0.max(0);
+    Duration { seconds: (nanos / 1_000_000_000).min(u32::MAX.into()), nanos: (nanos % 1_000_000_000) as i32 }
 }
 
 /// Converts a number of milliseconds.

@@ -83,13 +83,45 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
         let source = format!("source-{round}");
         ["web", "db"].into_iter().for_each(|service| server.deny(&source, service));
         other.run_until_held(Listener, &source);
-        faulty.run_until("nothing", |_| true);
-        assert!(faulty.touched.is_empty() && faulty.end.is_none(), "{cause}: {:?}", faulty.end);
+        if round == 0 {
+            faulty.run_until("nothing", |_| true);
+            assert!(faulty.touched.is_empty() && faulty.end.is_none(), "{cause}: {:?}", faulty.end);
+        } else {
+            // The denial reaches a registered proxy although its settings cannot be translated.
+            faulty.run_until_held(Listener, &source);
+        }
 
         extend(json!([]));
         server.register("web", "web", json!({}));
         faulty.run_until_held(Listener, &source);
     }
+}
+
+#[test]
+fn an_upstream_that_is_too_large_or_cannot_be_translated_costs_only_itself() {
+    let server = Server::start(&Value::Null);
+    server.write_entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    // Splits that change headers may share their target.
+    let splits = vec![json!({"Weight": 0.2, "RequestHeaders": {"Remove": ["a"]}}); 500];
+    server.write_entry(json!({"Kind": "service-splitter", "Name": "api", "Splits": splits}));
+    let routes = vec![json!({"Match": {"HTTP": {"PathExact": "/"}}}); 6000];
+    let router = json!({"Kind": "service-router", "Name": "api", "Routes": routes});
+    server.write_entry(router);
+    let lambda = json!({"Name": "builtin/aws/lambda", "Required": true, "Arguments": {"ARN": "nonsense"}});
+    server.write_entry(
+        json!({"Kind": "service-defaults", "Name": "function", "Protocol": "http", "EnvoyExtensions": [lambda]}),
+    );
+    let upstreams = [("api", 5001), ("function", 5002), ("good", 5003)]
+        .map(|(name, port)| json!({"DestinationName": name, "LocalBindPort": port}));
+    server.register("web", "web", json!({"Upstreams": upstreams}));
+    let mut proxy = Proxy::configured(&server, "web");
+    server.explains("web", "routes times their splits exceed the limit of 32 MiB");
+    server.explains("web", "gets no traffic");
+    server.deny("caller", "web");
+    proxy.run_until_held(Listener, "svc/caller");
+    let listeners = proxy.held(Listener).to_string();
+    assert!(listeners.contains("good:127.0.0.1:5003") && !listeners.contains("api:127.0.0.1:5001"));
+    assert!(resident_kib(server.running.id()).is_none_or(|kib| kib < 512 << 10));
 }
 
 /// Resident memory of a process in KiB; `None`: the system has no `/proc`.

@@ -25,9 +25,12 @@ fn replay() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds");
     let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl", "filters.jsonl"];
     let text = files.map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
-    let text = close_forwarded_certificate_hole(&text);
+    let text = with_valid_values(&close_forwarded_certificate_hole(&text));
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     scenarios.iter_mut().filter(|scenario| scenario["name"] == "intentions/jwt-local").for_each(close_jwt_hole);
+    scenarios.iter_mut().for_each(adapt_stage);
+    // Consul closes the stream for this fault of an upstream. `bad_input` shows that proconsul serves the other upstreams.
+    scenarios.retain(|scenario| scenario["name"] != "extension/lambda-invalid-arn");
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
     }
@@ -66,6 +69,52 @@ fn close_jwt_hole(scenario: &mut Value) {
     let [others, token] = [0, 1].map(|at| principals[0]["andIds"]["ids"][at].clone());
     let cart = &others["andIds"]["ids"][1]["notId"];
     *principals = json!([{"andIds": {"ids": [cart, {"notId": token}]}}, others]);
+}
+
+/// Replaces two values that Envoy rejects: an empty key set gets a key, and an ejection time of zero is not sent.
+fn with_valid_values(recordings: &str) -> String {
+    recordings
+        .replace("eyJrZXlzIjpbXX0=", "eyJrZXlzIjpbeyJrdHkiOiJvY3QiLCJrIjoiQUFBQSJ9XX0=")
+        .replace(r#"{\"keys\":[]}"#, r#"{\"keys\":[{\"kty\":\"oct\",\"k\":\"AAAA\"}]}"#)
+        .replace(r#""baseEjectionTime":"0s","#, "")
+}
+
+/// Rewrites the resources of a stage and of its later stages.
+fn adapt_stage(stage: &mut Value) {
+    // Envoy rejects the host name in this static cluster.
+    if let Some(group) = stage.pointer_mut("/resources/clusters/jwks_cluster_c/loadAssignment/endpoints/0") {
+        *group = json!({});
+    }
+    let clusters: Vec<String> =
+        stage["resources"]["clusters"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
+    for (_, listener) in stage.pointer_mut("/resources/listeners").and_then(Value::as_object_mut).into_iter().flatten()
+    {
+        if let Some(chains) = listener.get_mut("filterChains").and_then(Value::as_array_mut) {
+            close_static_cluster_hole(chains, &clusters);
+        }
+    }
+    stage.get_mut("then").and_then(Value::as_array_mut).into_iter().flatten().for_each(adapt_stage);
+}
+
+/// Rewrites a gateway's last filter chain, which in Consul forwards to any cluster that the SNI names. In proconsul it forwards
+/// nothing, and a mesh gateway has a chain for each cluster that it serves.
+fn close_static_cluster_hole(chains: &mut Vec<Value>, clusters: &[String]) {
+    let Some(last) = chains.iter_mut().find(|chain| chain["filters"][0]["name"] == "envoy.filters.network.sni_cluster")
+    else {
+        return;
+    };
+    let mut proxy = last["filters"][1].clone();
+    last["filters"] = json!([proxy]);
+    for cluster in clusters.iter().filter(|name| !name.starts_with("exported~")) {
+        if !chains
+            .iter()
+            .flat_map(|chain| items(&chain["filterChainMatch"]["serverNames"]))
+            .any(|name| name == cluster.as_str())
+        {
+            proxy["typedConfig"]["cluster"] = json!(cluster);
+            chains.push(json!({"filterChainMatch": {"serverNames": [cluster]}, "filters": [proxy]}));
+        }
+    }
 }
 
 fn string(value: &Value) -> &str {

@@ -138,6 +138,13 @@ impl Server {
         self.write_entry(json!({"Kind": "service-intentions", "Name": service, "Sources": sources}));
     }
 
+    /// Waits until `proconsul explain proxy` prints `text`.
+    pub(super) fn explains(&self, id: &str, text: &str) {
+        let explain =
+            || out(&proconsul().args(["explain", "proxy", id, "--admin"]).arg(self.admin_socket()).output().unwrap());
+        until(text, explain, |report| report.contains(text));
+    }
+
     fn admin(&self) -> Client {
         Client::new(Address::Unix(self.admin_socket()))
     }

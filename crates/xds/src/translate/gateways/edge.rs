@@ -1,4 +1,6 @@
 //! What ingress gateways and API gateways share: listeners for clients outside the mesh, and the clusters of their services.
+use std::collections::BTreeSet;
+
 use proconsul_envoy::{
     core::{TrafficDirection, TransportSocket},
     listener::{Filter, FilterChain, Listener},
@@ -43,7 +45,10 @@ impl<'a> EdgePort<'a> {
     /// Adds the clusters and endpoints of a service. They speak the listener's protocol.
     pub(super) fn add_clusters(&self, service: &GoStr, out: &mut Messages) -> Result<(), TranslateError> {
         let settings = UpstreamSettings { protocol: Some(self.protocol), ..UpstreamSettings::default() };
-        self.chain(service).map_or(Ok(()), |chain| chain.add_clusters(&settings, &MeshGatewayMode::Inherited, out))
+        let Some(chain) = self.chain(service) else { return Ok(()) };
+        out.add_part(service, &self.context.warnings, |out| {
+            chain.add_clusters(&settings, &MeshGatewayMode::Inherited, out)
+        })
     }
 
     /// Returns the name in statistics and the cluster of a TCP listener's service; `None`: the listener has nowhere to forward to.
@@ -101,7 +106,8 @@ impl<'a> EdgePort<'a> {
 
     /// Adds a listener with these filter chains for each bind address.
     pub(super) fn add_listeners(&self, name: &str, chains: &[FilterChain], inspects_tls: bool, out: &mut Messages) {
-        for bind in &self.settings.binds {
+        let binds = self.settings.binds.iter().enumerate();
+        for (_, bind) in binds.take_while(|(position, _)| self.context.fits_bind(*position, chains)) {
             out.listeners.push(Listener {
                 listener_filters: inspects_tls.then(tls_inspector).into_iter().collect(),
                 filter_chains: chains.to_vec(),
@@ -115,6 +121,7 @@ impl<'a> EdgePort<'a> {
 /// put a port other than 80 and 443 into the `Host` header.
 pub(super) fn domains(hosts: Vec<String>, port: i64) -> Vec<String> {
     let with_port = hosts.iter().filter(|host| !host.contains(':')).map(|host| format!("{host}:{port}"));
-    let added: Vec<_> = with_port.filter(|domain| !hosts.contains(domain)).collect();
+    let listed: BTreeSet<_> = hosts.iter().collect();
+    let added: Vec<_> = with_port.filter(|domain| !listed.contains(domain)).collect();
     [hosts, added].concat()
 }

@@ -13,7 +13,8 @@ use crate::{
         Context,
         clusters::{circuit_breakers, dns_cluster, dns_endpoints},
         endpoints::Network,
-        listeners::{filter_chain, sni_cluster, tls_inspector},
+        limits::endpoints_bytes,
+        listeners::{filter_chain, tls_inspector},
         names::service_sni,
         values::duration,
     },
@@ -70,6 +71,12 @@ impl Forwarder<'_> {
         Cluster { upstream_connection_options: options, ..cluster }
     }
 
+    /// Estimates a cluster and a filter chain for each of the [`portions`](Self::portions).
+    pub(super) fn portions_bytes(&self, name: &str, service: &LocalService) -> usize {
+        let each = size_of::<Cluster>() + self.context.listener_bytes() + 4 * name.len();
+        service.subsets.values().chain([&service.instances]).map(|instances| each + endpoints_bytes(instances)).sum()
+    }
+
     /// Returns the whole service, which has the instances of the resolver's default subset if there is one, and then each subset.
     pub(super) fn portions<'a>(&self, name: &str, service: &'a LocalService) -> Vec<Portion<'a>> {
         let sni = |subset: &str| service_sni(name, subset, &self.context.datacenter, &self.context.trust_domain);
@@ -89,8 +96,8 @@ impl Forwarder<'_> {
         subsets
     }
 
-    /// A listener with these filter chains, which match by SNI, and a last chain that forwards every other connection to the cluster
-    /// that its SNI names. Without that chain a gateway that has no services would not listen, and so would fail its health check.
+    /// A listener with these filter chains, which match by SNI, and a last chain that closes every other connection.
+    /// Without that chain a gateway that has no services would not listen, and so would fail its health check.
     pub(super) fn listener(
         &self,
         bind: &Bind,
@@ -98,8 +105,8 @@ impl Forwarder<'_> {
         mut filter_chains: Vec<FilterChain>,
         stat_prefix: &str,
     ) -> Listener {
-        let by_sni = vec![sni_cluster(), self.context.tcp_proxy(stat_prefix, &bind.name, "")];
-        filter_chains.push(filter_chain(None, by_sni, None));
+        // Envoy's `sni_cluster` filter has no place here: it would also forward to the clusters of the bootstrap.
+        filter_chains.push(filter_chain(None, vec![self.context.tcp_proxy(stat_prefix, &bind.name, "")], None));
         let listener = self.context.listener(&bind.name, &bind.host, bind.port, direction);
         Listener { listener_filters: vec![tls_inspector()], filter_chains, ..listener }
     }

@@ -21,6 +21,7 @@ use crate::{
     needs::gateways::ApiListener,
     translate::{
         TranslateError,
+        limits::{SERVICE_BYTES_MAX, expanded_bytes, route_bytes, splits},
         names::service_sni,
         routes::{HeaderChanges, router_route, to_cluster, virtual_host},
         values::items,
@@ -36,7 +37,16 @@ pub(super) fn virtual_hosts(port: &EdgePort<'_>, bound: &ApiListener) -> Result<
     let everything = [HttpMatch { path, ..Default::default() }];
     let mut by_host = BTreeMap::<String, Vec<(&HttpMatch, &HttpRouteRule)>>::new();
     for route in &bound.http_routes {
-        for host in served_hosts(&bound.listener.hostname, items(&route.hostnames)) {
+        let hosts = served_hosts(&bound.listener.hostname, items(&route.hostnames));
+        let reserved = rules_bytes(port, items(&route.rules)).and_then(|bytes| {
+            let bytes = hosts.len().saturating_mul(bytes + size_of::<VirtualHost>() + bound.listener.name.len());
+            port.context.reserve("its host names times their matches and splits", bytes)
+        });
+        if let Err(cause) = reserved {
+            port.context.warnings.add(format!("the http-route {:?} is left out: {cause}", route.name));
+            continue;
+        }
+        for host in hosts {
             let rules = by_host.entry(host).or_default();
             for rule in items(&route.rules) {
                 let matches = if items(&rule.matches).is_empty() { &everything[..] } else { items(&rule.matches) };
@@ -55,6 +65,24 @@ pub(super) fn virtual_hosts(port: &EdgePort<'_>, bound: &ApiListener) -> Result<
         hosts.push(virtual_host(&name, domains(vec![host], port.port), routes.collect::<Result<_, _>>()?));
     }
     Ok(hosts)
+}
+
+/// Estimates the routes that rules become for one host name. The count stops above the limit.
+fn rules_bytes(port: &EdgePort<'_>, rules: &[HttpRouteRule]) -> Result<usize, TranslateError> {
+    let mut bytes = 0;
+    for rule in rules {
+        let copies = items(&rule.matches).len().max(1);
+        let shared = size_of::<Route>() + expanded_bytes(&(&rule.filters, &rule.response_filters));
+        bytes += expanded_bytes(&rule.matches) + copies * shared;
+        for service in items(&rule.services) {
+            if bytes > SERVICE_BYTES_MAX {
+                return Ok(bytes);
+            }
+            let action = service_action(port, &service.name)?;
+            bytes += copies * (route_bytes(&action) + splits(&action).len().max(1) * expanded_bytes(service));
+        }
+    }
+    Ok(bytes)
 }
 
 /// Returns the host names of a route that a listener serves. A route without host names has the listener's host name.

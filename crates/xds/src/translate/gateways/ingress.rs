@@ -36,6 +36,7 @@ use crate::{
     translate::{
         Context, Messages, TranslateError,
         clusters::outlier_detection,
+        limits::expanded_bytes,
         listeners::{filter_chain, matching_sni},
         routes::{HeaderChanges, virtual_host},
         settings::Protocol,
@@ -90,7 +91,8 @@ fn add_http_listener(
     let mut shared_hosts = Vec::new();
     for link in &ingress.services {
         let Some(service) = definition(listener, &link.service.name) else { continue };
-        let Some(host) = service_host(port, link, service)? else { continue };
+        let host = out.add_part(&link.service.name, &context.warnings, |_| service_host(port, link, service))?;
+        let Some(host) = host else { continue };
         match own_certificate(service) {
             Some(_) => out.routes.push(context.route_configuration(&own_route_name(service), vec![host])),
             None => shared_hosts.push(host),
@@ -123,6 +125,7 @@ fn service_host(
     service: &IngressService,
 ) -> Result<Option<VirtualHost>, TranslateError> {
     let Some(chain) = port.chain(&link.service.name) else { return Ok(None) };
+    port.context.reserve("its hosts and headers", expanded_bytes(service) + port.context.listener_bytes())?;
     let name = link.service.name.to_str_lossy();
     let hosts = if items(&link.hosts).is_empty() { vec![format!("{name}.ingress.*")] } else { strings(&link.hosts) };
     let request = HeaderChanges::of(service.request_headers.as_ref());

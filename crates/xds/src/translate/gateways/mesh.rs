@@ -11,7 +11,10 @@
 //! | a service that is imported from a peer | the peer's mesh gateways |
 //! | a server, with WAN federation | that server, or the mesh gateways of its datacenter |
 //! | the servers of a peering, with `PeerThroughMeshGateways` | any local server, or the addresses of the peer |
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use proconsul_envoy::{
     cluster::cluster::DiscoveryType, core::TrafficDirection, endpoint::LbEndpoint,
@@ -36,13 +39,16 @@ use crate::{
         clusters::{apply_load_balancer, dns_cluster},
         endpoints::{Network, assignment, endpoint, instances_assignment},
         listeners::{filter_chain, matching_sni},
-        names::{datacenter_sni, exported_service_sni},
+        names::{EXPORTED_PREFIX, datacenter_sni, exported_service_sni},
         proxying::{Proxying, Routing},
         routes::{any_host, is_hash_based},
         settings::UpstreamSettings,
         values::{items, socket_address},
     },
 };
+
+/// Start of the statistics of the filter chains for local and imported services.
+const LOCAL_STAT_PREFIX: &str = "mesh_gateway_local.";
 
 /// Connections with one SNI, or with SNIs of one suffix, that the gateway forwards to one cluster as they are.
 struct Passthrough {
@@ -79,15 +85,27 @@ pub(super) fn translate(
     }
     let mut export_chains = Vec::new();
     for (service, export) in &needs.exports {
-        export_chains.extend(translator.add_export(&service.to_str_lossy(), export)?);
+        export_chains.extend(translator.out.add_part(service, &context.warnings, |out| {
+            Translator { context, forwarder, needs, passthroughs: Vec::new(), out }
+                .add_export(&service.to_str_lossy(), export)
+        })?);
     }
     let taken = translator.out.clusters.iter().map(|cluster| cluster.name.clone()).collect();
     translator.add_imports(&taken);
     translator.add_dialled_peers(&taken);
-    for bind in &settings.binds {
+    let named = translator.clusters_named_by_sni();
+    for (position, bind) in settings.binds.iter().enumerate() {
         let mut chains = export_chains.clone();
         chains.extend(translator.passthroughs.iter().map(|passthrough| passthrough.filter_chain(context, &bind.name)));
-        let listener = forwarder.listener(bind, TrafficDirection::Unspecified, chains, "mesh_gateway_local.");
+        // Each cluster has a separate chain, because Envoy drains the connections of a chain whose names change.
+        chains.extend(named.iter().map(|(sni, cluster)| {
+            let proxy = context.tcp_proxy(LOCAL_STAT_PREFIX, &bind.name, cluster);
+            filter_chain(Some(matching_sni(vec![sni.clone()])), vec![proxy], None)
+        }));
+        if !context.fits_bind(position, &chains) {
+            break;
+        }
+        let listener = forwarder.listener(bind, TrafficDirection::Unspecified, chains, LOCAL_STAT_PREFIX);
         translator.out.listeners.push(listener);
     }
     Ok(())
@@ -102,24 +120,45 @@ impl Passthrough {
 }
 
 impl Translator<'_> {
+    /// Returns the clusters that callers select by their name, by that name in lower case, as Envoy compares SNIs.
+    fn clusters_named_by_sni(&self) -> BTreeMap<String, String> {
+        let mut names: BTreeSet<_> = self.out.clusters.iter().map(|cluster| &cluster.name).collect();
+        names.retain(|name| !name.starts_with(EXPORTED_PREFIX) && !name.contains('*'));
+        // Of two spellings the one in lower case sorts last, and so stays.
+        let mut named: BTreeMap<_, _> =
+            names.into_iter().map(|name| (name.to_ascii_lowercase(), name.clone())).collect();
+        for passthrough in &self.passthroughs {
+            named.remove(&passthrough.server_name.to_ascii_lowercase());
+        }
+        named
+    }
+
     fn add_local_services(&mut self) -> Result<(), TranslateError> {
         let network = Network::SeenFrom(&self.context.datacenter);
         for (name, service) in &self.needs.services {
             // A hash needs the request, which the gateway cannot decrypt.
             let balancer = service.resolver.as_ref().and_then(|resolver| resolver.load_balancer.as_ref());
             let balancer = balancer.filter(|balancer| !is_hash_based(balancer));
-            for portion in self.forwarder.portions(&name.to_str_lossy(), service) {
-                let mut cluster = self.forwarder.eds_cluster(&portion.sni);
-                apply_resolver_timeout(&mut cluster, service);
-                apply_load_balancer(&mut cluster, balancer)?;
-                self.out.clusters.push(cluster);
-                self.out.endpoints.push(instances_assignment(
-                    &portion.sni,
-                    portion.instances,
-                    network,
-                    portion.only_passing,
-                ));
-            }
+            let forwarder = self.forwarder;
+            let name = name.to_str_lossy();
+            self.out.add_part(&name, &self.context.warnings, |out| {
+                forwarder
+                    .context
+                    .reserve("its subsets times their instances", forwarder.portions_bytes(&name, service))?;
+                for portion in forwarder.portions(&name, service) {
+                    let mut cluster = forwarder.eds_cluster(&portion.sni);
+                    apply_resolver_timeout(&mut cluster, service);
+                    apply_load_balancer(&mut cluster, balancer)?;
+                    out.clusters.push(cluster);
+                    out.endpoints.push(instances_assignment(
+                        &portion.sni,
+                        portion.instances,
+                        network,
+                        portion.only_passing,
+                    ));
+                }
+                Ok(())
+            })?;
         }
         Ok(())
     }
@@ -144,7 +183,7 @@ impl Translator<'_> {
         }
     }
 
-    /// An imported service's cluster has the SNI that the peer has given it, so that the listener's last filter chain finds it.
+    /// An imported service's cluster has the SNI that the peer has given it.
     fn add_imports(&mut self, taken: &BTreeSet<String>) {
         for instances in &self.needs.imports {
             let meta = instances.first().and_then(|instance| instance.service.as_ref()?.connect.peer_meta.as_ref());
@@ -155,14 +194,19 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns true if a peer may give a cluster this name. With the name of a local service it would get that service's traffic.
+    /// Returns true if a peer may give a cluster this name. With the name of a local service it would get that service's traffic, and
+    /// with the name of a cluster in Envoy's bootstrap the gateway would forward to that cluster.
     fn is_free(&self, taken: &BTreeSet<String>, sni: &str) -> bool {
-        if taken.contains(sni) {
+        let folded = sni.to_ascii_lowercase();
+        let has_form = folded.ends_with(".consul") && (folded.contains(".external.") || folded.contains(".peering."));
+        let is_free =
+            has_form && !sni.contains('*') && !folded.ends_with(&self.context.trust_domain) && !taken.contains(sni);
+        if !is_free {
             self.context
                 .warnings
-                .add(format!("a peer's SNI {sni:?} is ignored, because it is the name of another cluster"));
+                .add(format!("a peer's SNI {sni:?} is ignored, because it could name another cluster"));
         }
-        !taken.contains(sni)
+        is_free
     }
 
     fn add_remote_gateways(&mut self, name: &str, gateways: &Instances) {
@@ -259,7 +303,7 @@ impl Translator<'_> {
         let protocol = chain.protocol();
         let (routing, tls) = if protocol.is_http() {
             let Some(leaf) = context.leaf else { return Ok(None) };
-            let Some(routes) = context.warnings.ignoring(chain.routes().map(Some)) else { return Ok(None) };
+            let routes = chain.routes()?;
             self.out.routes.push(context.route_configuration(service, vec![any_host(service, routes)]));
             let bundles = self.needs.bundles.iter();
             let peers: Vec<_> = bundles

@@ -27,6 +27,7 @@ use crate::{
         Context, Messages, TranslateError,
         clusters::{apply_load_balancer, dns_cluster, static_cluster, use_http2},
         endpoints::{Network, endpoint, instances_assignment},
+        limits::{chain_bytes, route_bytes},
         listeners::{filter_chain, matching_sni},
         names::{destination_sni, exported_service_sni, service_stat_name},
         proxying::{Proxying, Routing},
@@ -34,6 +35,7 @@ use crate::{
         routes::{any_host, hash_policies, route_for_all, route_timeout, to_cluster},
         settings::{Protocol, ProxySettings},
         tls::{certificate, upstream_socket, validation},
+        validation::syntax::check_sni,
         values::{file, items, socket_address},
     },
 };
@@ -58,29 +60,52 @@ pub(super) fn translate(
     for service in &needs.services {
         let protocol = ProxySettings::read(&service.config.proxy_config, &context.warnings).protocol;
         let linked = Linked { context, forwarder, service, name: service.link.service.name.to_string(), protocol };
-        let first = out.clusters.len();
-        let action = match &service.local {
-            Some(local) => linked.add_instances(local, out)?,
-            None => linked.add_destination(out),
-        };
-        for (position, cluster) in out.clusters.iter_mut().skip(first).enumerate() {
-            cluster.transport_socket = originated_tls(&service.link);
-            let sni = &cluster.name;
-            chains.push(linked.filter_chain(sni, position == 0)?);
-            if protocol.is_http() {
-                let action =
-                    RouteAction { cluster_specifier: to_cluster(sni.clone()).cluster_specifier, ..action.clone() };
-                out.routes.push(context.route_configuration(sni, vec![any_host(sni, vec![route_for_all(action)])]));
-            }
-        }
+        chains.extend(out.add_part(&linked.name, &context.warnings, |out| linked.add(out))?);
     }
-    for bind in &settings.binds {
+    for (_, bind) in settings.binds.iter().enumerate().take_while(|(position, _)| context.fits_bind(*position, &chains))
+    {
         out.listeners.push(forwarder.listener(bind, TrafficDirection::Inbound, chains.clone(), "terminating_gateway."));
     }
     Ok(())
 }
 
 impl Linked<'_> {
+    /// Adds the service's clusters and routes to `out`, which is empty, and returns its filter chains.
+    fn add(&self, out: &mut Messages) -> Result<Vec<FilterChain>, TranslateError> {
+        let Self { context, service, .. } = *self;
+        check_sni(&service.link.sni.to_str_lossy())?;
+        context.reserve("its subsets or addresses times its instances and intentions", self.estimated_bytes()?)?;
+        let action = match &service.local {
+            Some(local) => self.add_instances(local, out)?,
+            None => self.add_destination(out),
+        };
+        let mut chains = Vec::new();
+        for (position, cluster) in out.clusters.iter_mut().enumerate() {
+            cluster.transport_socket = originated_tls(&service.link);
+            let sni = &cluster.name;
+            chains.push(self.filter_chain(sni, position == 0)?);
+            if self.protocol.is_http() {
+                let action =
+                    RouteAction { cluster_specifier: to_cluster(sni.clone()).cluster_specifier, ..action.clone() };
+                out.routes.push(context.route_configuration(sni, vec![any_host(sni, vec![route_for_all(action)])]));
+            }
+        }
+        Ok(chains)
+    }
+
+    fn estimated_bytes(&self) -> Result<usize, TranslateError> {
+        let link = &self.service.link;
+        let files = link.ca_file.len() + link.cert_file.len() + link.key_file.len();
+        let each = chain_bytes(&self.filter_chain(&self.name, true)?) + files;
+        let Some(local) = &self.service.local else {
+            let count = items(&self.service.config.destination.addresses).len();
+            return Ok(count.saturating_mul(each + self.context.cluster_bytes(self.name.len(), &[])));
+        };
+        let hash_policy = hash_policies(local.resolver.as_ref().and_then(|resolver| resolver.load_balancer.as_ref()));
+        let route = route_bytes(&RouteAction { hash_policy, ..Default::default() });
+        Ok((local.subsets.len() + 1).saturating_mul(each + route) + self.forwarder.portions_bytes(&self.name, local))
+    }
+
     /// Adds a cluster for the service and for each of its subsets, and returns what their route actions have in common.
     fn add_instances(&self, local: &LocalService, out: &mut Messages) -> Result<RouteAction, TranslateError> {
         let here = &self.context.datacenter;
@@ -114,7 +139,7 @@ impl Linked<'_> {
             out.clusters.push(cluster);
         }
         Ok(RouteAction {
-            hash_policy: hash_policies(balancer)?,
+            hash_policy: hash_policies(balancer),
             host_rewrite_specifier: self
                 .service
                 .link
@@ -168,7 +193,7 @@ impl Linked<'_> {
         let mut filters = Vec::new();
         if protocol.is_http() {
             authorization.warn(&context.warnings);
-            proxying.http_filters.push(authorization.http_filter()?);
+            proxying.http_filters.push(authorization.http_filter(&context.warnings));
             proxying.client_certificate =
                 context.forwards_client_certificates().then_some(ForwardClientCertDetails::AppendForward);
             proxying.normalizes_requests = authorization.needs_normalization();

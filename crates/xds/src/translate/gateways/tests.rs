@@ -145,16 +145,20 @@ fn an_address_is_bound_once_under_its_first_name() {
 }
 
 #[test]
-fn a_peer_cannot_take_the_name_of_a_local_service() {
+fn a_peer_cannot_take_the_name_of_a_local_service_or_a_static_cluster() {
     let peer_meta = Some(PeeringServiceMeta { sni: Some(vec![DB.into()]), ..Default::default() });
     let needs = MeshGateway {
         services: [("db".into(), local_service())].into(),
         imports: vec![instances("10.9.9.9", ServiceConnect { peer_meta, ..Default::default() })],
-        peer_servers: Arc::new([(DB.to_owned(), vec![ServiceAddress { address: "10.9.9.9".into(), port: 1 }])].into()),
+        peer_servers: Arc::new(
+            [DB, "local_agent"]
+                .map(|name| (name.to_owned(), vec![ServiceAddress { address: "10.9.9.9".into(), port: 1 }]))
+                .into(),
+        ),
         ..MeshGateway::default()
     };
     let out = translated(&snapshot(Kind::MeshGateway(Arc::new(needs))));
-    assert_eq!((out.clusters.len(), out.endpoints.len(), out.listeners[0].filter_chains.len()), (1, 1, 1));
+    assert_eq!((out.clusters.len(), out.endpoints.len(), out.listeners[0].filter_chains.len()), (1, 1, 2));
     let Some(HostIdentifier::Endpoint(endpoint)) = &out.endpoints[0].endpoints[0].lb_endpoints[0].host_identifier
     else {
         panic!("no endpoint")

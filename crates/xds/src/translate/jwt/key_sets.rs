@@ -1,5 +1,8 @@
 //! Where the keys of a JWT provider come from: the entry itself, a file beside the proxy, or a URL that needs a cluster.
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use proconsul_envoy::{
     cluster::{
         Cluster,
@@ -43,6 +46,9 @@ pub(super) fn source(provider: &JwtProvider) -> Result<JwksSourceSpecifier, Tran
     let key_set = provider.json_web_key_set.as_ref().ok_or_else(no_keys)?;
     let Some(local) = &key_set.local else {
         let remote = key_set.remote.as_ref().filter(|remote| !remote.uri.is_empty()).ok_or_else(no_keys)?;
+        if cluster(&provider.name, remote).is_none() || !remote.uri.iter().all(u8::is_ascii_graphic) {
+            return Err(invalid("has a URI without a host, or with characters that must be escaped"));
+        }
         return Ok(JwksSourceSpecifier::RemoteJwks(fetched(&provider.name, remote)));
     };
     let keys = if local.jwks.is_empty() {
@@ -51,22 +57,51 @@ pub(super) fn source(provider: &JwtProvider) -> Result<JwksSourceSpecifier, Tran
         // Go's decoder, which has accepted the entry, skips line breaks.
         let encoded: Vec<u8> = local.jwks.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
         let text = STANDARD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        inline(text.ok_or_else(|| invalid("has a JWKS that is not text in base64"))?)
+        inline(text.filter(|text| has_key(text)).ok_or_else(|| invalid("has a JWKS without a valid key"))?)
     };
     Ok(JwksSourceSpecifier::LocalJwks(keys))
+}
+
+/// A source that never has keys, because its cluster does not exist.
+pub(super) fn unavailable() -> JwksSourceSpecifier {
+    let http_uri =
+        Some(http_uri("http://keys.invalid/".to_owned(), "no_jwks_cluster".to_owned(), Some(milliseconds(1))));
+    JwksSourceSpecifier::RemoteJwks(jwt_authn::RemoteJwks { http_uri, ..Default::default() })
+}
+
+/// Returns true if a key set has a key with all members that Envoy needs.
+fn has_key(text: &str) -> bool {
+    let is_complete = |key: &serde_json::Value| {
+        let members: &[&str] = match key["kty"].as_str() {
+            Some("RSA") => &["n", "e"],
+            Some("EC") => &["x", "y"],
+            Some("OKP") => &["x"],
+            Some("oct") => &["k"],
+            _ => return false,
+        };
+        let is_base64 = |text: &str| !text.is_empty() && URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).is_ok();
+        members.iter().all(|member| key[*member].as_str().is_some_and(is_base64))
+    };
+    let set: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+    set["keys"].as_array().is_some_and(|keys| keys.iter().any(is_complete))
+}
+
+/// Converts a duration that Envoy needs to be at least a millisecond; `None`: its default applies.
+fn interval(span: proconsul_structs::GoDuration) -> Option<Duration> {
+    (span.0 >= 1_000_000).then(|| duration(span))
 }
 
 fn fetched(provider: &GoStr, remote: &RemoteJwks) -> jwt_authn::RemoteJwks {
     let timeout = milliseconds(remote.request_timeout_ms);
     jwt_authn::RemoteJwks {
         http_uri: Some(http_uri(remote.uri.to_string(), cluster_name(provider), Some(timeout))),
-        cache_duration: (remote.cache_duration.0 > 0).then(|| duration(remote.cache_duration)),
+        cache_duration: interval(remote.cache_duration),
         async_fetch: Some(JwksAsyncFetch { fast_listener: remote.fetch_asynchronously, ..Default::default() }),
         retry_policy: remote.retry_policy.as_ref().map(|retries| RetryPolicy {
             num_retries: Some(u32::try_from(retries.num_retries.max(0)).unwrap_or(u32::MAX)),
-            retry_back_off: retries.retry_policy_back_off.as_ref().map(|back_off| BackoffStrategy {
-                base_interval: Some(duration(back_off.base_interval)),
-                max_interval: Some(duration(back_off.max_interval)),
+            retry_back_off: retries.retry_policy_back_off.as_ref().and_then(|back_off| {
+                let base_interval = Some(interval(back_off.base_interval)?);
+                Some(BackoffStrategy { base_interval, max_interval: interval(back_off.max_interval) })
             }),
             ..Default::default()
         }),

@@ -17,7 +17,7 @@ use proconsul_structs::config_entry::{Mesh, RequestNormalizationMeshConfig};
 
 use super::{Authorization, permissions, principals::XFCC};
 use crate::translate::{
-    TranslateError, Warnings,
+    Warnings,
     listeners::network_filter,
     proxying::{CONNECTION_MANAGER, http_filter},
     values::regex,
@@ -99,15 +99,7 @@ impl Authorization<'_> {
     ///
     /// It is the HTTP filter if `is_http` and every chain has an HTTP connection manager. Otherwise it is the network filter, which
     /// denies the sources of L7 intentions.
-    ///
-    /// # Errors
-    /// An intention names a JWT provider that does not exist.
-    pub(crate) fn enforce_in_custom_listener(
-        &self,
-        listener: &mut Listener,
-        is_http: bool,
-        warnings: &Warnings,
-    ) -> Result<(), TranslateError> {
+    pub(crate) fn enforce_in_custom_listener(&self, listener: &mut Listener, is_http: bool, warnings: &Warnings) {
         let mut chains: Vec<_> = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain).collect();
         if is_http {
             let managers: Option<Vec<_>> = chains.iter_mut().map(|chain| first_manager(&mut chain.filters)).collect();
@@ -118,13 +110,13 @@ impl Authorization<'_> {
                         ForwardClientCertDetails::Sanitize | ForwardClientCertDetails::SanitizeSet
                     ));
                     authorization.warn(warnings);
-                    manager.http_filters.insert(0, authorization.http_filter()?);
+                    manager.http_filters.insert(0, authorization.http_filter(warnings));
                     if self.needs_normalization() {
                         normalize_requests(self.mesh, &mut manager);
                     }
                     *filter = network_filter(&filter.name, pack(&manager));
                 }
-                return Ok(());
+                return;
             }
             warnings.add(
                 "envoy_public_listener_json has a filter chain without an HTTP connection manager, so intentions are \
@@ -134,7 +126,6 @@ impl Authorization<'_> {
         }
         let rbac = self.network_filter();
         chains.into_iter().for_each(|chain| chain.filters.insert(0, rbac.clone()));
-        Ok(())
     }
 }
 

@@ -18,8 +18,9 @@ use proconsul_structs::{
 
 use super::is_allow;
 use crate::translate::{
-    TranslateError,
+    TranslateError, Warnings,
     jwt::{self, RequiredToken},
+    validation::syntax::{is_header_matcher, is_string_matcher},
     values::{folding_matcher, non_empty, regex, string_matcher},
 };
 
@@ -41,17 +42,45 @@ pub(super) fn listed(
     intention: &Intention,
     default_allow: bool,
     providers: &BTreeMap<GoStr, Shared<JwtProvider>>,
+    warnings: &Warnings,
 ) -> Result<Vec<Permission>, TranslateError> {
     let mut steps = Vec::new();
-    for permission in intention.permissions.iter().flatten() {
+    for (position, permission) in intention.permissions.iter().flatten().enumerate() {
         let tokens = jwt::claims(permission.jwt.as_ref(), providers)?;
-        let requests = permission.http.as_ref().map_or_else(any, requests);
+        let conditions = permission.http.as_ref().map(conditions).unwrap_or_default();
+        let (valid, invalid): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_valid);
         let allows = is_allow(&permission.action);
+        if !invalid.is_empty() {
+            let effect = if allows { "allows nothing" } else { "denies without that condition" };
+            warnings.add(format!(
+                "Permissions[{position}] of the intention from {:?} to {:?} has an invalid regular expression or header name, and {effect}",
+                intention.source_name, intention.destination_name
+            ));
+            if allows {
+                continue;
+            }
+        }
+        let requests = all(valid.into_iter().map(of).collect());
         // In a list of denials, an allowed request is exempt from the later permissions only if it has the token.
         let decided = with_token(requests.clone(), if allows && default_allow { &tokens[..] } else { &[] });
         steps.push(Step { requests, tokens, is_listed: allows != default_allow, decided });
     }
     Ok(first_match(&steps))
+}
+
+/// Estimates the memory of an intention's rules, in which later permissions repeat earlier permissions.
+pub(super) fn estimated_bytes(intention: &Intention, providers: &BTreeMap<GoStr, Shared<JwtProvider>>) -> usize {
+    let permissions = intention.permissions.as_deref().unwrap_or_default();
+    let mut flat = permissions.len();
+    while flat > FLAT_PERMISSIONS_MAX {
+        flat = flat.div_ceil(2);
+    }
+    let sizes = permissions.iter().map(|permission| {
+        let conditions = permission.http.as_ref().map(conditions).unwrap_or_default();
+        let own: usize = conditions.iter().map(|rule| size_of::<Permission>() + rule.encoded_len()).sum();
+        size_of::<Permission>() + own + jwt::claims_bytes(permission.jwt.as_ref(), providers)
+    });
+    sizes.sum::<usize>().saturating_mul(flat / 2 + 2) + 2 * jwt::claims_bytes(intention.jwt.as_ref(), providers)
 }
 
 /// Returns alternatives that select the requests whose first matching step is listed.
@@ -94,12 +123,20 @@ pub(super) fn header_matching(name: &str, pattern: String) -> HeaderMatcher {
     HeaderMatcher { name: name.into(), header_match_specifier: Some(specifier), ..Default::default() }
 }
 
-fn requests(http: &IntentionHttpPermission) -> Permission {
+fn is_valid(condition: &Rule) -> bool {
+    match condition {
+        Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(path)) }) => is_string_matcher(path),
+        Rule::Header(header) => is_header_matcher(header),
+        _ => true,
+    }
+}
+
+fn conditions(http: &IntentionHttpPermission) -> Vec<Rule> {
     let path = path(http).map(|path| PathMatcher { rule: Some(path_matcher::Rule::Path(string_matcher(path))) });
     let methods: Vec<_> = http.methods.iter().flatten().map(GoStr::to_str_lossy).collect();
     let methods = (!methods.is_empty()).then(|| header_matching(":method", methods.join("|")));
     let headers = http.header.iter().flatten().filter_map(header).chain(methods);
-    all(path.map(Rule::UrlPath).into_iter().chain(headers.map(Rule::Header)).map(of).collect())
+    path.map(Rule::UrlPath).into_iter().chain(headers.map(Rule::Header)).collect()
 }
 
 fn header(header: &IntentionHttpHeaderPermission) -> Option<HeaderMatcher> {

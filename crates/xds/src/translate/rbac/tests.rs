@@ -67,7 +67,8 @@ impl Service {
     }
 
     fn accepts(&self, request: &Request) -> bool {
-        let Some(ConfigType::TypedConfig(any)) = self.with(|it| it.http_filter()).unwrap().config_type else {
+        let Some(ConfigType::TypedConfig(any)) = self.with(|it| it.http_filter(&Warnings::default())).config_type
+        else {
             panic!()
         };
         request.passes(&unpack::<http_filters::rbac::v3::Rbac>(&any).unwrap().rules.unwrap())
@@ -199,7 +200,7 @@ fn a_long_list_of_permissions_keeps_its_order_and_does_not_grow_quadratically() 
     let prefixes: Vec<_> = prefixes.iter().map(|(prefix, allows)| (prefix.as_str(), *allows)).collect();
     for default_allow in [false, true] {
         let service = Service::new(default_allow, [by_paths("web", &prefixes)]);
-        let bytes = prost::Message::encoded_len(&service.with(|it| it.http_filter()).unwrap());
+        let bytes = prost::Message::encoded_len(&service.with(|it| it.http_filter(&Warnings::default())));
         assert!(bytes < 1 << 20, "{bytes} bytes");
         for (path, allows) in [
             ("/999", true),
@@ -298,9 +299,26 @@ fn no_caller_escapes_a_denial_by_leaving_out_its_token() {
 }
 
 #[test]
-fn an_unknown_jwt_provider_gives_no_filter() {
+fn an_unknown_jwt_provider_denies_every_request() {
     let service = Service::new(false, [Intention { jwt: token_of("gone"), ..intention("web", "db", true) }]);
-    assert!(service.with(|it| it.http_filter().is_err() && it.jwt_filter().is_err()));
+    assert!(!service.accepts(&Request { has_token: true, ..Request::from(OWN, "web") }));
+}
+
+#[test]
+fn an_invalid_condition_never_opens_access() {
+    for (default_allow, first_allows) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut intention = by_paths("web", &[("", first_allows), ("/", !first_allows)]);
+        intention.permissions.as_mut().unwrap()[0].http.as_mut().unwrap().path_regex = "/(".into();
+        let request = Request { path: "/a", ..Request::from(OWN, "web") };
+        assert!(!Service::new(default_allow, [intention]).accepts(&request), "{default_allow} {first_allows}");
+    }
+}
+
+#[test]
+fn intentions_above_the_limit_deny_every_request() {
+    let long = "/".repeat(INTENTIONS_BYTES_MAX / 1024);
+    let service = Service::new(true, [by_paths("web", &[(long.as_str(), false); 64])]);
+    assert!(!service.accepts(&Request::from(OWN, "other")));
 }
 
 #[test]
@@ -311,7 +329,7 @@ fn every_chain_of_a_custom_listener_is_guarded_and_normalizes_paths() {
         let (filter_chains, default_filter_chain) = (vec![chain.clone()], Some(default_chain.clone()));
         let mut listener = Listener { filter_chains, default_filter_chain, ..Default::default() };
         let service = Service::new(true, [by_paths("web", &[("/admin", false)])]);
-        service.with(|it| it.enforce_in_custom_listener(&mut listener, true, &Warnings::default())).unwrap();
+        service.with(|it| it.enforce_in_custom_listener(&mut listener, true, &Warnings::default()));
         [listener.filter_chains.remove(0), listener.default_filter_chain.unwrap()]
             .map(|mut chain| chain.filters.remove(0))
     };

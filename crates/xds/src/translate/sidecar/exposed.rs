@@ -31,6 +31,12 @@ static HAS_IPV6: LazyLock<bool> =
 pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) -> Result<(), TranslateError> {
     let proxy = &context.snapshot.proxy;
     for path in items(&proxy.expose.paths).iter().chain(&needs.exposed_checks) {
+        let address_bytes =
+            proxy.local_service_address.len() + proxy.local_service_socket_path.len() + bind_host(context).len();
+        let bytes = context.listener_bytes() + context.cluster_bytes(address_bytes, &[]);
+        if !context.warnings.ignoring(context.reserve("the exposed paths", bytes).map(|()| true)) {
+            break;
+        }
         let protocol = if path.protocol.is_empty() { Protocol::Http } else { Protocol::named(&path.protocol) };
         let mut cluster = LOCAL_APP_CLUSTER.to_owned();
         if path.local_path_port != proxy.local_service_port {

@@ -41,7 +41,7 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
     let is_generated = own.is_none();
     let mut listener = match own {
         Some(mut own) => {
-            authorization.enforce_in_custom_listener(&mut own, settings.protocol.is_http(), &context.warnings)?;
+            authorization.enforce_in_custom_listener(&mut own, settings.protocol.is_http(), &context.warnings);
             own
         }
         None => public_listener(context, &authorization)?,
@@ -114,8 +114,8 @@ fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) 
     let authorization = authorization.keeping_xfcc(forwards_certificates);
     authorization.warn(&context.warnings);
     let http_filters = [
-        authorization.jwt_filter()?,
-        Some(authorization.http_filter()?),
+        authorization.jwt_filter(&context.warnings),
+        Some(authorization.http_filter(&context.warnings)),
         forwards_certificates.then(caller_metadata_filter),
     ];
     let action = RouteAction {

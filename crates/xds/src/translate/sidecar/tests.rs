@@ -22,6 +22,17 @@ use crate::{
 
 const LISTENER: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
 
+const PEER_ROOT: &str = "-----BEGIN CERTIFICATE-----
+MIIBNDCB56ADAgECAhQ7E6P9JKa6OND+nBGjWtUeP4cbZTAFBgMrZXAwDzENMAsG
+A1UEAwwEcGVlcjAgFw0yNjEyMjgwNzUwMTBaGA8yMTI2MTIwNDA3NTAxMFowDzEN
+MAsGA1UEAwwEcGVlcjAqMAUGAytlcAMhAOwEPzEQaeH7dFPp/bAJuVepY6eZuVLk
+5kM4lkIL442ho1MwUTAdBgNVHQ4EFgQUv/myzT6KO2j4g+nfmhWqsxEM48AwHwYD
+VR0jBBgwFoAUv/myzT6KO2j4g+nfmhWqsxEM48AwDwYDVR0TAQH/BAUwAwEB/zAF
+BgMrZXADQQD90ITSkGrzBWA2qo8CwhAWKIAElve5tBeSUI6AdFc7TTjrzVKjNwam
+oqJ7RkOOADPtmaE2OKBnIgBVAdm7vEIC
+-----END CERTIFICATE-----
+";
+
 fn config(pairs: &[(&str, &str)]) -> Opaque {
     Some(pairs.iter().map(|(key, value)| ((*key).into(), Value::Str((*value).into()))).collect())
 }
@@ -107,14 +118,18 @@ fn the_default_chain_of_a_custom_public_listener_gets_mtls_and_intentions() {
 }
 
 #[test]
-fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain() {
+fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain_or_add_invalid_roots() {
     let bundle = |domain: &str| PeeringTrustBundle {
         trust_domain: domain.to_owned(),
-        root_pe_ms: vec!["peer's root".to_owned()],
+        root_pe_ms: vec![PEER_ROOT.to_owned()],
         ..Default::default()
     };
     let needs = Sidecar {
-        inbound_bundles: Arc::new(vec![bundle("local.consul"), bundle("peer.consul")]),
+        inbound_bundles: Arc::new(vec![
+            bundle("local.consul"),
+            bundle("peer.consul"),
+            PeeringTrustBundle { root_pe_ms: vec!["no certificate".to_owned()], ..bundle("broken.consul") },
+        ]),
         ..Default::default()
     };
     let resources = translate(&[], needs).unwrap().for_instance(&Default::default(), 21000);
@@ -123,7 +138,7 @@ fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain() {
         &public["filterChains"][0]["transportSocket"]["typedConfig"]["commonTlsContext"]["validationContext"];
     let expected = json!([
         {"name": "local.consul", "trustBundle": {"inlineString": "local root\n"}},
-        {"name": "peer.consul", "trustBundle": {"inlineString": "peer's root\n"}},
+        {"name": "peer.consul", "trustBundle": {"inlineString": PEER_ROOT}},
     ]);
     assert_eq!(validation["customValidatorConfig"]["typedConfig"]["trustDomains"], expected);
 }

@@ -58,7 +58,8 @@ pub(super) fn add(
     };
     add_destinations(context, needs, &mut listener, out)?;
     for upstream in needs.upstreams.chains.values() {
-        add_direct_targets(context, upstream, &mut listener, out)?;
+        let add = |out: &mut Messages| add_direct_targets(context, upstream, &mut listener, out);
+        out.add_part(&upstream.chain.service_name, &context.warnings, add)?;
     }
     if !context.mesh.is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only) {
         let name = ORIGINAL_DESTINATION_CLUSTER;
@@ -101,6 +102,7 @@ fn add_direct_targets(
         let target = upstream.chain.targets.as_ref().and_then(|targets| targets.get(id));
         let service = target.map_or(&upstream.chain.service_name, |target| &target.service).to_str_lossy();
         let sni = service_sni(&service, "", datacenter, trust_domain);
+        context.reserve("its targets", context.listener_bytes() + context.cluster_bytes(sni.len(), &[]))?;
         let name = format!("passthrough~{sni}");
         // A filter chain without addresses would match every connection.
         let Some(matching) = matching_addresses(&mut addresses.iter()) else { continue };
@@ -134,8 +136,16 @@ fn add_destinations(
     for (id, destination) in &needs.destinations {
         let Some(config) = &destination.defaults.destination else { continue };
         let protocol = Protocol::named(&destination.defaults.protocol);
-        for address in strings(&config.addresses) {
-            let name = add_destination_cluster(context, &id.name.to_str_lossy(), &address, destination, out)?;
+        let gateways = destination.gateways.as_ref().map(|gateways| gateways.as_slice()).unwrap_or_default();
+        let addresses = strings(&config.addresses);
+        let bytes =
+            addresses.len().saturating_mul(context.listener_bytes() + context.cluster_bytes(id.name.len(), gateways));
+        let reserve = |_: &mut Messages| context.reserve("its addresses times its gateways", bytes).map(|()| addresses);
+        for address in out.add_part(id, &context.warnings, reserve)? {
+            let add = |out: &mut Messages| {
+                add_destination_cluster(context, &id.name.to_str_lossy(), &address, destination, out).map(Some)
+            };
+            let Some(name) = out.add_part(&address, &context.warnings, add)? else { continue };
             if protocol.is_http() {
                 let host = virtual_host(&name, vec![address], vec![route_for_all(to_cluster(name.clone()))]);
                 http_ports.entry(config.port).or_insert((protocol, Vec::new())).1.push(host);

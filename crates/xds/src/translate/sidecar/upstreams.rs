@@ -42,23 +42,42 @@ pub(super) fn add(
     out: &mut Messages,
 ) -> Result<Vec<FilterChain>, TranslateError> {
     let upstreams = &needs.upstreams;
-    let mut builder = Builder { context, upstreams, out, redirected: Vec::new() };
+    let assigned = upstreams.chains.values().flat_map(assigned_ips).collect();
+    let mut redirected = Vec::new();
+    let mut add_one = |id: &UpstreamId, add: &dyn Fn(&mut Builder<'_>, &Dialled<'_>) -> Result<(), TranslateError>| {
+        let chains = out.add_part(id, &context.warnings, |out| {
+            let mut builder = Builder { context, upstreams, assigned: &assigned, out, redirected: Vec::new() };
+            let dialled = builder.dialled(id);
+            let hatches = dialled.settings.cluster_json.len() + dialled.settings.listener_json.len();
+            context.reserve("the upstreams", context.listener_bytes() + hatches)?;
+            add(&mut builder, &dialled)?;
+            Ok(builder.redirected)
+        });
+        chains.map(|chains| redirected.extend(chains))
+    };
     for (id, chain) in upstreams.chains.iter().filter(|(id, _)| upstreams.is_dialled(id)) {
-        builder.add_service(&builder.dialled(id), chain)?;
+        add_one(id, &|builder, dialled| builder.add_service(dialled, chain))?;
     }
     for (id, peered) in upstreams.trusted_peered().filter(|(id, _)| upstreams.is_dialled(id)) {
-        builder.add_imported(&builder.dialled(id), peered)?;
+        add_one(id, &|builder, dialled| builder.add_imported(dialled, peered))?;
     }
     for id in upstreams.config.keys().filter(|id| id.is_prepared_query) {
-        builder
-            .add_query(&builder.dialled(id), needs.prepared_queries.get(id).map(|instances| instances.as_slice()))?;
+        let instances = needs.prepared_queries.get(id).map(|instances| instances.as_slice());
+        add_one(id, &|builder, dialled| builder.add_query(dialled, instances))?;
     }
-    Ok(builder.redirected)
+    Ok(redirected)
+}
+
+/// The virtual IPs that the servers have assigned to a chain's service.
+fn assigned_ips(upstream: &UpstreamChain) -> impl Iterator<Item = &GoStr> {
+    items(&upstream.chain.auto_virtual_ips).iter().chain(items(&upstream.chain.manual_virtual_ips))
 }
 
 struct Builder<'a> {
     context: &'a Context<'a>,
     upstreams: &'a Upstreams,
+    /// The assigned virtual IPs of all upstreams. An instance cannot claim one for another service.
+    assigned: &'a BTreeSet<&'a GoStr>,
     out: &'a mut Messages,
     redirected: Vec<FilterChain>,
 }
@@ -117,8 +136,9 @@ impl<'a> Builder<'a> {
         })?;
         // The instances of the chain's own service name its virtual IPs, wherever the chain leads.
         let instances = upstream.endpoints.get(&chain_id(compiled)).map(|found| found.as_slice()).unwrap_or_default();
-        let assigned = items(&compiled.auto_virtual_ips).iter().chain(items(&compiled.manual_virtual_ips));
-        self.listen(dialled, filter, &mut assigned.chain(virtual_ips(&compiled.service_name, instances)));
+        let mut claimed = virtual_ips(&compiled.service_name, instances);
+        claimed.retain(|address| !self.assigned.contains(address));
+        self.listen(dialled, filter, &mut assigned_ips(upstream).chain(claimed));
         Ok(())
     }
 
@@ -127,6 +147,7 @@ impl<'a> Builder<'a> {
         let Dialled { id, settings, .. } = dialled;
         let context = self.context;
         let Some(bundle) = self.upstreams.peer_bundles.get(&id.peer) else { return Ok(()) };
+        context.reserve("its instances", context.cluster_bytes(id.name.len(), &peered.instances))?;
         let no_meta = PeeringServiceMeta::default();
         let meta = self.upstreams.peer_meta(id).unwrap_or(&no_meta);
         let protocol = Protocol::named(&meta.protocol);
@@ -195,6 +216,7 @@ impl<'a> Builder<'a> {
         let datacenter =
             if id.datacenter.is_empty() { &context.snapshot.environment.datacenter } else { &id.datacenter };
         let sni = query_sni(&id.name.to_str_lossy(), &datacenter.to_str_lossy(), &context.trust_domain);
+        context.reserve("its instances", context.cluster_bytes(sni.len(), instances.unwrap_or_default()))?;
         let protocol = settings.protocol.unwrap_or_default();
         let mut cluster = hatches::parse("envoy_cluster_json", &settings.cluster_json)?.unwrap_or_else(|| {
             let timeout = milliseconds(settings.connect_timeout_ms.unwrap_or(DEFAULT_CONNECT_TIMEOUT_MS));
