@@ -44,3 +44,9 @@ fn the_guide_to_your_own_rpc_system_quotes_its_example() {
         assert!(example.contains(&unindented(excerpt)), "the example no longer has:\n{excerpt}");
     }
 }
+
+/// Returns the commands in the code blocks of a page.
+pub(crate) fn commands_of(page: &str) -> Vec<String> {
+    let blocks = markdown::Page::read(page).blocks;
+    blocks.iter().flat_map(|block| shell::commands(&block.script)).map(|command| command.text).collect()
+}

@@ -1,6 +1,7 @@
-//! Envoy's configuration service, with simulated proxies.
+//! Envoy's configuration service, with simulated and real proxies.
 mod bad_input; // faulty proxies, registrations and entries
 mod balancing; // the limit of streams, and draining
+mod envoy; // a real Envoy
 mod normal; // replaces values that differ from run to run
 mod proxy; // a proxy that behaves as Envoy does
 mod recordings; // the scenarios that were recorded from Consul

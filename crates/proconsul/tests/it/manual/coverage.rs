@@ -8,7 +8,7 @@ const NOT_FOLLOWED: &[(&str, &str)] = &[
     ("CONTRIBUTING.md", "it starts the server of the README, and builds the workspace"),
     ("docs/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
     ("docs/benchmarks.md", "it builds and runs benchmarks"),
-    ("docs/envoy.md", "it needs Envoy, and its sidecars and their checks use fixed ports"),
+    ("docs/envoy.md", "it needs Envoy; the test xds::envoy::guide runs its commands"),
     ("docs/ignored-keys.md", "it reads /etc/consul.d"),
     ("docs/replace-consul.md", "it migrates a running Consul cluster on other hosts"),
     ("docs/rpc/connections.md", "it shows a second datacenter with a failing server"),

@@ -1,0 +1,130 @@
+//! A real Envoy, from the `PATH`. Without one these tests say that they skip, or fail if `PROCONSUL_REQUIRE_ENVOY` is set.
+mod accepted; // Envoy accepts what is sent for generated entries and instances
+mod guide; // the commands of docs/envoy.md
+mod traffic; // denials and gateways
+
+use std::{
+    env, fs,
+    io::{self, BufRead, BufReader, Write},
+    net::{SocketAddr, TcpListener},
+    process::{Child, Command},
+    thread,
+};
+
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use super::server::{NODE, Server};
+use crate::{
+    cluster::servers::until,
+    support::{ReservedPort, http, proconsul},
+};
+
+fn is_installed() -> bool {
+    let is_found = env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|dir| dir.join("envoy").is_file());
+    if !is_found {
+        let is_required = env::var_os("PROCONSUL_REQUIRE_ENVOY").is_some_and(|value| value != "0");
+        assert!(!is_required, "no envoy on the PATH, and PROCONSUL_REQUIRE_ENVOY is set: see CONTRIBUTING.md");
+        // The test harness would hide the output of `eprintln!`.
+        let _closed =
+            writeln!(io::stderr(), "skipped {}: no envoy on the PATH", thread::current().name().unwrap_or_default());
+    }
+    is_found
+}
+
+/// A process that is killed when the test ends. A test that fails prints its output.
+struct Background {
+    child: Child,
+    log: NamedTempFile,
+}
+
+impl Background {
+    fn start(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        let output = || log.as_file().try_clone().unwrap();
+        let child = command.stdout(output()).stderr(output()).spawn().unwrap();
+        Self { child, log }
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ended = (self.child.kill(), self.child.wait());
+        if thread::panicking() {
+            eprintln!("---- process {}\n{}", self.child.id(), fs::read_to_string(self.log.path()).unwrap_or_default());
+        }
+    }
+}
+
+struct Envoy {
+    _process: Background,
+    admin: ReservedPort,
+    /// The port with which the proxy is registered.
+    public: ReservedPort,
+}
+
+impl Envoy {
+    /// Registers a proxy, and starts it with `proconsul connect envoy`.
+    fn start(server: &Server, id: &str, kind: &str, proxy: Value) -> Self {
+        let admin = ReservedPort::new();
+        let public = ReservedPort::new();
+        register(
+            server,
+            json!({"Service": id, "Kind": kind, "Address": "127.0.0.1", "Port": public.address.port(), "Proxy": proxy}),
+        );
+        let mut command = proconsul();
+        command.args(["connect", "envoy", "-node-name", NODE, "-proxy-id", id]);
+        for (flag, address) in [
+            ("-http-addr", server.address("http")),
+            ("-grpc-addr", server.address("grpc")),
+            ("-admin-bind", admin.address),
+        ] {
+            command.arg(flag).arg(address.to_string());
+        }
+        command.args(["--", "--concurrency", "1", "--log-level", "warn"]);
+        Self { _process: Background::start(&mut command), admin, public }
+    }
+
+    /// Reads a page of the admin listener; it is empty while Envoy does not respond.
+    fn page(&self, path: &str) -> String {
+        http::request(self.admin.address, "GET", path, &[], b"")
+            .map(|page| page.text().into_owned())
+            .unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn shows(&self, path: &str, text: &str) {
+        until(text, || self.page(path), |page| page.contains(text));
+    }
+}
+
+fn server() -> Server {
+    Server::start(&json!({"ports": {"server": 0, "serf_lan": 0, "admin": -1, "http": 0, "dns": -1}}))
+}
+
+fn register(server: &Server, service: Value) {
+    server.call("Catalog.Register", &json!({"Node": NODE, "Address": "127.0.0.1", "Service": service}));
+}
+
+/// Starts an application that responds to every request with `status`, and returns its port.
+fn application(status: u16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        for mut connection in listener.incoming().map_while(Result::ok) {
+            thread::spawn(move || {
+                let _end_of_head = BufReader::new(&connection).lines().map_while(Result::ok).find(String::is_empty);
+                let _closed =
+                    write!(connection, "HTTP/1.1 {status} OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            });
+        }
+    });
+    port
+}
+
+/// Waits until a request gets this status.
+#[track_caller]
+fn responds(address: SocketAddr, status: u16) {
+    let call = || http::request(address, "GET", "/", &[], b"").map(|response| response.status);
+    until(&format!("status {status}"), call, |got| got.as_ref().ok() == Some(&status)).unwrap();
+}
