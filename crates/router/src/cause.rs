@@ -37,8 +37,8 @@ pub enum Cause {
     /// The server closed the connection before the answer.
     #[error("the server closed the connection before the response")]
     ClosedByPeer,
-    /// The server has sent nothing for so long, not even the answer to a ping, although the connection stands. Only calls that
-    /// may be made again end with this.
+    /// The server has sent nothing for so long, not even the answer to a ping, although the connection stands. A write ends
+    /// with this only after the hold time, and may have been applied.
     #[error("the server has not responded for {0:?}, not even to a ping")]
     Frozen(Duration),
     /// No answer came in time; the server was told to stop.

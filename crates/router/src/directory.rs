@@ -171,6 +171,17 @@ impl Directory {
         self.best_fitness(datacenter, avoid, now) == Some(Fitness::Down)
     }
 
+    /// Returns true if the server of a call in flight is silent, and new calls no longer wait for it: they go to another server, or fail
+    /// because the datacenter is down.
+    pub fn is_lost(&mut self, pick: &Pick, now: Instant) -> bool {
+        let listed = self.list_of(pick).and_then(|list| list.by_id(pick.id));
+        listed.is_some_and(|listed| listed.health.is_silent(listed.has_failed))
+            && matches!(
+                self.best_fitness(&pick.server.datacenter, &[pick.id], now),
+                Some(Fitness::Fresh | Fitness::Down)
+            )
+    }
+
     fn best_fitness(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> Option<Fitness> {
         let wanted = self.wanted(datacenter, avoid, now);
         Some(best_list(self.datacenters.get_mut(datacenter)?, wanted)?.0)

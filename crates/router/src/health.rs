@@ -182,7 +182,7 @@ impl Health {
                 let failing =
                     Failing { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
                 self.failing = Some(failing);
-                if self.failures >= FAILURES_MAX || outcome == Outcome::Frozen || failing.is_long() {
+                if is_trial || self.failures >= FAILURES_MAX || outcome == Outcome::Frozen || failing.is_long() {
                     self.leave_out(is_trial, now);
                 }
             }

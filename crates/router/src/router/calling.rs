@@ -12,7 +12,7 @@ use super::{
     exchange::{Destination, Exchange, Limits, Plan},
     now,
 };
-use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick, ServerId};
+use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick, ServerId, TRIAL_PAUSE_MIN};
 
 impl Inner {
     /// Makes a call or a connection, with as many attempts as it may have.
@@ -136,12 +136,22 @@ impl<'r> Attempt<'r> {
         Self { inner, pick, began: now(), has_ended: false }
     }
 
+    /// Resolves when a write should stop waiting, although it may have been applied. A lost machine closes no connection, so its caller
+    /// would otherwise wait for yamux's keepalive before it could go on with another server.
+    async fn server_lost(&self) {
+        sleep(self.inner.options.hold).await;
+        while !self.inner.directory.lock().is_lost(&self.pick, now()) {
+            sleep(TRIAL_PAUSE_MIN).await;
+        }
+    }
+
     /// Makes the attempt, and reports its outcome to the directory. It must be called once only.
     pub(super) async fn run<E: Exchange>(&mut self, exchange: &E, limits: Limits) -> Result<E::Output, Cause> {
         let result = tokio::select! {
             biased;
             result = exchange.run(&self.inner.pool, &self.pick.server, limits) => result,
             () = self.inner.cut_offs.wait(self.pick.id), if limits.is_movable => Err(Cause::CutOff),
+            () = self.server_lost(), if !exchange.plan().is_repeatable => Err(Cause::Frozen(now() - self.began)),
         };
         let latency = now().saturating_duration_since(self.began);
         let outcome = match &result {

@@ -203,3 +203,19 @@ async fn without_a_leader_anywhere_streams_stay_and_checks_become_rare() {
     assert!(!watch.is_finished() && !stream.is_finished());
     assert_eq!(run.total(|machine| machine.watches), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_outlasts_a_short_pause_of_its_server_and_is_reported_as_lost_after_a_long_one() {
+    for (seconds, succeeds) in [(6, true), (30, false)] {
+        let run = Run::start(true);
+        run.succeeds("dc1", None, SEC).await.unwrap();
+        run.network.world().set(address(0, 0), Condition::Frozen);
+        let thaw = async {
+            sleep(SEC * seconds).await;
+            run.network.world().set(address(0, 0), Condition::Up);
+        };
+        let (written, ()) = tokio::join!(timeout(HOLD + SEC * 2, call(&run.router, "dc1", Some(1))), thaw);
+        assert_eq!(written.expect("it ends in time").is_ok(), succeeds);
+        run.check_writes(&[1]).unwrap();
+    }
+}
