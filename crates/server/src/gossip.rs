@@ -13,6 +13,7 @@ mod metrics; // metrics of the pools
 pub(crate) mod point; // network coordinates, converted
 mod pools; // start of the pools
 mod routing; // members as servers that calls are forwarded to
+mod rumours; // failures that a member may still refute
 mod services; // gossip as methods need it
 
 pub(crate) use admin::{AskedPools, leave_and_stop};

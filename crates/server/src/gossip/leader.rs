@@ -11,10 +11,10 @@ use proconsul_structs::coordinate::Coordinate;
 use proconsul_types::metric;
 use tokio::{
     sync::mpsc::Receiver,
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
-use super::point::point;
+use super::{point::point, rumours::Rumours};
 use crate::cluster::canonical_id;
 
 /// Interval at which all members are compared with the catalog.
@@ -56,15 +56,24 @@ impl Leader {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         }
         let mut reaps = self.catalog_origin == CatalogOrigin::Own;
+        let mut rumours = Rumours::default();
         loop {
+            let due = rumours.next_due();
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(Event::Member(change, member)) => self.follow(change, &member).await,
+                    Some(Event::Member(change, member)) => self.follow(change, &member, &mut rumours).await,
                     Some(_) => {}
                     None => return,
                 },
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
+                    for name in rumours.take_due(Instant::now()) {
+                        if let Some(member) = self.pool.member(&name) {
+                            self.reconcile(&member, status(member.status)).await;
+                        }
+                    }
+                }
                 _ = compare.tick() => {
-                    self.compare_all(reaps).await;
+                    self.compare_all(reaps, &rumours).await;
                     reaps = self.catalog_origin != CatalogOrigin::Restored;
                 }
                 _ = coordinate.tick() => self.write_coordinate().await,
@@ -72,15 +81,25 @@ impl Leader {
         }
     }
 
-    async fn follow(&self, change: MemberChange, member: &Member) {
+    async fn follow(&self, change: MemberChange, member: &Member, rumours: &mut Rumours) {
+        if change == MemberChange::Joined && member.tag("role") == "consul" && *member.name != *self.here.node {
+            rumours.server_joined(Instant::now());
+        }
+        if change == MemberChange::Failed {
+            let servers = self.pool.members_with_tag("role", "consul");
+            let is_a_server_away = servers.iter().any(|it| it.status != Status::Alive && it.name != member.name);
+            if rumours.defer(&member.name, is_a_server_away, Instant::now()) {
+                return;
+            }
+        }
         let reaped = change == MemberChange::Reaped;
         self.reconcile(member, if reaped { members::Status::Reaped } else { status(member.status) }).await;
     }
 
-    async fn compare_all(&self, reaps: bool) {
+    async fn compare_all(&self, reaps: bool, rumours: &Rumours) {
         let began = Instant::now();
         let members = self.pool.members();
-        for member in &members {
+        for member in members.iter().filter(|member| !rumours.is_deferred(&member.name)) {
             self.reconcile(member, status(member.status)).await;
         }
         if reaps {
