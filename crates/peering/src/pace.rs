@@ -38,8 +38,8 @@ impl Budget {
 const NEXT_ADDRESS_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after the first round in which every address failed. It doubles with each further one.
 const ROUND_PAUSE_FIRST: Duration = Duration::from_millis(250);
-/// Longest pause between two rounds.
-const ROUND_PAUSE_MAX: Duration = Duration::from_secs(16);
+/// Longest pause between two rounds. Only the leader dials, so a short pause costs the peer little.
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Pause after so many failures in a row, with so many addresses to try.
 pub fn redial_pause(failures: usize, addresses: usize) -> Duration {
@@ -68,6 +68,6 @@ mod tests {
     #[test]
     fn pauses_grow_by_round_and_not_by_address() {
         let pauses = [0, 1, 2, 3, 4, 6, 9, 3_000].map(|failures| redial_pause(failures, 3).as_millis());
-        assert_eq!(pauses, [50, 50, 50, 250, 50, 500, 1_000, 16_000]);
+        assert_eq!(pauses, [50, 50, 50, 250, 50, 500, 1_000, 2_000]);
     }
 }
