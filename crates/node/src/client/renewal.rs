@@ -92,7 +92,8 @@ impl Renewal {
                     let has_changed = roots.roots != credentials.roots.roots;
                     credentials.roots = roots;
                     if has_changed {
-                        self.apply(credentials).await;
+                        // The file keeps the roots under which its leaf was issued, so that a restart still notices the rotation.
+                        self.use_for_connections(credentials.clone()).await;
                     }
                 }
                 Err(_) => sleep(ROOTS_RETRY_PAUSE.mul_f64(1.0 + fastrand::f64())).await,
@@ -136,10 +137,14 @@ impl Renewal {
 
     /// Uses the credentials for new connections, and persists them with `auto_config`. A failure is logged.
     async fn apply(&self, credentials: &Credentials) {
-        let (certificates, credentials) = (self.certificates.clone(), credentials.clone());
-        if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(&credentials)) {
+        if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(credentials)) {
             tracing::error!(%error, "this agent's new certificate is not persisted; a restart uses the previous one");
         }
+        self.use_for_connections(credentials.clone()).await;
+    }
+
+    async fn use_for_connections(&self, credentials: Credentials) {
+        let certificates = self.certificates.clone();
         let applied = spawn_blocking(move || {
             if let Err(error) = certificates.apply(&credentials) {
                 tracing::error!(error = %ErrorChain(&error), "this agent's new certificate is not in use");
