@@ -6,6 +6,7 @@ mod admin; // commands that use the admin listener
 mod bench; // proconsul bench
 mod certificates; // certificates made by OpenSSL
 mod certs; // test certificates with one fault each
+mod children; // programs that a node starts
 mod cli; // help, versions and exit codes
 mod client_agents; // client agents in front of a server
 mod cluster; // clusters of server processes
@@ -17,6 +18,7 @@ mod descriptors; // servers that run out of file descriptors
 mod dns; // the DNS ports, and recursors
 mod doctor; // proconsul doctor
 mod grpc_proxy; // proconsul grpc-proxy
+mod guards; // the guards of SECURITY.md, on every way in
 mod http_recordings; // the HTTP API, compared with recordings of Consul
 mod limits; // rate limits
 mod manual; // the commands of the README and of the manual
