@@ -10,7 +10,7 @@ use proconsul_structs::{
         CompiledDiscoveryChain, DiscoveryGraphNode, DiscoveryGraphNodeType, DiscoveryResolver, DiscoverySplit,
         DiscoveryTarget,
     },
-    proxy::{ConnectProxyConfig, ExposePath, Opaque, Upstream},
+    proxy::{ConnectProxyConfig, ExposePath, Opaque, ProxyMode, Upstream},
 };
 use serde_json::json;
 
@@ -38,6 +38,7 @@ fn config(pairs: &[(&str, &str)]) -> Opaque {
 }
 
 fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, TranslateError> {
+    let mode = if needs.upstreams.implicit.is_empty() { ProxyMode::default() } else { ProxyMode::Transparent };
     let roots = Some(vec![CaRoot { root_cert: "local root".into(), ..Default::default() }.into()]);
     crate::translate::translate(&Snapshot {
         envoy_version: None,
@@ -45,7 +46,12 @@ fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, Trans
         port: 0,
         service: "web-sidecar-proxy".into(),
         tagged_addresses: Arc::default(),
-        proxy: Arc::new(ConnectProxyConfig { config: config(keys), local_service_port: 8080, ..Default::default() }),
+        proxy: Arc::new(ConnectProxyConfig {
+            mode,
+            config: config(keys),
+            local_service_port: 8080,
+            ..Default::default()
+        }),
         environment: Arc::new(Environment {
             datacenter: "dc1".into(),
             advertise_address: [10, 0, 0, 9].into(),
@@ -190,4 +196,20 @@ fn a_splitter_that_leads_only_to_an_unknown_peer_costs_only_its_route() {
     needs.upstreams.config.insert(UpstreamId::of(&upstream), upstream);
     let translation = translate(&[], needs).unwrap();
     assert!(matches!(translation.warnings.as_slice(), [one] if one.contains("splitter")), "{:?}", translation.warnings);
+}
+
+#[test]
+fn connections_to_an_upstream_that_is_left_out_do_not_pass_through() {
+    let without_nodes = CompiledDiscoveryChain {
+        default: true,
+        auto_virtual_ips: Some(vec!["240.0.0.1".into()]),
+        ..Default::default()
+    };
+    let id = UpstreamId::service("db".into());
+    let mut needs = Sidecar::default();
+    needs.upstreams.chains.insert(id.clone(), UpstreamChain { chain: Arc::new(without_nodes), ..Default::default() });
+    needs.upstreams.implicit.insert(id);
+    let outbound = listener(&translate(&[], needs).unwrap().shared, "outbound_listener:127.0.0.1:15001");
+    let matching = json!({"prefixRanges": [{"addressPrefix": "240.0.0.1", "prefixLen": 32}]});
+    assert_eq!(outbound["filterChains"], json!([{"filterChainMatch": matching}]));
 }

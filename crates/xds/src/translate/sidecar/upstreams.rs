@@ -51,9 +51,9 @@ pub(super) fn add(
             let hatches = dialled.settings.cluster_json.len() + dialled.settings.listener_json.len();
             context.reserve("the upstreams", context.listener_bytes() + hatches)?;
             add(&mut builder, &dialled)?;
-            Ok(builder.redirected)
+            Ok(Some(builder.redirected))
         });
-        chains.map(|chains| redirected.extend(chains))
+        chains.map(|chains| redirected.extend(chains.unwrap_or_else(|| closed(upstreams, id, &assigned))))
     };
     for (id, chain) in upstreams.chains.iter().filter(|(id, _)| upstreams.is_dialled(id)) {
         add_one(id, &|builder, dialled| builder.add_service(dialled, chain))?;
@@ -66,6 +66,24 @@ pub(super) fn add(
         add_one(id, &|builder, dialled| builder.add_query(dialled, instances))?;
     }
     Ok(redirected)
+}
+
+/// The filter chain that closes connections to an upstream that is left out. They would otherwise pass through without mTLS.
+fn closed(upstreams: &Upstreams, id: &UpstreamId, assigned: &BTreeSet<&GoStr>) -> Vec<FilterChain> {
+    let mut addresses = upstreams.chains.get(id).map(|upstream| service_ips(upstream, assigned)).unwrap_or_default();
+    addresses.extend(upstreams.peered.get(id).into_iter().flat_map(|peered| virtual_ips(&id.name, &peered.instances)));
+    let matching = matching_addresses(&mut addresses.into_iter());
+    let is_redirected = !upstreams.config_of(id).is_some_and(is_explicit);
+    if is_redirected && matching.is_some() { vec![filter_chain(matching, Vec::new(), None)] } else { Vec::new() }
+}
+
+/// All virtual IPs of a chain's service. Its own instances name them, wherever the chain leads.
+fn service_ips<'a>(upstream: &'a UpstreamChain, assigned: &BTreeSet<&GoStr>) -> Vec<&'a GoStr> {
+    let instances =
+        upstream.endpoints.get(&chain_id(&upstream.chain)).map(|found| found.as_slice()).unwrap_or_default();
+    let mut claimed = virtual_ips(&upstream.chain.service_name, instances);
+    claimed.retain(|address| !assigned.contains(address));
+    assigned_ips(upstream).chain(claimed).collect()
 }
 
 /// The virtual IPs that the servers have assigned to a chain's service.
@@ -134,11 +152,8 @@ impl<'a> Builder<'a> {
             is_traced: true,
             ..Default::default()
         })?;
-        // The instances of the chain's own service name its virtual IPs, wherever the chain leads.
-        let instances = upstream.endpoints.get(&chain_id(compiled)).map(|found| found.as_slice()).unwrap_or_default();
-        let mut claimed = virtual_ips(&compiled.service_name, instances);
-        claimed.retain(|address| !self.assigned.contains(address));
-        self.listen(dialled, filter, &mut assigned_ips(upstream).chain(claimed));
+        let addresses = service_ips(upstream, self.assigned);
+        self.listen(dialled, filter, &mut addresses.into_iter());
         Ok(())
     }
 
