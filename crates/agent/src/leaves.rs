@@ -187,12 +187,10 @@ impl LeafRequest<'_> {
             };
             // After a snapshot restore, a new leaf may have a lower index than the client's.
             let is_replaced = at_start.as_ref().is_some_and(|first| !Arc::ptr_eq(first, &held.certificate));
-            if is_replaced
-                || held.certificate.raft_index.modify_index > options.min_query_index
-                || !is_blocking
-                || Instant::now() >= deadline
-            {
-                let cached_for = may_be_hit.then(|| held.issued_at.elapsed());
+            let is_new =
+                is_replaced || !is_blocking || held.certificate.raft_index.modify_index > options.min_query_index;
+            if is_new || Instant::now() >= deadline {
+                let cached_for = (may_be_hit && is_new).then(|| held.issued_at.elapsed());
                 return Ok(Leaf { certificate: held.certificate, cached_for });
             }
             may_be_hit = false;
