@@ -5,7 +5,7 @@ use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, Er
 use proconsul_router::Persistence;
 use proconsul_services::{
     Authorizers, Rights,
-    acl::{DownPolicy, Resolver},
+    acl::{DownPolicy, Identity, Resolver},
 };
 use proconsul_structs::Token;
 use proconsul_types::WireText;
@@ -58,6 +58,13 @@ impl Tokens {
             None => self.resolver.fetch(Some(token)).await,
         };
         resolved.map_err(|fault| CallError::Failed(fault.text))
+    }
+
+    /// Returns true if a token links a policy that does not apply in this datacenter. Such a policy could apply for a moment between two
+    /// lookups, without a trace in the token's revision.
+    pub(crate) async fn has_unseen_policy(&self, token: &Token) -> bool {
+        let has_one = |it: Identity| Identity::policy_ids(&it.token, &it.roles).len() > it.policies.len();
+        self.is_enabled && self.resolver.identity(Some(token)).await.is_ok_and(has_one)
     }
 
     pub(crate) async fn standing(&self, token: &Token) -> Standing {

@@ -24,6 +24,7 @@ use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
     servers::Failure,
+    upstream::OTHER_DATACENTER_REFRESH_WAIT,
 };
 
 /// Time after a failed subscription for which blocking queries take its place. Servers may have streaming turned off.
@@ -134,7 +135,11 @@ impl<'a> Follower<'a> {
     /// Runs one query, publishes its reply, and returns the index to wait on next.
     async fn query(&mut self, min_query_index: u64) -> Result<u64, Failure> {
         self.wait_for_fetch_rate().await;
-        let max_query_time = self.state.upstream.refresh_wait(self.key).into();
+        let mut wait = self.state.upstream.refresh_wait(self.key);
+        if min_query_index > 0 && Box::pin(self.state.tokens.has_unseen_policy(&self.key.token)).await {
+            wait = wait.min(OTHER_DATACENTER_REFRESH_WAIT);
+        }
+        let max_query_time = wait.into();
         let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
         let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::Once };
         let reply = self.state.flights.call(self.key, &options, persistence).await?;

@@ -239,3 +239,21 @@ async fn neither_a_rate_limit_nor_an_outage_opens_the_cache_to_a_deleted_token()
         assert!(instances(&remote, SECRET, dns()).await.is_err(), "outage: {is_outage}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_applied_here_between_two_lookups_leaves_nothing_in_the_cache() {
+    let (cluster, remote) = secured(DownPolicy::ExtendCache);
+    let limit_to_dc2 = || {
+        let policy = serde_json::json!({"ID": ID, "Name": "p", "Rules": READS_WEB, "Datacenters": ["dc2"]});
+        cluster.apply(Entry::AclPolicySet(typed!({"Policies": [policy]})));
+    };
+    limit_to_dc2();
+    assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
+    set_policy(&cluster, READS_WEB);
+    cluster.add_web("b");
+    sleep(SECOND).await;
+    assert_eq!(instances(&remote, SECRET, cached()).await, Ok(2));
+    limit_to_dc2();
+    sleep(AFTER_TTL).await;
+    assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
+}
