@@ -11,15 +11,18 @@ pub fn acl_rules(data: &[u8]) {
     let set = PolicySet::new(vec![Arc::clone(&policy)]);
     for asked in policy.rules().filter(|rule| rule.resource.has_names() && rule.resource != Resource::Intention) {
         let (resource, name) = (asked.resource, format!("{}b", asked.name));
-        let covering = policy.rules().filter(|rule| {
-            rule.resource == resource && if rule.is_prefix { name.starts_with(&*rule.name) } else { name == *rule.name }
-        });
+        let covering = || {
+            policy.rules().filter(|rule| {
+                rule.resource == resource
+                    && if rule.is_prefix { name.starts_with(&*rule.name) } else { name == *rule.name }
+            })
+        };
         let found = match set.decide(Question { resource, level: Level::Read, scope: Scope::Name(name.as_bytes()) }) {
             // A rule in another letter case may only deny.
-            Decision::Deny(rule) if resource.ignores_case() && !covering.clone().any(|own| own == rule) => continue,
+            Decision::Deny(rule) if resource.ignores_case() && !covering().any(|own| own == rule) => continue,
             Decision::Allow(rule) | Decision::Deny(rule) => Some(rule),
             Decision::Default => None,
         };
-        assert_eq!(found, covering.max_by_key(|rule| (!rule.is_prefix, rule.name.len())));
+        assert_eq!(found, covering().max_by_key(|rule| (!rule.is_prefix, rule.name.len())));
     }
 }
