@@ -123,6 +123,8 @@ pub(super) struct Table {
     pub(super) runtime: Handle,
     /// Is notified when a query finds that a token was deleted or has other permissions.
     pub(super) token_changed: Notify,
+    /// New queries take turns at this lock. One proxy can need hundreds at once, and connections would otherwise wait behind them all.
+    starting: tokio::sync::Mutex<()>,
     entries: Registry<Key, Entry>,
 }
 
@@ -132,6 +134,7 @@ impl Table {
             process,
             runtime: Handle::current(),
             token_changed: Notify::new(),
+            starting: tokio::sync::Mutex::default(),
             entries: Registry::default(),
         })
     }
@@ -258,6 +261,9 @@ struct Runner {
 
 impl Runner {
     async fn run(self) {
+        let turn = self.table.starting.lock().await;
+        tokio::task::yield_now().await;
+        drop(turn);
         let (mut index, mut failures, mut last_change) = (0, 0_u32, None::<Instant>);
         loop {
             let began = Instant::now();
