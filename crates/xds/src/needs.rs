@@ -28,6 +28,7 @@ mod upstreams; // discovery chains and the instances behind them
 mod watcher; // the entry to the watching
 
 pub(crate) use address::{best_address, with_hostnames};
+pub(crate) use fallback::Alternatives;
 pub(crate) use probe::ProxyProbe;
 pub(crate) use proxy_watch::ProxyWatch;
 pub(crate) use queries::InstanceQuery;

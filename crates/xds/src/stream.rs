@@ -12,6 +12,7 @@ mod resources; // encoded resources and their versions
 mod service; // the gRPC handler
 mod session; // the driver of one stream
 mod subscription; // the state of one resource type
+mod substitutes; // replacements for rejected listeners
 mod wire; // protobuf fields, read in place
 
 pub use capacity::{Load, REFUSAL_TIME_MAX};

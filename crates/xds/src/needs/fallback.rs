@@ -1,12 +1,12 @@
-//! Keeps intentions and certificates current while a proxy's own settings cannot be translated.
+//! Keeps intentions and certificates current while a proxy's own settings cannot be translated, or are rejected by Envoy.
 //!
 //! The last snapshot that could be translated is translated again, with the intentions and certificates of the latest snapshot.
 use std::sync::Arc;
 
-use proconsul_structs::connect_ca::IssuedCert;
+use proconsul_structs::{connect_ca::IssuedCert, proxy::ConnectProxyConfig, service::NodeService};
 
 use super::{Kind, Snapshot, group::Published};
-use crate::translate::translate;
+use crate::{Resources, translate::translate};
 
 /// A snapshot whose translation failed.
 pub(super) struct Untranslated {
@@ -45,5 +45,42 @@ impl Untranslated {
         let mut translation = translate(&snapshot).ok()?;
         translation.shared = translation.shared.sharing_with(&last.translation.shared);
         Some(Arc::new(Published { translation, snapshot, leaves: self.leaves.clone() }))
+    }
+}
+
+/// Other configurations for a proxy that has rejected a listener. They have the current intentions and certificates.
+#[derive(Default)]
+pub(crate) struct Alternatives {
+    /// The best comes first.
+    pub(crate) configurations: Vec<Resources>,
+    /// The proxy has extensions or escape hatches. They may guard the service, so no alternative simply leaves them out.
+    pub(crate) has_custom_filters: bool,
+}
+
+impl Alternatives {
+    /// Translates a snapshot with the settings that the proxy `accepted` last, and without access logs.
+    pub(super) fn of(snapshot: &Snapshot, accepted: Option<&ConnectProxyConfig>, instance: &NodeService) -> Self {
+        let current = &*snapshot.proxy;
+        let earlier = accepted.map(|accepted| ConnectProxyConfig {
+            config: accepted.config.clone(),
+            access_logs: accepted.access_logs.clone(),
+            envoy_extensions: accepted.envoy_extensions.clone(),
+            ..current.clone()
+        });
+        let without_logs = ConnectProxyConfig { access_logs: Default::default(), ..current.clone() };
+        let settings = earlier.into_iter().chain([without_logs]).filter(|settings| settings != current);
+        let translations =
+            settings.filter_map(|settings| translate(&Snapshot { proxy: Arc::new(settings), ..snapshot.clone() }).ok());
+        let has_hatch = current.config.iter().flatten().any(|(key, _)| {
+            ["envoy_public_listener_json", "envoy_listener_tracing_json"]
+                .iter()
+                .any(|hatch| key.eq_ignore_ascii_case(hatch.as_bytes()))
+        });
+        Self {
+            configurations: translations
+                .map(|translation| translation.for_instance(&instance.address, instance.port))
+                .collect(),
+            has_custom_filters: has_hatch || current.envoy_extensions.iter().flatten().next().is_some(),
+        }
     }
 }

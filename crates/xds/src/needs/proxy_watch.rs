@@ -8,6 +8,7 @@ use proconsul_agent::host::{Access, Rights};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     connect_ca::IssuedCert,
+    proxy::ConnectProxyConfig,
     service::{NodeService, ServiceKind},
 };
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::{
     ProxyProbe, ProxyRequest, Registration,
-    fallback::Untranslated,
+    fallback::{Alternatives, Untranslated},
     group::{GroupKey, GroupState, Membership, Output, Published, Split, off_connection_threads},
     principal::LentToken,
     registration::{self, Found, Lookup},
@@ -100,6 +101,8 @@ pub(crate) struct ProxyWatch {
     leaving: Option<Joined>,
     /// The configuration that the proxy took last, from any group.
     last: Option<Arc<Published>>,
+    /// The settings with which the proxy last accepted all its listeners.
+    accepted: Option<Arc<ConnectProxyConfig>>,
 }
 
 impl ProxyWatch {
@@ -117,6 +120,7 @@ impl ProxyWatch {
             joined: None,
             leaving: None,
             last: None,
+            accepted: None,
         }
     }
 
@@ -178,6 +182,19 @@ impl ProxyWatch {
             return Err(Status::aborted("the token's permissions have changed; reconnect to get a new configuration"));
         }
         delivered.leaves.iter().try_for_each(|leaf| demand(&rights, access_to(leaf)))
+    }
+
+    /// Records that the proxy has accepted the listeners that [`next`](Self::next) returned last.
+    pub(crate) fn listeners_accepted(&mut self) {
+        self.accepted = self.last.as_ref().map(|last| Arc::clone(&last.snapshot.proxy));
+    }
+
+    /// Returns the alternatives to the configuration that [`next`](Self::next) returned last.
+    pub(crate) async fn alternatives(&self) -> Alternatives {
+        let (Some(joined), Some(last)) = (&self.joined, self.last.clone()) else { return Alternatives::default() };
+        let instance = Arc::clone(&joined.found.service);
+        let accepted = self.accepted.clone();
+        off_connection_threads(move || Alternatives::of(&last.snapshot, accepted.as_deref(), &instance)).await
     }
 
     /// Refreshes the proxy's last configuration if its group has none. Returns true if there was a new snapshot to do that with.

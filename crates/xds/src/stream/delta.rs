@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::{
     DeltaRequest, DeltaResponse, Resource, ResourceType,
     ResourceType::{Cluster, Endpoints, Listener, Route, Secret},
-    Resources,
+    Resources, Version,
     subscription::{Changes, SUBSCRIBED_BYTES_MAX, Subscription},
 };
 
@@ -219,8 +219,13 @@ impl DeltaStream {
         self.subscriptions.iter().flatten().any(Subscription::is_rejected)
     }
 
+    /// Returns the versions of the listeners that the proxy has rejected in a response of their own.
+    pub(super) fn rejected_listeners(&self) -> impl Iterator<Item = Version> {
+        self.subscriptions[Listener as usize].iter().flat_map(Subscription::rejected_versions)
+    }
+
     /// True if the proxy has accepted the current listeners and their routes. Until it has the routes, Envoy uses the old listener.
-    fn holds_listeners(&self) -> bool {
+    pub(super) fn holds_listeners(&self) -> bool {
         let Some(resources) = &self.resources else { return false };
         let listeners = resources.of(Listener);
         let routes = listeners.iter().flat_map(Resource::children).filter_map(|name| resources.get(Route, name));

@@ -240,6 +240,13 @@ impl Resources {
         self.with_all(&resources.into_iter().collect::<Vec<_>>())
     }
 
+    /// Replaces all listeners by these, which are sorted by name. The removal of the last listener is sent too.
+    pub(super) fn with_listeners(mut self, listeners: Arc<[Resource]>) -> Self {
+        self.may_be_empty[ResourceType::Listener as usize] |= listeners.is_empty();
+        self.lists[ResourceType::Listener as usize] = listeners;
+        self
+    }
+
     fn with_all(mut self, resources: &[Resource]) -> Self {
         for (kind, list) in ResourceType::ALL.into_iter().zip(&mut self.lists) {
             // The sort is stable and `dedup_by` keeps the first element, so the latest resource comes first.

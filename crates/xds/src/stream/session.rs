@@ -9,10 +9,11 @@ use tokio::{task::coop::consume_budget, time::sleep_until};
 use tonic::Status;
 
 use super::{
-    DeltaRequest, DeltaStream, ProxyNode, Received, Resources,
+    DeltaRequest, DeltaStream, ProxyNode, Received, ResourceType, Resources,
     framing::{Requests, encode},
     record::{Exchange, Identity, Record, printable_reason, version_text},
     service::Shared,
+    substitutes::Substitutes,
 };
 use crate::needs::{ProxyRequest, ProxyWatch};
 
@@ -39,6 +40,8 @@ pub(super) struct Session {
     delta: DeltaStream,
     /// `None` until a request has a node.
     watch: Option<ProxyWatch>,
+    /// `None` unless the proxy has rejected a listener of the current configuration.
+    substitutes: Option<Box<Substitutes>>,
 }
 
 enum Event {
@@ -57,7 +60,7 @@ struct Processed {
 impl Session {
     pub(super) fn new(shared: Arc<Shared>, token: Token, peer: SocketAddr, requests: Requests) -> Self {
         let record = shared.streams.open(peer, token.is_anonymous());
-        Self { shared, record, token, requests, delta: DeltaStream::default(), watch: None }
+        Self { shared, record, token, requests, delta: DeltaStream::default(), watch: None, substitutes: None }
     }
 
     /// Checks that the token exists.
@@ -102,7 +105,10 @@ impl Session {
             let responses: Vec<_> = std::iter::from_fn(|| self.delta.poll_response()).collect();
             {
                 let mut facts = self.record.facts.lock();
-                facts.exchange = Exchange::of(&self.delta);
+                facts.exchange = match Exchange::of(&self.delta) {
+                    Exchange::Accepted if self.is_substituting() => Exchange::Rejected,
+                    exchange => exchange,
+                };
                 facts.last_ack = acked_at.or(facts.last_ack);
             }
             if let Some(watch) = self.watch.as_ref().filter(|_| !responses.is_empty()) {
@@ -138,6 +144,7 @@ impl Session {
         let mut facts = self.record.facts.lock();
         (facts.resources, facts.exchange) = (Some(resources.clone()), Exchange::Unanswered);
         self.delta.set_resources(resources);
+        self.substitutes = None;
         Ok(())
     }
 
@@ -172,7 +179,39 @@ impl Session {
         if let Received::Nack(kind) = received {
             self.shared.streams.report_nack(&self.record, kind, reason);
         }
+        self.substitute(received).await;
         Ok(matches!(received, Received::Ack(_)).then(Instant::now))
+    }
+
+    /// Offers other forms of the listeners that the proxy has rejected.
+    async fn substitute(&mut self, received: Received) {
+        let is_substituting = self.is_substituting();
+        let (Some(watch), Some(current)) = (&mut self.watch, self.delta.resources()) else { return };
+        let offer = match received {
+            Received::Nack(ResourceType::Listener) if self.delta.rejected_listeners().next().is_some() => {
+                if self.substitutes.is_none() {
+                    self.substitutes =
+                        Some(Box::new(Substitutes::new(current.clone(), Box::pin(watch.alternatives()).await)));
+                }
+                self.substitutes.as_mut().map(|substitutes| substitutes.after(self.delta.rejected_listeners()))
+            }
+            // A listener may have been rejected only because its cluster was missing.
+            Received::Ack(ResourceType::Cluster) => self.substitutes.take().map(|substitutes| substitutes.wanted),
+            Received::Ack(ResourceType::Listener | ResourceType::Route)
+                if !is_substituting && self.delta.holds_listeners() =>
+            {
+                watch.listeners_accepted();
+                None
+            }
+            _ => None,
+        };
+        if let Some(offer) = offer.filter(|offer| offer != current) {
+            self.delta.set_resources(offer);
+        }
+    }
+
+    fn is_substituting(&self) -> bool {
+        self.substitutes.as_ref().is_some_and(|substitutes| self.delta.resources() != Some(&substitutes.wanted))
     }
 
     /// Begins to follow the proxy that the first request with a node names.

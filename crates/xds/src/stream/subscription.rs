@@ -89,6 +89,10 @@ impl Subscription {
         self.has_rejected_empty || !self.rejected.is_empty()
     }
 
+    pub(super) fn rejected_versions(&self) -> impl Iterator<Item = Version> {
+        self.rejected.values().flatten().copied()
+    }
+
     /// True if the proxy may have a resource of this type.
     pub(super) fn holds_any(&self) -> bool {
         !self.held.is_empty()

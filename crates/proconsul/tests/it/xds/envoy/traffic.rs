@@ -71,6 +71,34 @@ fn a_denial_arrives_despite_a_faulty_upstream() {
 }
 
 #[test]
+fn a_denial_arrives_although_envoy_rejects_the_inbound_listener() {
+    if !is_installed() {
+        return;
+    }
+    let server = http_server();
+    let to_web = ReservedPort::new();
+    let _web = sidecar(&server, "web", &[]);
+    let _caller = sidecar(&server, "caller", &[upstream("web", &to_web)]);
+    responds(to_web.address, 200);
+    let logs = json!({"Enabled": true, "Type": "file", "Path": "missing/access.log"});
+    let script = json!({"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "this is not Lua"});
+    for (key, value) in
+        [("AccessLogs", logs), ("EnvoyExtensions", json!([{"Name": "builtin/lua", "Arguments": script}]))]
+    {
+        let mut defaults = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+        server.write_entry(defaults.clone());
+        server.stream_in_state("web-proxy", "synced");
+        defaults[key] = value;
+        server.write_entry(defaults);
+        server.stream_in_state("web-proxy", "rejected");
+        for (source, status) in [("caller", 403), ("other", 200)] {
+            server.deny(source, "web");
+            responds(to_web.address, status);
+        }
+    }
+}
+
+#[test]
 fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_rejected() {
     if !is_installed() {
         return;
