@@ -6,7 +6,10 @@ use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::acl::{AclPolicy, AclRole, AclToken};
 use tokio::time::Instant;
 
-use super::secrets::{BySecret, Secret, SecretRef};
+use super::{
+    kept::is_past,
+    secrets::{BySecret, Secret, SecretRef},
+};
 
 /// Tokens of the primary datacenter that stay cached when room is made, as in Consul. That happens at twice the number.
 const CACHED_TOKENS_MAX: usize = 10 * 1024;
@@ -105,6 +108,16 @@ impl Cache {
         self.0.lock().retain(|secret, _| at.token_by_secret(&secret.0, &mut WatchSet::off()).1.is_none());
     }
 
+    /// Drops the tokens that have expired or were found deleted, unless a query still waits with them. No down policy brings them back.
+    pub(super) fn drop_dead(&self) {
+        let now = Instant::now();
+        self.0.lock().retain(|_, entry| match &entry.told {
+            _ if entry.is_fresh() || now < entry.needed_until => true,
+            PrimaryLookup::Token(fetched) => !is_past(fetched.token.expiration_time),
+            PrimaryLookup::Down | PrimaryLookup::Missing => false,
+        });
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }
@@ -132,6 +145,23 @@ fn make_room(entries: &mut BySecret<Entry>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_tokens_that_can_still_be_valid_stay_cached() {
+        let cache = Cache::default();
+        let cases = [("expired", Some(1), false), ("valid", Some(1 << 40), true), ("endless", None, true)];
+        for (secret, expires, _) in cases {
+            let expiration_time = expires.map(|seconds| proconsul_msgpack::Time::from_unix(seconds, 0));
+            let token = Arc::new(AclToken { expiration_time, ..AclToken::default() });
+            let fetched = Fetched { token, roles: Vec::new(), policies: Vec::new() };
+            cache.put(SecretRef(secret.as_bytes()), PrimaryLookup::Token(Arc::new(fetched)), Duration::ZERO);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cache.drop_dead();
+        for (secret, _, stays) in cases {
+            assert_eq!(cache.latest(SecretRef(secret.as_bytes()), Duration::ZERO).is_some(), stays, "{secret}");
+        }
+    }
 
     #[test]
     fn guesses_push_out_no_token() {

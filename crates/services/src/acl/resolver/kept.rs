@@ -63,9 +63,11 @@ impl KeptRights {
         drop(dropped);
     }
 
-    /// Drops the entries of epochs before this one.
+    /// Drops the entries of epochs before this one, and the entries that no call can reuse. On a client agent the epoch stands still, and
+    /// all entries are of the second kind.
     pub(super) fn drop_before(&self, epoch: u64) {
-        let dropped: Vec<_> = self.entries.write().extract_if(|_, kept| kept.epoch < epoch).collect();
+        let dropped: Vec<_> =
+            self.entries.write().extract_if(|_, kept| kept.epoch < epoch || !kept.is_reusable).collect();
         drop(dropped);
     }
 }

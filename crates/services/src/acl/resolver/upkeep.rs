@@ -72,6 +72,7 @@ impl Resolver {
             let epoch = self.kept.epoch();
             sleep(SWEEP_INTERVAL).await;
             self.kept.drop_before(epoch);
+            self.cache.drop_dead();
             self.compiler.prune();
             self.warned.store(false, Relaxed);
             if let Fallback::DryRun(dry_run) = &self.default {
