@@ -154,7 +154,7 @@ impl Servers {
                 true => cut_off::check_on(&session).await,
                 false => cut_off::check_on(&*cut_off::connect(&*dialler, &names[at], dial_timeout).await?).await,
             };
-            let successor = cut_off::until_cut_off(names.len(), current, is_in_use, |at| check(at)).await;
+            let successor = cut_off::until_cut_off(names.len(), current, is_in_use, check).await;
             tracing::info!(server = %names[current], successor = %names[successor], "leaving a server that is cut off from its leader");
             if let Some(connection) = connection.upgrade() {
                 let _only_set_here = connection.successor.set(successor);

@@ -139,7 +139,7 @@ impl Ports {
             }
             cut_off::check_on(&session).await
         };
-        let successor = cut_off::until_cut_off(count, current, || true, |at| check(at)).await;
+        let successor = cut_off::until_cut_off(count, current, || true, check).await;
         self.advance(turn, (successor + count - current) % count);
         let _only_set_here = signal.set(());
     }
