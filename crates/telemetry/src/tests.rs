@@ -199,6 +199,8 @@ fn what_a_server_emits_stands_in_the_table() {
     let is_missing = |name: &&str| {
         !seen.contains(name)
             && !routers.contains(name)
+            // Only a failing disk causes this one.
+            && *name != metric::DATA_DIR_WRITE_FAILED.name
             && !clusters.iter().chain(&nodes).chain(&clients_and_proxies).any(|prefix| name.starts_with(prefix))
     };
     let missing: Vec<_> = metric::METRICS.iter().map(|row| row.name).filter(is_missing).collect();
