@@ -145,7 +145,7 @@ impl Servers {
         let dialler = Arc::clone(&self.dialler);
         let dial_timeout = self.options.dial_timeout;
         Task(tokio::spawn(async move {
-            // Each call holds a reference to the session, besides those of the connection and of this task.
+            // The connection and this task hold one reference to the session each, and so does every call in flight.
             let is_in_use = || {
                 Arc::strong_count(&session) > 2
                     || connection.upgrade().is_some_and(|it| it.was_used.swap(false, Relaxed))

@@ -167,7 +167,7 @@ impl<'a> Follower<'a> {
             current.resets += u64::from(known.is_some_and(|known| index < known));
             (current.reply, current.lost_contact) = (Some((reply, index)), None);
         });
-        // The server made this reply with the token's current permissions, which may not be those of the entry.
+        // The server made this reply with the token's current permissions, which may differ from the entry's permissions.
         let is_outdated = known.is_some()
             && Box::pin(self.state.version_of(&self.key.token)).await.is_some_and(|now| !now.accepts(self.version));
         let mut store = self.state.followed.lock();
