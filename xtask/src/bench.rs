@@ -3,7 +3,7 @@
 //! Both get the same loads from the same generator (`tests/interop/go/cmd/load`). They alternate in every round, so that
 //! other work on the machine affects both. Ratios carry over to other machines; absolute figures do not.
 //!
-//! `--report` compares whole servers with Consul instead. `docs/benchmarks.md` describes all benchmarks.
+//! `--report` compares whole servers with Consul instead. `docs/develop/benchmarks.md` describes all benchmarks.
 
 mod acl; // the cost of ACLs
 mod loads; // the loads and their figures

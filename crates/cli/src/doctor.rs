@@ -55,7 +55,7 @@ const ADDRESSES_MAX: usize = 8;
   2  the command line is invalid
   4  the server is not reachable, or does not answer
 
-What each line means: docs/rpc/doctor.md")]
+What each line means: docs/debug/doctor.md")]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     subject: Option<Subject>,

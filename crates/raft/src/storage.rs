@@ -1,6 +1,6 @@
 //! Log, vote and snapshots in a server's `raft` directory.
 //!
-//! Every call blocks, and belongs inside [`Disk::offload`]. A change is durable when its call returns. `docs/data-directory.md`
+//! Every call blocks, and belongs inside [`Disk::offload`]. A change is durable when its call returns. `docs/run/data-directory.md`
 //! has the format.
 mod disk; // file operations, real or simulated
 mod document; // small files with a version and a checksum

@@ -1,4 +1,4 @@
-"""Checks that no call harms the other callers, over RPC, HTTP, DNS and xDS. docs/rpc/limits.md states the rule."""
+"""Checks that no call harms the other callers, over RPC, HTTP, DNS and xDS. docs/run/limits.md states the rule."""
 
 import argparse
 import json

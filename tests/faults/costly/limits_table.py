@@ -1,4 +1,4 @@
-"""The server's limits as the source defines them, and as docs/rpc/limits.md lists them."""
+"""The server's limits as the source defines them, and as docs/run/limits.md lists them."""
 
 import functools
 import math
@@ -41,7 +41,7 @@ def constant(path: str) -> int:
 
 def documented() -> dict[str, float]:
     """The constants of the table, with the values that it states."""
-    rows = _ROW.findall((REPOSITORY / "docs/rpc/limits.md").read_text())
+    rows = _ROW.findall((REPOSITORY / "docs/run/limits.md").read_text())
     return {path: float(number.replace(",", "")) * _UNITS[unit] for path, number, unit in rows}
 
 

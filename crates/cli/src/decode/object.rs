@@ -1,4 +1,4 @@
-//! Events as JSON objects for programs. `docs/rpc/decode.md` lists the keys.
+//! Events as JSON objects for programs. `docs/debug/decode.md` lists the keys.
 use std::time::Duration;
 
 use proconsul_decode::{Body, Direction, Event, EventKind, GrpcEnd, GrpcOutcome, Message};

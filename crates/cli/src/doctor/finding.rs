@@ -32,7 +32,7 @@ macro_rules! causes {
                 match self { $(Self::$name => $label,)* }
             }
 
-            /// All causes, to compare with `docs/rpc/doctor.md`.
+            /// All causes, to compare with `docs/debug/doctor.md`.
             #[cfg(test)]
             pub(super) const ALL: &[Self] = &[$(Self::$name,)*];
         }

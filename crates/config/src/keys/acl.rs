@@ -7,7 +7,7 @@ use super::{
 use crate::acl;
 
 pub(super) static ACL: Keys = Keys(&[
-    key("enabled", Bool).default("false").sets(acl::enabled, "enforce [ACLs](acl.md)"),
+    key("enabled", Bool).default("false").sets(acl::enabled, "enforce [ACLs](security/acl.md)"),
     key("enable_token_replication", Bool)
         .default("false")
         .sets(acl::token_replication, "in a secondary datacenter, replicate tokens too, and allow local tokens"),

@@ -148,7 +148,7 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("enable_debug", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.http.enable_debug),
-        "serve [profiles](telemetry.md#profiles) although ACLs are off",
+        "serve [profiles](debug/telemetry.md#profiles) although ACLs are off",
     ),
     key("enable_script_checks", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks),
@@ -275,7 +275,7 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("auto_reload_config", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config),
-        "[reload](running.md#reloading) when a configuration file changes",
+        "[reload](run/running.md#reloading) when a configuration file changes",
     ),
     key("retry_interval", Duration).default("30s").sets(
         |to, value| gossip::retry_interval(to, value, |all| &mut all.lan),
@@ -286,7 +286,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(|to, value| gossip::retry_interval(to, value, |all| &mut all.wan), "time between attempts to join the WAN pool; 0: the default"),
     key("retry_join", Texts).sets(
         |to, value| addresses::store_all(to, "retry_join", value),
-        "LAN members to join at the start, or [`exec=COMMAND`](running.md#joining); retried until one responds",
+        "LAN members to join at the start, or [`exec=COMMAND`](run/running.md#joining); retried until one responds",
     ),
     key("retry_max", Int).default("0").sets(
         |to, value| gossip::factor(to, value, |all| &mut all.lan.retry_join.attempts_max),
@@ -314,7 +314,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(|to, value| addresses::store(to, "serf_wan", value), "address that `ports.serf_wan` listens on. Default: `bind_addr`"),
     key("server", Bool).default("true").sets(
         set::server_mode,
-        "`agent` without this key or `-dev` is a [client agent](agents.md); `server` is always a server. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
+        "`agent` without this key or `-dev` is a [client agent](run/agents.md); `server` is always a server. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
     ),
     key("server_name", Text).applies(
         |to, value| fields::string(to, value, |all| &mut all.node.server_name),
@@ -322,7 +322,7 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("server_rejoin_age_max", Duration).default("168h").sets(
         cluster::rejoin_age_max,
-        "a server that was offline for longer [does not start](data-directory.md#faults); at least 6h",
+        "a server that was offline for longer [does not start](run/data-directory.md#faults); at least 6h",
     ),
     key("service", Table(&SERVICE)).applies(
         agent::services,

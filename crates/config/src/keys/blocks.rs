@@ -36,7 +36,7 @@ pub(super) static ADDRESSES: Keys = Keys(&[
 pub(super) static AUTO_CONFIG: Keys = Keys(&[
     key("enabled", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_config),
-        "client agents only: get a certificate, a token and the gossip key [from the servers](agents.md#auto_config)",
+        "client agents only: get a certificate, a token and the gossip key [from the servers](run/agents.md#auto_config)",
     ),
     key("intro_token", Text)
         .applies(client::intro_token, "the JWT that proves the agent's name; `CONSUL_INTRO_TOKEN` overrides it"),
@@ -112,7 +112,7 @@ pub(super) static CONFIG_ENTRIES: Keys = Keys(&[key("bootstrap", Free)
 pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
     key("tls", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_encrypt),
-        "client agents only: get a certificate [from the servers](agents.md#auto_encrypt)",
+        "client agents only: get a certificate [from the servers](run/agents.md#auto_encrypt)",
     ),
     key("dns_san", Texts).applies(
         |to, value| fields::list(to, value, |to| &mut to.client.auto_encrypt.dns_sans),
@@ -130,11 +130,12 @@ pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
 pub(super) static CONNECT: Keys = Keys(&[
     key("enabled", Bool)
         .default("true")
-        .sets(connect::enabled, "the service mesh, with its [certificate authority](connect-ca.md)"),
+        .sets(connect::enabled, "the service mesh, with its [certificate authority](mesh/connect-ca.md)"),
     key("ca_provider", Text)
         .default("consul")
         .sets(connect::ca_provider, "CA provider of a new cluster; only `consul` is supported"),
-    key("ca_config", Free).sets(connect::ca_config, "[CA configuration](connect-ca.md#configuration) of a new cluster"),
+    key("ca_config", Free)
+        .sets(connect::ca_config, "[CA configuration](mesh/connect-ca.md#configuration) of a new cluster"),
     key("enable_mesh_gateway_wan_federation", Bool)
         .default("false")
         .sets(gateways::enable, "send WAN gossip through mesh gateways; needs the certificates of `tls.internal_rpc`"),

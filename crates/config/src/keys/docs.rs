@@ -18,7 +18,7 @@ fn the_tables_in_the_docs_are_those_of_the_keys() {
         ("configuration.md", "flags", flags()),
         ("configuration.md", "keys of definitions", definitions()),
         (
-            "running.md",
+            "run/running.md",
             "reloaded keys",
             RELOADED.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ") + ".\n",
         ),

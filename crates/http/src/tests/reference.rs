@@ -1,4 +1,4 @@
-//! Compares `docs/http-routes.md` and `docs/openapi.json` with the route table, and writes them with `UPDATE=1`.
+//! Compares `docs/discovery/http-routes.md` and `docs/openapi.json` with the route table, and writes them with `UPDATE=1`.
 use std::{collections::HashSet, env, fmt::Write, fs, path::Path};
 
 use proconsul_structs::methods;
@@ -19,7 +19,7 @@ const COMMON: Param = Param::group(&[
 
 const INTRODUCTION: &str = "# HTTP routes
 
-This page and [openapi.json](openapi.json) are generated from the route table: `UPDATE=1 cargo test -p proconsul-http reference`.
+This page and [openapi.json](../openapi.json) are generated from the route table: `UPDATE=1 cargo test -p proconsul-http reference`.
 [http.md](http.md) explains what all routes share. Bodies and responses are those of Consul 1.21.
 
 A caller without the permission gets status 403. Where the permission *filters*, the response leaves out what the caller may not read.
@@ -36,7 +36,7 @@ Every route takes `token` and `pretty`. These have the same meaning on each rout
 #[test]
 fn the_reference_is_that_of_the_route_table() {
     let docs = Path::new(&env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs");
-    for (file, text) in [("http-routes.md", page()), ("openapi.json", format!("{:#}\n", openapi()))] {
+    for (file, text) in [("discovery/http-routes.md", page()), ("openapi.json", format!("{:#}\n", openapi()))] {
         if env::var_os("UPDATE").is_some() {
             fs::write(docs.join(file), text).unwrap();
         } else {

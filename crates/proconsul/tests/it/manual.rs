@@ -36,7 +36,7 @@ fn the_readmes_key_is_written_a_query_parks_and_wakes() {
 fn the_guide_to_your_own_rpc_system_quotes_its_example() {
     let unindented = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let example = unindented(&markdown::text("crates/router/examples/own_rpc_system.rs"));
-    let guide = markdown::text("docs/own-rpc-system.md");
+    let guide = markdown::text("docs/develop/own-rpc-system.md");
     let excerpts: Vec<_> =
         guide.split("```rust,ignore\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(!excerpts.is_empty());

@@ -7,7 +7,7 @@ use std::{
 /// A server that has lost entries or its vote must not vote under its old id.
 pub(crate) const REPLACE: &str = "If the other servers have a leader: remove this one with `proconsul operator raft remove-peer`, move its whole \
     data directory away, and start it again; it joins as a new server. If not: start a new cluster and restore a saved snapshot. \
-    See docs/data-directory.md";
+    See docs/run/data-directory.md";
 
 /// Reason why a `raft` directory, or a file in it, cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@
 //! entries.
 //! Earlier steps of the same transaction need no such care, because they only give a record an owner that the caller may write.
 //!
-//! See [docs/write-authorization.md](../../../../docs/write-authorization.md).
+//! See [docs/security/write-authorization.md](../../../../docs/security/write-authorization.md).
 pub(crate) mod envoy; // settings that make a proxy run the caller's code
 mod in_flight; // entries that are appended and not yet applied
 mod owners; // permissions that each write needs

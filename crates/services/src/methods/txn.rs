@@ -1,6 +1,6 @@
 //! Txn: transactions.
 //!
-//! Source: `txn_endpoint.go`; golden group `txn`; [docs/rpc/transactions.md](../../../../docs/rpc/transactions.md).
+//! Source: `txn_endpoint.go`; golden group `txn`; [docs/discovery/transactions.md](../../../../docs/discovery/transactions.md).
 mod apply; // transactions that may write
 mod vet; // checks all steps before the first is done
 

@@ -67,7 +67,7 @@ fn of_quorum(facts: &Facts) -> Option<Finding> {
         let change = if !changed_ids(facts).is_empty() {
             "give each server the id that it had"
         } else if facts.peers.iter().any(|peer| matches!(peer.failure, Some(Failure::Unreachable))) {
-            "start the voters that are down; if they are lost, see peers.json in docs/operator.md"
+            "start the voters that are down; if they are lost, see peers.json in docs/run/operator.md"
         } else {
             "every server answers: read their logs, and check that they reach each other and have the ids that they had"
         };

@@ -86,18 +86,18 @@ pub(super) fn diagnose(agents: &[Agent], addresses: &NewerAddresses) -> Vec<Find
         let agents = agents.iter().filter(|agent| wanted(agent) && is_newer_consul(&agent.version));
         listed(agents.map(|agent| format!("{} ({})", agent.name, agent.version)))
     };
-    let keep = "keep Consul's servers; see docs/newer-consul.md";
+    let keep = "keep Consul's servers; see docs/run/newer-consul.md";
     let servers = newer(|agent| agent.is_server).map(|names| {
         let what = format!(
             "servers run a newer Consul than {CONSUL_VERSION}: {names}. proconsul keeps their data, does not validate their new fields or \
              apply their feature gates, and leaves leadership to Consul while a Consul server votes"
         );
-        warning(Cause::NewerVersion, what, "read docs/newer-consul.md before the last Consul server leaves")
+        warning(Cause::NewerVersion, what, "read docs/run/newer-consul.md before the last Consul server leaves")
     });
     let clients = newer(|agent| !agent.is_server).map(|names| {
         let what = format!(
             "agents run a newer Consul than {CONSUL_VERSION}: {names}. proconsul keeps what they register, and serves no method that was \
-             added since; see docs/newer-consul.md"
+             added since; see docs/run/newer-consul.md"
         );
         note(Cause::NewerVersion, what, "")
     });

@@ -260,7 +260,7 @@ fn weak_keys_and_signatures_are_told() {
 /// Each cause has a row in the manual, and each row a cause.
 #[test]
 fn the_manual_lists_every_cause() {
-    let manual = include_str!("../../../../../docs/rpc/doctor.md");
+    let manual = include_str!("../../../../../docs/debug/doctor.md");
     let rows: Vec<&str> =
         manual.lines().filter_map(|line| line.strip_prefix("| `")).filter_map(|row| row.split('`').next()).collect();
     let labels: Vec<&str> = Cause::ALL.iter().map(|cause| cause.label()).collect();

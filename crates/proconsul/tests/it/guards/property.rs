@@ -111,7 +111,7 @@ fn a_request_to_an_agent_changes_only_records_that_its_token_may_write() {
             let context = format!("{:?}: {route}{rest} {body}: {key:?}", GRANTS[token]);
             assert_eq!(response.status, 200, "{context}");
             if let Some(old) = before.get(key) {
-                // The side effects of `docs/write-authorization.md`.
+                // The side effects of `docs/security/write-authorization.md`.
                 let instance = old["ServiceID"].as_str().unwrap_or(&key.1);
                 let is_sidecar =
                     route == "agent/service/deregister/" && instance.starts_with(&format!("{rest}-sidecar-proxy"));

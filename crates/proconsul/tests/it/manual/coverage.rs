@@ -6,16 +6,16 @@ use super::{guides::FOLLOWED, markdown, shell, terminal::Terminal, tools};
 /// Pages that are not followed although a command in one of their blocks looks runnable, each with the reason.
 const NOT_FOLLOWED: &[(&str, &str)] = &[
     ("CONTRIBUTING.md", "it starts the server of the README, and builds the workspace"),
-    ("docs/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
-    ("docs/benchmarks.md", "it builds and runs benchmarks"),
+    ("docs/run/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
+    ("docs/develop/benchmarks.md", "it builds and runs benchmarks"),
     ("docs/envoy.md", "it needs Envoy; the test xds::envoy::guide runs its commands"),
     ("docs/ignored-keys.md", "it reads /etc/consul.d"),
     ("docs/replace-consul.md", "it migrates a running Consul cluster on other hosts"),
     ("docs/rpc/connections.md", "it shows a second datacenter with a failing server"),
-    ("docs/rpc/decode.md", "it captures packets, which needs root"),
-    ("docs/rpc/doctor.md", "it names other hosts and /etc/consul.d; the README has its first command"),
+    ("docs/debug/decode.md", "it captures packets, which needs root"),
+    ("docs/debug/doctor.md", "it names other hosts and /etc/consul.d; the README has its first command"),
     ("docs/rpc/grpc.md", "it needs grpcurl"),
-    ("docs/running.md", "it writes to /opt, /var/lib and /usr/bin"),
+    ("docs/run/running.md", "it writes to /opt, /var/lib and /usr/bin"),
     ("tests/faults/README.md", "it needs a release build and root"),
 ];
 

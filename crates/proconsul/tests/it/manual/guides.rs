@@ -54,19 +54,19 @@ fn the_tour_of_the_readme_works() {
 
 const ACLS: &[Guide] = &[
     Guide {
-        page: "docs/acl.md",
+        page: "docs/security/acl.md",
         fails: &[r#""Key":"other""#],
         prints: &[(r#""Key":"other""#, "Permission denied"), ("acl explain", "app")],
         ..GUIDE
     },
     Guide {
-        page: "docs/acl-commands.md",
+        page: "docs/security/acl-commands.md",
         server: WITH_DEFAULT_DENY,
         prints: &[("token create", "Expiration Time")],
         ..GUIDE
     },
     Guide {
-        page: "docs/login.md",
+        page: "docs/security/login.md",
         server: WITH_DEFAULT_DENY,
         files: JWT_FILES,
         before: &[
@@ -84,9 +84,14 @@ fn the_guides_to_acls_work() {
 }
 
 const CLUSTERS: &[Guide] = &[
-    Guide { page: "docs/operator.md", prints: &[("server --data-dir", "")], ..GUIDE },
-    Guide { page: "docs/autopilot.md", server: &["--data-dir", "data"], prints: &[("list-peers", "leader")], ..GUIDE },
-    Guide { page: "docs/rpc/snapshot.md", prints: &[("snapshot restore", ""), ("--restore", "")], ..GUIDE },
+    Guide { page: "docs/run/operator.md", prints: &[("server --data-dir", "")], ..GUIDE },
+    Guide {
+        page: "docs/run/autopilot.md",
+        server: &["--data-dir", "data"],
+        prints: &[("list-peers", "leader")],
+        ..GUIDE
+    },
+    Guide { page: "docs/run/snapshot.md", prints: &[("snapshot restore", ""), ("--restore", "")], ..GUIDE },
     Guide { page: "docs/compatibility.md", prints: &[("--restore", "")], ..GUIDE },
 ];
 
@@ -96,16 +101,16 @@ fn the_guides_to_clusters_and_backups_work() {
 }
 
 const MESH: &[Guide] = &[
-    Guide { page: "docs/config-entries.md", prints: &[("config list", "web")], ..GUIDE },
+    Guide { page: "docs/mesh/config-entries.md", prints: &[("config list", "web")], ..GUIDE },
     Guide {
-        page: "docs/intentions.md",
+        page: "docs/mesh/intentions.md",
         fails: &["intention check api"],
         prints: &[("intention check api", "Denied")],
         ..GUIDE
     },
-    Guide { page: "docs/connect-ca.md", prints: &[("set-config", "")], ..GUIDE },
+    Guide { page: "docs/mesh/connect-ca.md", prints: &[("set-config", "")], ..GUIDE },
     Guide {
-        page: "docs/api-gateways.md",
+        page: "docs/mesh/api-gateways.md",
         files: &[("shop.hcl", r#"Kind = "http-route" Name = "shop" Parents = [{ Name = "edge" }]"#)],
         before: &[("config read", "proconsul config write shop.hcl")],
         polled: &["config read"],
@@ -120,7 +125,7 @@ fn the_guides_to_the_service_mesh_work() {
 }
 
 const PEERING: Guide = Guide {
-    page: "docs/peering.md",
+    page: "docs/mesh/peering.md",
     clusters: &["east.example:8300", "west.example:8300"],
     prints: &[("peering establish", "east")],
     ..GUIDE
@@ -133,12 +138,12 @@ fn the_guide_to_peering_works() {
 
 const CALLS: &[Guide] = &[
     Guide {
-        page: "docs/rpc/call.md",
+        page: "docs/debug/call.md",
         edits: &[("entry.json", r#"{"Op": "upsert", "Entry": {"Kind": "service-defaults", "Name": "web"}}"#)],
         prints: &[("-d @entry.json", ""), ("--reflect", "SERVING"), ("jq .Services", r#""consul""#)],
         ..GUIDE
     },
-    Guide { page: "docs/prepared-queries.md", prints: &[("PreparedQuery.Execute", "consul")], ..GUIDE },
+    Guide { page: "docs/discovery/prepared-queries.md", prints: &[("PreparedQuery.Execute", "consul")], ..GUIDE },
     Guide { page: "docs/rpc/port.md", prints: &[("tls cert create", ".pem")], ..GUIDE },
 ];
 
@@ -149,7 +154,7 @@ fn the_guides_to_calls_work() {
 
 const HTTP_AND_DNS: &[Guide] = &[
     Guide {
-        page: "docs/http.md",
+        page: "docs/discovery/http.md",
         // After 17 more writes the blocking query has its change, and returns at once.
         before: &[("index=17", "curl -X PUT 'localhost:8500/v1/kv/web/[1-17]'")],
         prints: &[
@@ -161,12 +166,12 @@ const HTTP_AND_DNS: &[Guide] = &[
         ..GUIDE
     },
     Guide {
-        page: "docs/http-json.md",
+        page: "docs/discovery/http-json.md",
         prints: &[("catalog/register", "true"), ("health/service/db", r#""Port": 5432"#)],
         ..GUIDE
     },
     Guide {
-        page: "docs/http-management.md",
+        page: "docs/discovery/http-management.md",
         server: WITH_DEFAULT_DENY,
         prints: &[
             ("v1/config", "true"),
@@ -177,13 +182,13 @@ const HTTP_AND_DNS: &[Guide] = &[
         ..GUIDE
     },
     Guide {
-        page: "docs/dns.md",
+        page: "docs/discovery/dns.md",
         before: &[("dig ", REGISTER_WEB)],
         prints: &[("dig ", "1 1 8080 proconsul.node.dc1.consul.")],
         ..GUIDE
     },
     Guide {
-        page: "docs/services.md",
+        page: "docs/discovery/services.md",
         before: &[("maint -enable", REGISTER_WEB)],
         polled: &["web?passing"],
         prints: &[
@@ -195,7 +200,7 @@ const HTTP_AND_DNS: &[Guide] = &[
         ..GUIDE
     },
     Guide {
-        page: "docs/watches.md",
+        page: "docs/discovery/watches.md",
         before: &[("event/fire", REGISTER_WEB)],
         polled: &["event/list"],
         prints: &[("event/fire", r#""ServiceFilter": "web""#), ("event/list", r#""Payload": "djEuMg==""#)],
@@ -209,7 +214,7 @@ fn the_guides_to_the_http_api_and_dns_work() {
 }
 
 const COMMANDS: &[Guide] = &[Guide {
-    page: "docs/commands.md",
+    page: "docs/run/commands.md",
     server: WITH_ACLS,
     files: &[
         ("backup.sh", "#!/bin/sh\necho \"backup $1\"\n"),
@@ -259,7 +264,7 @@ const SERVERS: &[Guide] = &[
         ],
         ..GUIDE
     },
-    Guide { page: "docs/rpc/gossip.md", prints: &[("members --why", "alive")], ..GUIDE },
+    Guide { page: "docs/run/gossip.md", prints: &[("members --why", "alive")], ..GUIDE },
 ];
 
 #[test]

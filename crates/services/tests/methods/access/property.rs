@@ -1,7 +1,7 @@
 //! For random stores, tokens and writes, every record that differs after a write is one that its token may write.
 //!
 //! Several writes are in flight at once, and each is judged by the states just before and after its own entry. The consequences that
-//! need no permission of their own are those of `docs/write-authorization.md`.
+//! need no permission of their own are those of `docs/security/write-authorization.md`.
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fastrand::Rng;

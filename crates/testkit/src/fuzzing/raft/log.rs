@@ -1,4 +1,4 @@
-//! Segments of the log. `docs/data-directory.md` has their format.
+//! Segments of the log. `docs/run/data-directory.md` has their format.
 use std::{io, path::Path, sync::Arc};
 
 use proconsul_raft::{
