@@ -36,7 +36,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
 use self::addressed::{Addressed, without_token};
-pub(crate) use self::{datacenters::KnownDatacenters, grpc::GrpcDatacenters, servers::OtherServers};
+pub(crate) use self::{
+    datacenters::KnownDatacenters,
+    grpc::GrpcDatacenters,
+    servers::{OtherServers, to_other_servers},
+};
 
 /// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);

@@ -1,5 +1,5 @@
 //! Connections to servers over TCP: in clear, in TLS, or through mesh gateways.
-use std::{fmt, net::IpAddr, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use proconsul_mux::{
@@ -47,12 +47,20 @@ pub struct TcpConnect {
     gateways: Option<Arc<dyn Gateways>>,
     source: Option<IpAddr>,
     options: RpcSessionOptions,
+    local_ping_timeout: Duration,
 }
 
 impl TcpConnect {
     /// Connects from this datacenter; `tls`: `None` for connections in clear.
     pub fn new(datacenter: impl Into<Arc<str>>, tls: Option<Tls>) -> Self {
-        Self { datacenter: datacenter.into(), tls, gateways: None, source: None, options: RpcSessionOptions::default() }
+        Self {
+            datacenter: datacenter.into(),
+            tls,
+            gateways: None,
+            source: None,
+            options: RpcSessionOptions::default(),
+            local_ping_timeout: Duration::ZERO,
+        }
     }
 
     /// Reaches other datacenters through mesh gateways. Only servers may do so.
@@ -74,6 +82,20 @@ impl TcpConnect {
     pub fn with_session_options(mut self, options: RpcSessionOptions) -> Self {
         self.options = options;
         self
+    }
+
+    /// Gives the servers of the own datacenter at least this long to respond to a ping. It is for a caller that has to reach one
+    /// particular server, such as a follower its leader: if that server is merely slow, a new session only adds more slow round trips.
+    #[must_use]
+    pub fn with_local_ping_timeout(mut self, timeout: Duration) -> Self {
+        self.local_ping_timeout = timeout;
+        self
+    }
+
+    fn session_options(&self, to: &Peer) -> RpcSessionOptions {
+        let least = if to.datacenter == self.datacenter { self.local_ping_timeout } else { Duration::ZERO };
+        let ping_timeout = self.options.ping_timeout.map(|timeout| timeout.max(least));
+        RpcSessionOptions { ping_timeout, ..self.options.clone() }
     }
 
     async fn dial(&self, to: &Peer, route: Route) -> Result<InWords<Dialled>, DialError> {
@@ -158,7 +180,7 @@ fn unusable(error: proconsul_tls::DialError) -> Cause {
 impl Connect for TcpConnect {
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         Box::pin(async move {
-            let session = RpcSession::dial(self.dial(to, Route::RpcMulti), &self.options).await?;
+            let session = RpcSession::dial(self.dial(to, Route::RpcMulti), &self.session_options(to)).await?;
             Ok(Arc::new(session) as Arc<dyn Session>)
         })
     }
@@ -170,7 +192,7 @@ impl Connect for TcpConnect {
 
 impl fmt::Debug for TcpConnect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { datacenter, tls, gateways, source, options: _ } = self;
+        let Self { datacenter, tls, gateways, source, .. } = self;
         let (tls, gateways) = (tls.is_some(), gateways.is_some());
         f.debug_struct("TcpConnect")
             .field("datacenter", datacenter)

@@ -4,6 +4,7 @@ use std::{
     net::SocketAddr,
     path::Path,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use proconsul_mux::{
@@ -110,6 +111,27 @@ async fn answers(pool: &Pool, to: &Arc<Peer>, method: &str) {
 async fn servers_are_called_in_clear() {
     let to = peer("dc1", start_port(None));
     answers(&pool(TcpConnect::new("dc1", None)), &to, "Test.Call").await;
+}
+
+#[tokio::test]
+async fn only_a_silent_server_of_the_own_datacenter_gets_the_local_ping_timeout() {
+    let pool = pool(TcpConnect::new("dc1", None).with_local_ping_timeout(Duration::from_secs(600)));
+    let port = start_port(None);
+    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let local = peer("dc1", silent.local_addr().expect("an address"));
+    let local_call = tokio::spawn({
+        let pool = pool.clone();
+        async move { pool.call(&local, CALL).await }
+    });
+    let (mut held, _) = silent.accept().await.expect("a connection");
+
+    // Two calls are given up one after the other, which takes longer than the local call would have without its timeout.
+    for datacenter in ["dc2", "dc3"] {
+        let given_up = pool.call(&peer(datacenter, silent.local_addr().expect("an address")), CALL).await;
+        assert!(matches!(given_up, Err(Cause::Frozen(_))), "{given_up:?}");
+    }
+    tokio::spawn(async move { copy_bidirectional(&mut held, &mut TcpStream::connect(port).await?).await });
+    assert_eq!(&*local_call.await.expect("no panic").expect("the late reply"), [0xc3]);
 }
 
 #[tokio::test]

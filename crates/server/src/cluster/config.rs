@@ -80,4 +80,9 @@ impl ClusterConfig {
             autopilot: proconsul_services::autopilot::default_config(),
         }
     }
+
+    /// Returns the silence of a leader after which Raft replaces it.
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
+        Duration::from_secs(self.raft_multiplier.max(1).into())
+    }
 }

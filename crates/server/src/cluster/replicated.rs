@@ -1,5 +1,5 @@
 //! Raft on dedicated threads, and its share of the server port.
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::{
     Reason,
@@ -105,7 +105,7 @@ impl Replicated {
 
 fn options(config: &ClusterConfig, own: &Server) -> Options {
     let mut options = Options::new(&own.id, &own.address, config.data_dir.join("raft"));
-    options.heartbeat_timeout = Duration::from_secs(config.raft_multiplier.max(1).into());
+    options.heartbeat_timeout = config.heartbeat_timeout();
     options.pre_vote = !config.prevote_disabled;
     options.snapshot_threshold = config.snapshot_threshold;
     options.snapshot_interval = config.snapshot_interval;

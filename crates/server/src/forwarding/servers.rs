@@ -1,11 +1,30 @@
 //! Other servers, by the router.
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_router::{Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router};
+use proconsul_router::{Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect};
+use proconsul_tls::Tls;
 
 use super::{ForwardedCall, SendError, Servers};
+use crate::ClusterConfig;
+
+/// Returns the dialler of a server's connections to other servers.
+///
+/// A silent leader is given up only after half of Raft's heartbeat timeout. No successor can be elected before that, so an earlier retry
+/// would reach nobody else, and would cost a leader that is merely slow its session.
+pub(crate) fn to_other_servers(
+    datacenter: &str,
+    source: IpAddr,
+    tls: &Tls,
+    cluster: Option<&ClusterConfig>,
+) -> TcpConnect {
+    let patience = cluster.map(|cluster| cluster.heartbeat_timeout() / 2).unwrap_or_default();
+    TcpConnect::new(datacenter, Some(tls.clone())).with_source(source).with_local_ping_timeout(patience)
+}
 
 /// Ways to other servers.
 pub(crate) struct OtherServers {

@@ -4,11 +4,12 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::USER_EVENT_PREFIX};
-use proconsul_router::{Area, Directory, Order, Router, RouterOptions, TcpConnect};
+use proconsul_router::{Area, Directory, Order, Router, RouterOptions};
 use proconsul_tls::Tls;
 use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::{locator::Locator, pools::Own};
+use crate::forwarding::to_other_servers;
 
 /// Listener of user events. It gets their Lamport time, their name without Consul's prefix, and their payload.
 pub(crate) type UserEventListener = Arc<Mutex<Option<Box<dyn Fn(u64, &str, &Bytes) + Send>>>>;
@@ -16,7 +17,7 @@ pub(crate) type UserEventListener = Arc<Mutex<Option<Box<dyn Fn(u64, &str, &Byte
 /// Creates the router of a server. `locator`: other datacenters are reached through mesh gateways.
 pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, hold: Duration) -> Router {
     let directory = Directory::new(own.datacenter, own.node, Order::Balanced, fastrand::u64(..)).with_leader_checks();
-    let connect = TcpConnect::new(own.datacenter, Some(tls.clone())).with_source(own.bind_addr);
+    let connect = to_other_servers(own.datacenter, own.bind_addr, tls, own.cluster);
     let connect = match locator {
         Some(locator) => connect.through(Arc::clone(locator)),
         None => connect,

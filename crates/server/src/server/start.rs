@@ -16,11 +16,12 @@ use tokio::sync::watch;
 use self::{backend::Backend, listeners::Listeners, membership::Membership, storage::Storage};
 use super::Server;
 use crate::{
-    Config, Setup, StartError,
+    ClusterConfig, Config, Setup, StartError,
     admin::Bound,
     agent_tokens::with_persisted,
     cluster::OwnReports,
     cluster::canonical_id,
+    forwarding::to_other_servers,
     founding::{self, OwnNode},
     grpc_ports::GrpcPorts,
     local::ClientBackend,
@@ -112,8 +113,8 @@ impl Server {
 
 impl Basis {
     /// Returns a dialler for the other servers of this datacenter.
-    fn connect(&self) -> TcpConnect {
-        TcpConnect::new(self.here.datacenter.as_str(), Some(self.tls.clone())).with_source(self.config.bind_addr)
+    fn connect(&self, cluster: Option<&ClusterConfig>) -> TcpConnect {
+        to_other_servers(&self.here.datacenter, self.config.bind_addr, &self.tls, cluster)
     }
 
     /// Loads the certificates, and binds the ports.

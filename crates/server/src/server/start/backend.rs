@@ -46,7 +46,7 @@ impl Backend {
         let Basis { config, here, .. } = basis;
         let services = Services::new(context(here, storage, membership), setup.features.clone());
         let methods = Arc::new(handlers(basis, setup, storage, membership, &services)?);
-        let write_pool = Pool::new(basis.connect(), PoolOptions::default());
+        let write_pool = Pool::new(basis.connect(setup.cluster.as_ref()), PoolOptions::default());
         let forwarder = membership.router().map(|router| {
             Arc::new(Forwarder {
                 servers: Arc::new(OtherServers { router, writes: write_pool.clone() }),

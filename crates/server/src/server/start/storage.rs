@@ -89,7 +89,8 @@ impl Replica {
     ) -> Result<Self, StartError> {
         let own =
             proconsul_raft::Server { id: identity.id.clone(), address: basis.advertised.to_string(), voter: true };
-        let replicated = Replicated::start(cluster, own, &basis.here.datacenter, store, basis.connect()).await?;
+        let replicated =
+            Replicated::start(cluster, own, &basis.here.datacenter, store, basis.connect(Some(cluster))).await?;
         data_dir::mark(cluster.data_dir.clone()).await;
         if let Err(error) = identity.check(&replicated.raft().view().configuration) {
             replicated.raft().shutdown().await;
