@@ -38,6 +38,10 @@ pub const CALLS_MAX: usize = CALLS_OF_CLIENT_MAX;
 /// Pauses between attempts to connect. Calls in between fail at once with the last attempt's error.
 pub const REDIAL: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
 
+/// Size of the largest headers or trailers of a response. A status may repeat its request, and h2 closes the whole connection, with the
+/// calls of others, at a few times this size.
+const HEADER_LIST_BYTES_MAX: u32 = 1 << 20;
+
 /// Settings of a channel.
 #[derive(Clone, Debug)]
 pub struct GrpcOptions {
@@ -167,6 +171,7 @@ impl Inner {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
                 .timer(TokioTimer::new())
+                .max_header_list_size(HEADER_LIST_BYTES_MAX)
                 .keep_alive_interval(KEEPALIVE_INTERVAL)
                 .keep_alive_timeout(KEEPALIVE_TIMEOUT);
             let shaken = builder.handshake(TokioIo::new(io)).await;

@@ -6,7 +6,10 @@ use proconsul_client::{
     grpc::{GrpcChannel, GrpcOptions, GrpcPort, ServerWatch, ServerWatchOptions},
     structs::{Token, methods::status, query::DcSpecificRequest},
 };
-use proconsul_proto::pboperator::{TransferLeaderRequest, operator_service_client::OperatorServiceClient};
+use proconsul_proto::{
+    pboperator::{TransferLeaderRequest, operator_service_client::OperatorServiceClient},
+    pbpeering::{TrustBundleListByServiceRequest, peering_service_client::PeeringServiceClient},
+};
 use proconsul_proto_public::{
     pbdataplane::{
         DataplaneFeatures, GetSupportedDataplaneFeaturesRequest, dataplane_service_client::DataplaneServiceClient,
@@ -52,6 +55,17 @@ async fn generated_clients_call_on_the_server_port_and_on_a_port_of_its_own() {
     let mut servers = watch.expect("it begins").into_inner();
     let first = promptly("a list", servers.message()).await.expect("no failure").expect("no end");
     assert_eq!(first.servers.len(), 1);
+}
+
+#[tokio::test]
+async fn a_status_that_repeats_a_large_request_does_not_close_the_shared_connection() {
+    let server = start(Settings::default()).await;
+    let mut peerings = PeeringServiceClient::new(channel(server.rpc_address(), Transport::Plain));
+    let request = TrustBundleListByServiceRequest { service_name: "a".repeat(1 << 20), ..Default::default() };
+    let status =
+        promptly("a status", peerings.trust_bundle_list_by_service(request)).await.expect_err("no such service");
+    assert!(status.message().ends_with("aaa..."), "{:?}: {:.200}", status.code(), status.message());
+    assert_eq!(server.connections(), 1);
 }
 
 #[tokio::test]
