@@ -180,7 +180,11 @@ def _configuration(binary: Path) -> dict[str, Json]:
     return {
         "acl": ACL,
         "encrypt": base64.b64encode(bytes(32)).decode(),
-        "tls": {"defaults": {key: str(work_dir() / f"{name}.pem") for key, name in files.items()}},
+        "tls": {
+            "defaults": {key: str(work_dir() / f"{name}.pem") for key, name in files.items()},
+            # As in Consul, a follower forwards AutoConfig only over TLS.
+            "internal_rpc": {"verify_outgoing": True},
+        },
         "auto_encrypt": {"allow_tls": True},
         "auto_config": {"authorization": authorization},
     }
