@@ -1,12 +1,12 @@
 //! Keeps intentions and certificates current while a proxy's own settings cannot be translated, or are rejected by Envoy.
 //!
 //! The last snapshot that could be translated is translated again, with the intentions and certificates of the latest snapshot.
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use proconsul_structs::{connect_ca::IssuedCert, proxy::ConnectProxyConfig, service::NodeService};
 
 use super::{Kind, Snapshot, group::Published};
-use crate::{Resources, translate::translate};
+use crate::{ResourceType, Resources, translate::translate};
 
 /// A snapshot whose translation failed.
 pub(super) struct Untranslated {
@@ -45,6 +45,17 @@ impl Untranslated {
         let mut translation = translate(&snapshot).ok()?;
         translation.shared = translation.shared.sharing_with(&last.translation.shared);
         Some(Arc::new(Published { translation, snapshot, leaves: self.leaves.clone() }))
+    }
+
+    /// Returns the names that the proxy's outbound listeners have without its escape hatches and extensions.
+    pub(super) fn outbound_listeners(&self) -> BTreeSet<String> {
+        let mut plain = ConnectProxyConfig { config: None, envoy_extensions: None, ..(*self.snapshot.proxy).clone() };
+        plain.upstreams.iter_mut().flatten().for_each(|upstream| upstream.config = None);
+        let Ok(translation) = translate(&Snapshot { proxy: Arc::new(plain), ..self.snapshot.clone() }) else {
+            return BTreeSet::new();
+        };
+        let listeners = translation.shared.of(ResourceType::Listener).iter();
+        listeners.filter(|listener| !listener.is_inbound()).map(|listener| listener.name().to_owned()).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Follows one proxy for its stream: its registration, its token's permissions, and the configuration of its group.
 //!
 //! A proxy has no separate task. The stream's task does this work whenever the proxy's one listener is notified.
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
 use proconsul_agent::host::{Access, Rights};
@@ -195,6 +195,14 @@ impl ProxyWatch {
         let instance = Arc::clone(&joined.found.service);
         let accepted = self.accepted.clone();
         off_connection_threads(move || Alternatives::of(&last.snapshot, accepted.as_deref(), &instance)).await
+    }
+
+    /// Returns the names of the listeners that enforce no intentions, if the proxy is a sidecar whose configuration cannot be translated.
+    pub(crate) async fn listeners_without_intentions(&self) -> Option<BTreeSet<String>> {
+        let joined = self.joined.as_ref().filter(|joined| joined.found.service.kind == ServiceKind::ConnectProxy)?;
+        let Output { failure, untranslated, .. } = joined.membership.state().output.lock().clone();
+        failure?;
+        Some(off_connection_threads(move || untranslated.map(|it| it.outbound_listeners()).unwrap_or_default()).await)
     }
 
     /// Refreshes the proxy's last configuration if its group has none. Returns true if there was a new snapshot to do that with.

@@ -209,6 +209,19 @@ impl DeltaStream {
         kinds.find_map(|kind| self.subscriptions[kind as usize].as_mut()?.respond(resources, Changes::Retry, nonce))
     }
 
+    /// Returns whether the proxy may have a resource of this type, from this stream or from an earlier one.
+    pub fn may_hold(&self, kind: ResourceType) -> bool {
+        self.any_of([kind], Subscription::holds_any)
+    }
+
+    /// Returns a response that removes the proxy's resources of one type whose names `must_go` accepts; `None`: it has none of them. It
+    /// is the last response of a stream that closes without a configuration.
+    pub fn withdraw(&mut self, kind: ResourceType, must_go: impl Fn(&str) -> bool) -> Option<DeltaResponse> {
+        let response = self.subscriptions[kind as usize].as_mut()?.withdraw(&must_go, self.last_nonce + 1)?;
+        self.last_nonce += 1;
+        Some(response)
+    }
+
     /// Returns whether the proxy has not yet answered a response.
     pub fn has_unanswered(&self) -> bool {
         self.subscriptions.iter().flatten().any(Subscription::is_unanswered)

@@ -1,11 +1,19 @@
 //! The driver of one stream: it waits for requests and for changes, and feeds them to the state machine.
-use std::{future::pending, net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    future::pending,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use proconsul_grpc_server::go_status::UNREADABLE;
 use proconsul_structs::Token;
 use proconsul_types::metric;
-use tokio::{task::coop::consume_budget, time::sleep_until};
+use tokio::{
+    task::coop::consume_budget,
+    time::{sleep_until, timeout},
+};
 use tonic::Status;
 
 use super::{
@@ -26,6 +34,9 @@ pub const PROXY_NAME_BYTES_MAX: usize = 4096;
 /// Size from which a request is processed on the pool for costly work.
 const COSTLY_REQUEST_BYTES: usize = 256 << 10;
 
+/// Longest wait for the request in which a proxy that has reconnected lists its listeners. Envoy sends it with its first request.
+const LISTENER_REQUEST_WAIT: Duration = Duration::from_secs(2);
+
 /// The status by which `consul-dataplane` knows that it should move to another server.
 fn too_many_streams() -> Status {
     Status::resource_exhausted("this server has too many xDS streams open, please try another")
@@ -42,11 +53,14 @@ pub(super) struct Session {
     watch: Option<ProxyWatch>,
     /// `None` unless the proxy has rejected a listener of the current configuration.
     substitutes: Option<Box<Substitutes>>,
+    /// The status with which the stream closes, once its last response is sent.
+    refusal: Option<Status>,
 }
 
 enum Event {
     Request(Bytes),
     Update(Resources),
+    Refusal(Status),
 }
 
 /// What a request says besides its effect on the state machine.
@@ -60,7 +74,16 @@ struct Processed {
 impl Session {
     pub(super) fn new(shared: Arc<Shared>, token: Token, peer: SocketAddr, requests: Requests) -> Self {
         let record = shared.streams.open(peer, token.is_anonymous());
-        Self { shared, record, token, requests, delta: DeltaStream::default(), watch: None, substitutes: None }
+        Self {
+            shared,
+            record,
+            token,
+            requests,
+            delta: DeltaStream::default(),
+            watch: None,
+            substitutes: None,
+            refusal: None,
+        }
     }
 
     /// Checks that the token exists.
@@ -78,6 +101,9 @@ impl Session {
     /// # Errors
     /// The stream must be closed with this status.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        if let Some(status) = self.refusal.take() {
+            return Err(status);
+        }
         loop {
             // A proxy that sends requests without a pause must not keep its thread.
             consume_budget().await;
@@ -91,7 +117,7 @@ impl Session {
             let event = tokio::select! {
                 biased;
                 () = self.record.drained.notified() => return Err(too_many_streams()),
-                resources = update => Event::Update(resources?),
+                resources = update => resources.map_or_else(Event::Refusal, Event::Update),
                 request = self.requests.next() => match request? {
                     Some(message) => Event::Request(message),
                     None => return Ok(None),
@@ -100,6 +126,7 @@ impl Session {
             let mut acked_at = None;
             match event {
                 Event::Update(resources) => self.update(resources).await?,
+                Event::Refusal(status) => return Box::pin(self.refuse(status)).await.map(Some),
                 Event::Request(message) => acked_at = self.receive(message).await?,
             }
             let responses: Vec<_> = std::iter::from_fn(|| self.delta.poll_response()).collect();
@@ -128,6 +155,34 @@ impl Session {
                 return encode(&responses).map(Some);
             }
         }
+    }
+
+    /// Closes the stream with `status`, or returns a last response that must go before it.
+    ///
+    /// A sidecar keeps its listeners when its stream closes. If it has reconnected and its settings cannot be translated, its inbound
+    /// listeners would go on admitting callers by the intentions of the earlier stream, so they are removed.
+    async fn refuse(&mut self, status: Status) -> Result<Bytes, Status> {
+        let has_reconnected =
+            self.delta.resources().is_none() && ResourceType::ALL.into_iter().any(|kind| self.delta.may_hold(kind));
+        let Some(watch) = self.watch.as_ref().filter(|_| has_reconnected) else { return Err(status) };
+        let Some(harmless) = watch.listeners_without_intentions().await else { return Err(status) };
+        let listed = async {
+            while !self.delta.may_hold(ResourceType::Listener)
+                && let Ok(Some(message)) = self.requests.next().await
+                && self.receive(message).await.is_ok()
+            {}
+        };
+        let _has_no_listeners = timeout(LISTENER_REQUEST_WAIT, listed).await;
+        let Some(removal) = self.delta.withdraw(ResourceType::Listener, |name| !harmless.contains(name)) else {
+            return Err(status);
+        };
+        tracing::warn!(
+            stream = self.record.number,
+            listeners = ?removal.removed,
+            "a sidecar takes no connections until its settings are corrected, because they cannot be translated"
+        );
+        self.refusal = Some(status);
+        encode(&[removal])
     }
 
     async fn update(&mut self, resources: Resources) -> Result<(), Status> {

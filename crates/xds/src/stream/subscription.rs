@@ -244,6 +244,12 @@ impl Subscription {
         (!added.is_empty()).then(|| self.send(added, Vec::new(), nonce))
     }
 
+    /// Builds a response that removes the held resources whose names `must_go` accepts.
+    pub(super) fn withdraw(&mut self, must_go: &dyn Fn(&str) -> bool, nonce: u64) -> Option<DeltaResponse> {
+        let removed: Vec<_> = self.held.keys().filter(|name| must_go(name)).cloned().collect();
+        (!removed.is_empty()).then(|| self.send(Vec::new(), removed, nonce))
+    }
+
     fn is_due(&self, resource: &Resource) -> bool {
         let version = Some(resource.version());
         self.held.get(resource.name()).map_or(self.is_wildcard, |held| *held != version)

@@ -4,7 +4,7 @@ use std::{fs, io::Write, net::SocketAddr, path::PathBuf, process::Stdio, thread}
 use proconsul_admin::{
     Address,
     client::Client,
-    view::{ProxiesView, ProxyView},
+    view::{ConnView, ProxiesView, ProxyView},
 };
 use proconsul_methods::AnyMethod;
 use proconsul_structs::{
@@ -151,6 +151,13 @@ impl Server {
 
     pub(super) fn proxies(&self) -> ProxiesView {
         RUNTIME.block_on(self.admin().get("/v1/proxies")).unwrap()
+    }
+
+    /// Closes the connection that comes from this address.
+    pub(super) fn close_connection(&self, peer: &str) {
+        let connections: Vec<ConnView> = RUNTIME.block_on(self.admin().get("/v1/conns")).unwrap();
+        let connection = connections.iter().find(|connection| connection.peer == peer).expect("it is connected");
+        assert!(RUNTIME.block_on(self.admin().kill(connection.id, None)).unwrap());
     }
 
     /// Waits until the open stream of the proxy `id` has this state.

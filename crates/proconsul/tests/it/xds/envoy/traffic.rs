@@ -99,6 +99,34 @@ fn a_denial_arrives_although_envoy_rejects_the_inbound_listener() {
 }
 
 #[test]
+fn a_sidecar_that_reconnects_with_untranslatable_settings_admits_nobody_and_still_calls_its_upstreams() {
+    if !is_installed() {
+        return;
+    }
+    let server = http_server();
+    let [to_web, to_api] = [(); 2].map(|()| ReservedPort::new());
+    let _api = sidecar(&server, "api", &[]);
+    let web = sidecar(&server, "web", &[upstream("api", &to_api)]);
+    let _caller = sidecar(&server, "caller", &[upstream("web", &to_web)]);
+    responds(to_web.address, 200);
+    let extend = |extensions: Value| {
+        server.write_entry(json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions}));
+    };
+    // The entry is valid, but the authorization service is not an upstream of the proxy.
+    let arguments = json!({"Config": {"GrpcService": {"Target": {"Service": {"Name": "missing"}}}}});
+    extend(json!([{"Name": "builtin/ext-authz", "Required": true, "Arguments": arguments}]));
+    server.close_connection(&server.stream_in_state("web-proxy", "stale").peer);
+
+    server.deny("caller", "web");
+    web.shows("/stats?filter=listener_removed", "listener_removed: 1");
+    responds(to_web.address, 503);
+    responds(to_api.address, 200);
+
+    extend(json!([]));
+    responds(to_web.address, 403);
+}
+
+#[test]
 fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_rejected() {
     if !is_installed() {
         return;
