@@ -79,7 +79,10 @@ impl Delegate for State {
 
     fn local_state(&mut self, _join: bool) -> Vec<u8> {
         let left = self.with_status(Status::Left);
-        let times = self.members.iter().map(|row| (row.node.name().to_owned(), row.known.status_time));
+        // The receiver takes each time for a join. A join with the time of a leave would make it ignore that leave as old, if the exchange
+        // overtakes the announcement, and it would then take the member's end for a failure.
+        let join_time = |known: &Known| known.status_time.saturating_sub((known.status == Status::Leaving).into());
+        let times = self.members.iter().map(|row| (row.node.name().to_owned(), join_time(&row.known)));
         let state = PushPull {
             l_time: self.clock.time(),
             status_l_times: times.collect(),
@@ -163,9 +166,10 @@ impl Delegate for State {
             Change::Failed | Change::Left => {
                 let since = self.members.epoch.moment(now);
                 let Some(known) = self.members.get_mut(name) else { return };
-                // Only the member's own announcement tells a leave from a failure.
+                // Either of the member's own announcements, serf's or memberlist's, tells a leave from a failure.
                 let (status, change) = match known.status {
                     Status::Leaving => (Status::Left, MemberChange::Left),
+                    Status::Alive if change == Change::Left => (Status::Left, MemberChange::Left),
                     Status::Alive => (Status::Failed, MemberChange::Failed),
                     Status::None | Status::Left | Status::Failed => return,
                 };

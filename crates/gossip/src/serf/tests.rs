@@ -5,7 +5,7 @@ use std::{
 };
 
 use super::{
-    Serf, SerfConfig, Tags,
+    Serf, SerfConfig, Status, Tags,
     messages::{Kind, Leave, UserEvent},
     state::encode,
 };
@@ -76,4 +76,37 @@ fn queues_have_their_bounds_at_any_time() {
     assert_eq!(queued[..2], [16, 16]);
     take(&mut serf, [event(100, vec![0; 9000].into())], now);
     assert_eq!(serf.stats().queued, queued, "it fits in no packet");
+}
+
+/// Returns a member `b` that knows the member `a`.
+fn observer(a: &SharedNode, now: Instant) -> Serf {
+    let config = SerfConfig::new("b", Tags::new(), Config::lan());
+    let mut observer = Serf::new(config, "10.0.0.2:7946".parse().unwrap(), 2, now).unwrap();
+    observer.list.delegate.changed_shared(Change::Joined, a, now);
+    observer
+}
+
+#[test]
+fn an_exchange_of_states_that_overtakes_a_leave_does_not_hide_it() {
+    let now = Instant::now();
+    let mut leaving = serf(Config::lan(), now);
+    let mut observer = observer(&SharedNode::new("a", [10, 0, 0, 1].into(), 7946, &[], Versions::default()), now);
+    let leave = Leave { l_time: 7, node: "a".into(), prune: false };
+    leaving.list.delegate.leaves = true;
+    leaving.list.delegate.leave_intent(&leave, now);
+
+    observer.list.delegate.merge_state(&leaving.list.delegate.local_state(false), false, now);
+    take(&mut observer, [encode(Kind::Leave, &leave)], now);
+    assert_eq!(observer.member("a").unwrap().status, Status::Leaving);
+}
+
+#[test]
+fn a_member_whose_leave_reached_only_memberlist_has_left() {
+    let now = Instant::now();
+    let node = SharedNode::new("a", [10, 0, 0, 1].into(), 7946, &[], Versions::default());
+    for (change, status) in [(Change::Left, Status::Left), (Change::Failed, Status::Failed)] {
+        let mut observer = observer(&node, now);
+        observer.list.delegate.changed_shared(change, &node, now);
+        assert_eq!(observer.member("a").unwrap().status, status);
+    }
 }
