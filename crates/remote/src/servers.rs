@@ -157,7 +157,7 @@ impl Servers {
             let error = match self.router.call_with(self.any(), call, round).await {
                 Ok(reply) => {
                     self.set_outage(false);
-                    return Ok(reply);
+                    return Ok(detached(reply));
                 }
                 Err(error) => error,
             };
@@ -310,4 +310,11 @@ impl From<Failure> for CallError {
     fn from(failure: Failure) -> Self {
         failure.error
     }
+}
+
+/// Copies a small reply out of its stream's buffer. The strings of a decoded reply are slices of it, so each cached token and leaf
+/// would otherwise keep a whole buffer alive.
+fn detached(reply: Bytes) -> Bytes {
+    const COPIED_BYTES_MAX: usize = 8 * 1024;
+    if reply.len() <= COPIED_BYTES_MAX { Bytes::copy_from_slice(&reply) } else { reply }
 }
