@@ -1,5 +1,6 @@
 //! The command line. Flags are named like Consul's.
 mod configuration; // files and flags of `server` and `agent`
+mod groups; // the commands in the help, by purpose
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -25,7 +26,7 @@ impl Cli {
     /// Parses a command line whose flags may have one dash. It builds the tree of commands only once, because that is most of the
     /// work of a short command.
     pub(crate) fn from_words(words: Vec<OsString>) -> Result<Self, clap::Error> {
-        let root = Self::command();
+        let root = groups::with_grouped_help(Self::command());
         let words = with_two_dashes(&root, words);
         let mut matches = root.try_get_matches_from(words)?;
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut Self::command()))
