@@ -8,22 +8,16 @@ use crate::{Backoff, Options};
 /// Operation that a call counts as when a retry is decided: a read only if it cannot have changed anything. A method that the rate
 /// limiter counts among the reads but that writes to the log is a write here.
 pub fn retried_as(row: &MethodRow) -> Operation {
-    let changes_nothing = row.raft.is_empty() && row.forwarded_as != Some(Operation::Write);
     match row.operation {
-        Operation::Read if changes_nothing => Operation::Read,
+        Operation::Read if row.changes_nothing() => Operation::Read,
         Operation::Exempt => Operation::Exempt,
         _ => Operation::Write,
     }
 }
 
-/// Returns true if a call cannot have changed anything, so that any server may answer it and it may be made again. Calls that no rate
-/// limit counts are judged by what they write.
+/// Returns [`MethodRow::changes_nothing`].
 pub fn changes_nothing(row: &MethodRow) -> bool {
-    match retried_as(row) {
-        Operation::Read => true,
-        Operation::Exempt => row.raft.is_empty() && row.forwarded_as != Some(Operation::Write),
-        Operation::Write => false,
-    }
+    row.changes_nothing()
 }
 
 /// Decision after an attempt that failed.

@@ -215,6 +215,14 @@ impl MethodRow {
         }
     }
 
+    /// Returns true if a call cannot have changed anything, so that any server may handle it and it may run twice. A method that the rate
+    /// limiter counts among the reads, or not at all, is judged by what it writes.
+    pub const fn changes_nothing(&self) -> bool {
+        !matches!(self.operation, Operation::Write)
+            && self.raft.is_empty()
+            && !matches!(self.forwarded_as, Some(Operation::Write))
+    }
+
     /// Part of the name before the last dot: `KVS`.
     pub const fn service(&self) -> &'static str {
         self.name.split_at(self.dot()).0

@@ -9,7 +9,7 @@ use proconsul_budget::Work;
 use proconsul_msgpack::DecodeError;
 use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
 use proconsul_structs::{Method, RpcInfo};
-use proconsul_types::{CallInfo, MethodRow, Operation, WireText};
+use proconsul_types::{CallInfo, MethodRow, WireText};
 use tokio::sync::oneshot;
 
 use super::{Attempt, Failure, ForwardTarget, Methods, Response};
@@ -109,9 +109,7 @@ fn attempt_and_encode(methods: &Methods, info: CallInfo, body: &[u8]) -> Attempt
 }
 
 fn work_of(row: &MethodRow, index: u16, request_bytes: usize) -> Work {
-    let is_read =
-        row.operation != Operation::Write && row.raft.is_empty() && row.forwarded_as != Some(Operation::Write);
-    if is_read { Work::read(index, request_bytes) } else { Work::write(index, request_bytes) }
+    if row.changes_nothing() { Work::read(index, request_bytes) } else { Work::write(index, request_bytes) }
 }
 
 /// Tries a call on this server, and forwards it if it must be. Without `methods`, the connected [`Entrance`](crate::Entrance) does both.
