@@ -9,7 +9,7 @@ use std::{net::SocketAddr, pin::Pin, sync::Arc};
 use bytes::Bytes;
 pub use futures_util::future::BoxFuture;
 use proconsul_backend::CallError;
-pub use proconsul_services::{Access, Rights};
+pub use proconsul_rights::{Access, Rights};
 #[doc(hidden)]
 pub use proconsul_state::acl::ANONYMOUS_SECRET;
 use proconsul_structs::{Token, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest};

@@ -36,4 +36,4 @@ pub use storage::decode_saved_file;
 
 /// For the HTTP API, which renders templated policies without a server.
 #[doc(hidden)]
-pub use {proconsul_services::acl::synthetic_policy, proconsul_state::acl::check_variables};
+pub use {proconsul_rights::synthetic_policy, proconsul_state::acl::check_variables};

@@ -69,7 +69,7 @@ impl ServiceEntry {
     pub(crate) fn merged(&self) -> Arc<NodeService> {
         let mut service = Arc::clone(&self.service);
         if let Some(central) = &self.central {
-            proconsul_services::central::into_proxy(&mut Arc::make_mut(&mut service).proxy, central);
+            proconsul_entries::central::into_proxy(&mut Arc::make_mut(&mut service).proxy, central);
         }
         service
     }

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod api_gateways; // routes bound to API gateways
+pub mod central; // central proxy settings, resolved and merged into instances
 #[doc(hidden)]
 pub mod extensions; // arguments of Envoy extensions
 pub mod intentions; // intentions as callers see them, and decisions by them

@@ -4,92 +4,22 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use proconsul_msgpack::Wire;
+pub use proconsul_members::Coordinate;
 
-const DIMENSIONS: usize = 8;
-const ERROR_MAX: f64 = 1.5;
+const DIMENSIONS: usize = Coordinate::DIMENSIONS;
+const ERROR_MAX: f64 = Coordinate::ERROR_MAX;
 /// Largest share of a new error in the estimate of the error.
 const ERROR_SHARE: f64 = 0.25;
 /// Largest share of the way to a better place that one probe moves a member.
 const MOVE_SHARE: f64 = 0.25;
 const ADJUSTMENT_SAMPLES: usize = 20;
-const HEIGHT_MIN: f64 = 10.0e-6;
 /// Round-trip times of a member of which the median counts.
 const LATENCY_SAMPLES: usize = 3;
 /// Distance from the origin, in seconds, at which the pull towards it becomes strong.
 const GRAVITY: f64 = 150.0;
-/// Values below this count as zero, in seconds.
-const ZERO: f64 = 1.0e-6;
+const ZERO: f64 = Coordinate::ZERO;
 /// Longest round-trip time that counts.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
-
-/// Place of a member in a space whose distances are round-trip times in seconds.
-#[derive(Wire, Clone, Debug, Default, PartialEq)]
-pub struct Coordinate {
-    /// Position in the Euclidean part of the space.
-    pub vec: Vec<f64>,
-    /// Confidence: 0 is sure, 1.5 is unknown.
-    pub error: f64,
-    /// Correction of all distances, in seconds.
-    pub adjustment: f64,
-    /// Part of each distance that does not depend on the direction, in seconds.
-    pub height: f64,
-}
-
-impl Coordinate {
-    /// Coordinate of a member that knows nothing yet.
-    pub fn origin() -> Self {
-        Self { vec: vec![0.0; DIMENSIONS], error: ERROR_MAX, adjustment: 0.0, height: HEIGHT_MIN }
-    }
-
-    fn is_valid(&self) -> bool {
-        let rest = [self.error, self.adjustment, self.height];
-        self.vec.len() == DIMENSIONS && self.vec.iter().chain(&rest).all(|value| value.is_finite())
-    }
-
-    fn raw_distance(&self, other: &Self) -> f64 {
-        length(&difference(&self.vec, &other.vec)) + self.height + other.height
-    }
-
-    /// Estimated round-trip time to `other`. `None`: they have different numbers of dimensions, or invalid values.
-    pub fn distance(&self, other: &Self) -> Option<Duration> {
-        if self.vec.len() != other.vec.len() {
-            return None;
-        }
-        Duration::try_from_secs_f64(self.distance_seconds(other)).ok()
-    }
-
-    fn distance_seconds(&self, other: &Self) -> f64 {
-        let distance = self.raw_distance(other);
-        let adjusted = distance + self.adjustment + other.adjustment;
-        if adjusted > 0.0 { adjusted } else { distance }
-    }
-
-    /// Moves away from `other` by `force`, or towards it if that is negative.
-    fn push(&mut self, force: f64, other: &Self, random: &mut Rng) {
-        let mut direction = difference(&self.vec, &other.vec);
-        let distance = length(&direction);
-        if distance <= ZERO {
-            // Two members at the same place part in a random direction.
-            direction.fill_with(|| random.f64() - 0.5);
-        }
-        let scale = force / length(&direction).max(ZERO);
-        for (value, step) in self.vec.iter_mut().zip(&direction) {
-            *value += step * scale;
-        }
-        if distance > ZERO {
-            self.height = ((self.height + other.height) * force / distance + self.height).max(HEIGHT_MIN);
-        }
-    }
-}
-
-fn difference(one: &[f64], other: &[f64]) -> Vec<f64> {
-    one.iter().zip(other).map(|(one, other)| one - other).collect()
-}
-
-fn length(vector: &[f64]) -> f64 {
-    vector.iter().map(|value| value * value).sum::<f64>().sqrt()
-}
 
 /// Last round-trip times of a member in seconds, the latest one last; 0: there were fewer.
 pub(crate) type Latencies = [f32; LATENCY_SAMPLES];
@@ -167,7 +97,7 @@ impl Vivaldi {
         self.adjust(other, seconds);
         let origin = Coordinate::origin();
         let pull = -(origin.distance_seconds(&self.own) / GRAVITY).powi(2);
-        self.own.push(pull, &origin, random);
+        self.own.push(pull, &origin, || random.f64());
         if !self.own.is_valid() {
             self.resets += 1;
             self.own = origin;
@@ -181,7 +111,7 @@ impl Vivaldi {
         let weight = self.own.error / (self.own.error + other.error).max(ZERO);
         let share = ERROR_SHARE * weight;
         self.own.error = (share * wrongness + self.own.error * (1.0 - share)).min(ERROR_MAX);
-        self.own.push(MOVE_SHARE * weight * (seconds - distance), other, random);
+        self.own.push(MOVE_SHARE * weight * (seconds - distance), other, || random.f64());
     }
 
     fn adjust(&mut self, other: &Coordinate, seconds: f64) {

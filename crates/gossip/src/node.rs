@@ -1,11 +1,11 @@
 //! Members, as memberlist knows them.
 use std::{
-    fmt,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
 use bytes::Bytes;
+pub use proconsul_members::Versions;
 
 use crate::trouble::Refusal;
 
@@ -18,48 +18,6 @@ pub const NAME_BYTES_MAX: usize = 512;
 /// Checks the names in a message.
 pub(crate) fn check_names<const N: usize>(names: [&str; N]) -> Result<(), Refusal> {
     if names.iter().all(|name| name.len() <= NAME_BYTES_MAX) { Ok(()) } else { Err(Refusal::LongName) }
-}
-
-/// Protocol versions of a member: what it understands at least and at most, and what it speaks, for memberlist and for what stands
-/// above it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Versions {
-    /// Lowest version of memberlist that it understands.
-    pub min: u8,
-    /// Highest version of memberlist that it understands.
-    pub max: u8,
-    /// Version of memberlist that it speaks.
-    pub current: u8,
-    /// Lowest version above memberlist (serf's) that it understands.
-    pub delegate_min: u8,
-    /// Highest version above memberlist that it understands.
-    pub delegate_max: u8,
-    /// Version above memberlist that it speaks.
-    pub delegate_current: u8,
-}
-
-impl Versions {
-    /// Lowest version of memberlist that this crate understands.
-    pub const MIN: u8 = 1;
-    /// Highest version of memberlist that this crate understands.
-    pub const MAX: u8 = 5;
-
-    /// Reads the six versions of a message. `None`: they are missing, as old members leave them out.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let &[min, max, current, delegate_min, delegate_max, delegate_current, ..] = bytes else { return None };
-        Some(Self { min, max, current, delegate_min, delegate_max, delegate_current })
-    }
-
-    pub(crate) const fn bytes(self) -> [u8; 6] {
-        [self.min, self.max, self.current, self.delegate_min, self.delegate_max, self.delegate_current]
-    }
-}
-
-impl fmt::Display for Versions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { min, max, current, delegate_min, delegate_max, delegate_current } = self;
-        write!(f, "{current} of {min} to {max}, {delegate_current} of {delegate_min} to {delegate_max}")
-    }
 }
 
 /// Protocol versions of several members, each for memberlist and for what stands above it.

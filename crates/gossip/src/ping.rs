@@ -164,7 +164,7 @@ fn member(node: &PushNode<'_>, now: Instant) -> Option<Member> {
         meta: Bytes::copy_from_slice(&node.meta),
         versions: Versions::read(&node.vsn).unwrap_or_default(),
     };
-    Some(Member::new(&node, status, now))
+    Some(crate::serf::member_of(&node, status, now))
 }
 
 #[cfg(test)]

@@ -25,9 +25,8 @@ use std::{
 };
 
 use bytes::Bytes;
+pub use proconsul_members::MemberChange;
 
-#[cfg(feature = "tokio")]
-pub(crate) use self::roster::Unread;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
     events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
@@ -39,6 +38,8 @@ pub use self::{
     state::{EVENTS_PER_TIME_MAX, INTENTS_MAX},
 };
 use self::{leave::Leaving, state::State};
+#[cfg(feature = "tokio")]
+pub(crate) use self::{members::member_of, roster::Unread};
 use crate::{
     memberlist::{Identity, Memberlist, StreamId, StreamReply, Transmit},
     release::release,
@@ -79,21 +80,6 @@ pub enum Event {
     Keys(QueryId, KeySummary),
     /// This member has left, and others know it.
     Left,
-}
-
-/// Change of a member's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberChange {
-    /// It joined, or came back.
-    Joined,
-    /// It left.
-    Left,
-    /// It failed.
-    Failed,
-    /// Its tags or address changed.
-    Updated,
-    /// It is forgotten.
-    Reaped,
 }
 
 #[derive(Debug)]

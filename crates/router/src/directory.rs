@@ -8,7 +8,7 @@ mod view; // facts for people
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
 
 use fastrand::Rng;
-use proconsul_gossip::consul::{ServerMeta, wan_name};
+use proconsul_members::{ServerMeta, wan_name};
 
 use crate::{
     Area, BreakerChange, NoRoute, Order, Outcome, Peer, ServerId,

@@ -41,7 +41,7 @@ pub use pool::{
     Call, Connect, Gateways, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView,
     TcpConnect, TimeLimits, call_alone, dial_through, dial_through_from, waits_for_news,
 };
-pub use proconsul_gossip::consul::{BuildVersion, ServerMeta};
+pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "tokio")]
 pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, LEADER_CHECK, Outgoing, Persistence, RouteError, Router,

@@ -13,7 +13,7 @@ use std::{fmt, net::SocketAddr, sync::Arc, time::Instant};
 use bytes::Bytes;
 use fastrand::Rng;
 use parking_lot::Mutex;
-use proconsul_gossip::{Coordinate, Member, MemberChange, consul::ServerMeta};
+use proconsul_members::{Coordinate, Member, MemberChange, ServerMeta};
 use proconsul_mux::Route;
 
 use self::{

@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Instant};
 
 use fastrand::Rng;
-use proconsul_gossip::consul::ServerMeta;
+use proconsul_members::ServerMeta;
 
 use crate::{Area, LeaderStatus, Order, Peer, health::Health};
 

@@ -1,5 +1,6 @@
 //! ACLs: tokens resolved to permissions, and the methods and leader tasks that keep tokens, policies and roles.
 pub(crate) mod authorize; // authorizes a write by every record that it would change
+pub(crate) mod authorizers; // resolves a call's token
 mod bootstrap; // the first management token
 mod expanded; // a token with every policy that it has
 pub(crate) mod gate; // steps that the methods of ACLs share
@@ -14,11 +15,8 @@ mod reaper; // deletion of expired tokens
 pub(crate) mod records; // tables of the methods and leader tasks of tokens, policies and roles
 mod replica; // replication from the primary datacenter
 mod resolver; // from a token to its permissions
-pub(crate) mod rights; // access checks
 mod roles; // methods of roles
 mod settings; // the `acl` block
-#[doc(hidden)]
-pub mod spellings; // service names that differ only in letter case
 mod stored; // records as callers see them
 mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
@@ -26,12 +24,12 @@ pub(crate) mod token_writer; // creation, change and deletion of tokens
 pub(crate) mod transcript; // the questions of a read to the permissions of its caller
 pub(crate) mod visible; // ACL filters for the catalog
 
-#[doc(hidden)]
-pub use authorize::registration;
-pub use expanded::synthetic_policy;
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;
 pub use initialization::initialize;
+#[doc(hidden)]
+pub use proconsul_rights::spellings;
+pub use proconsul_rights::synthetic_policy;
 pub(crate) use replica::ReplicaStatus;
 pub use resolver::Resolver;
 pub use settings::{AclSettings, AclTokens, DownPolicy};

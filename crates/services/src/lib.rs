@@ -15,7 +15,7 @@ mod stub; // test stub of a leader that does not write
 
 pub use acl::{
     authorize::GuardedLog,
-    rights::{Access, AllowAll, Authorizer, Authorizers, Rights},
+    authorizers::{AllowAll, Authorizers},
 };
 pub use call::{
     Failure, ForwardTarget, ServerBackend,
@@ -33,7 +33,7 @@ pub use leader::{
     },
 };
 pub use methods::{
-    auto_config, central, connect,
+    auto_config, connect,
     coordinate::{
         COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates,
         PENDING_NAME_BYTES_MAX,
@@ -45,10 +45,12 @@ pub use methods::{
     prepared_query::QUERY_NOT_FOUND,
     register, register_consensus, register_insecure, register_with_gossip,
 };
+pub use proconsul_entries::central;
+pub use proconsul_rights::{Access, Authorizer, Rights};
 
 #[allow(deprecated, reason = "the names stay for programs that use them")]
 pub use {
-    acl::rights::is_unresolved,
+    acl::authorizers::is_unresolved,
     call::{
         context::Elsewhere,
         reads::{Reader, Reads},

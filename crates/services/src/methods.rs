@@ -2,7 +2,6 @@
 pub mod auto_config; // AutoConfig: initial configuration of agents, on byte 7
 pub(crate) mod auto_encrypt; // AutoEncrypt: initial certificates of agents, on byte 7
 pub(crate) mod catalog; // Catalog: nodes and services
-pub mod central; // central proxy settings from config entries
 pub(crate) mod config_entry; // ConfigEntry: settings of the mesh by kind and name
 pub mod connect; // ConnectCA: the certificate authority of the service mesh
 pub(crate) mod coordinate; // Coordinate: network coordinates of nodes

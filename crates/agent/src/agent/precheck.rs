@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use proconsul_backend::{Backend, Origin};
 use proconsul_msgpack::GoStr;
-use proconsul_services::{
-    Access, Rights,
-    acl::{registration::names, spellings::SECOND_SPELLING},
-};
+use proconsul_rights::{Access, Rights, registration::names, spellings::SECOND_SPELLING};
 use proconsul_structs::{
     Token,
     methods::txn::Apply,

@@ -5,12 +5,10 @@
 use std::collections::BTreeSet;
 
 use proconsul_msgpack::GoStr;
-use proconsul_services::{
+use proconsul_rights::{
     Access, Rights,
-    acl::{
-        registration::{self, Fault, ProxyCode, Registry, names},
-        spellings::Spellings,
-    },
+    registration::{self, Fault, ProxyCode, Registry, names},
+    spellings::Spellings,
 };
 use proconsul_structs::{
     check::SERF_CHECK_ID,

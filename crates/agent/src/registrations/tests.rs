@@ -1,7 +1,7 @@
 //! Tests of the rules of registration, and helpers for the tests of other modules.
 
 use proconsul_msgpack::Shaped;
-use proconsul_services::{Access, Authorizer, Rights};
+use proconsul_rights::{Access, Authorizer, Rights};
 use proconsul_structs::{
     json::{Form, to_wire},
     proxy::ExposeConfig,

@@ -1,7 +1,7 @@
 //! Rules that keep members of other pools out. Their texts are Consul's: both sides show them.
 use std::{collections::HashMap, time::Duration};
 
-use super::server::{BuildVersion, ServerMeta, build_version, client_datacenter};
+use super::{BuildVersion, ServerMeta, build_version, client_datacenter};
 use crate::{Member, Rules, Status};
 
 /// Tag by which a member sets the time after which it is forgotten when it failed, as `72h0m0s`.

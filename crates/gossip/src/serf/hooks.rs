@@ -9,7 +9,7 @@ use proconsul_msgpack::Decoder;
 
 use super::{
     MemberChange,
-    members::{Member, Status},
+    members::{Status, member_of},
     messages::{self, Join, Kind, Leave, PushPull, RelayHeader, UserEvent},
     roster::Known,
     state::{Direct, State, encode},
@@ -149,7 +149,7 @@ impl Delegate for State {
     fn admit(&self, nodes: &[(Node, node::State)], now: Instant) -> Result<(), String> {
         let members = nodes.iter().map(|(node, state)| {
             let status = if *state == node::State::Left { Status::Left } else { Status::None };
-            Member::new(node, status, now)
+            member_of(node, status, now)
         });
         self.config.rules.admit(&members.collect::<Vec<_>>())
     }

@@ -1,17 +1,10 @@
 //! Members with their tags and states.
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
+pub use proconsul_members::{Member, Status, Tags};
 use proconsul_msgpack::{encode_into, from_slice};
 
-use crate::node::{META_BYTES_MAX, Node, Versions};
-
-/// Tags of a member, by name.
-pub type Tags = BTreeMap<String, String>;
+use crate::node::{META_BYTES_MAX, Node};
 
 /// Longest encoded tags, in bytes.
 pub const TAGS_BYTES_MAX: usize = META_BYTES_MAX;
@@ -19,74 +12,16 @@ pub const TAGS_BYTES_MAX: usize = META_BYTES_MAX;
 /// First byte of encoded tags.
 const TAGS: u8 = 255;
 
-/// State of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Status {
-    /// It is not known yet.
-    None = 0,
-    /// It is there.
-    Alive = 1,
-    /// It said that it leaves, and still answers.
-    Leaving = 2,
-    /// It left.
-    Left = 3,
-    /// It failed.
-    Failed = 4,
-}
-
-impl Status {
-    /// Name of the state, as Consul's commands show it.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Alive => "alive",
-            Self::Leaving => "leaving",
-            Self::Left => "left",
-            Self::Failed => "failed",
-        }
-    }
-}
-
-/// A member of a pool.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Member {
-    /// Name, unique in the pool.
-    pub name: Arc<str>,
-    /// Address.
-    pub address: IpAddr,
-    /// Port for UDP and TCP.
-    pub port: u16,
-    /// Tags.
-    pub tags: Arc<Tags>,
-    /// State.
-    pub status: Status,
-    /// Protocol versions.
-    pub versions: Versions,
-    /// Time of the last change of its state.
-    pub since: Instant,
-}
-
-impl Member {
-    pub(crate) fn new(node: &Node, status: Status, now: Instant) -> Self {
-        Self {
-            name: Arc::clone(&node.name),
-            address: node.address.to_canonical(),
-            port: node.port,
-            tags: Arc::new(decode_tags(&node.meta)),
-            status,
-            versions: node.versions,
-            since: now,
-        }
-    }
-
-    /// Address to send to.
-    pub fn socket(&self) -> SocketAddr {
-        SocketAddr::new(self.address, self.port)
-    }
-
-    /// A tag; empty if it is missing.
-    pub fn tag(&self, name: &str) -> &str {
-        self.tags.get(name).map_or("", String::as_str)
+/// Describes a node of memberlist as a member of serf.
+pub(crate) fn member_of(node: &Node, status: Status, now: Instant) -> Member {
+    Member {
+        name: Arc::clone(&node.name),
+        address: node.address.to_canonical(),
+        port: node.port,
+        tags: Arc::new(decode_tags(&node.meta)),
+        status,
+        versions: node.versions,
+        since: now,
     }
 }
 

@@ -188,7 +188,7 @@ mod tests {
             meta: Bytes::new(),
             versions: Versions::default(),
         };
-        let event = Event::Member(MemberChange::Joined, Member::new(&node, Status::Alive, now));
+        let event = Event::Member(MemberChange::Joined, crate::serf::member_of(&node, Status::Alive, now));
         assert_eq!((snapshot.follow(Some(&event), [0; 3]), snapshot), (String::new(), Snapshot::default()));
     }
 

@@ -1,7 +1,7 @@
 //! Datacenters by distance, and the network coordinates of their servers.
 use std::{sync::Arc, time::Duration};
 
-use proconsul_gossip::Coordinate;
+use proconsul_members::Coordinate;
 use proconsul_types::ColdSort;
 
 use super::Directory;

@@ -1,10 +1,7 @@
 //! Servers out of gossip members, and members that cannot be called.
 use std::{sync::Arc, time::Instant};
 
-use proconsul_gossip::{
-    Member, MemberChange,
-    consul::{ServerMeta, build_version},
-};
+use proconsul_members::{Member, MemberChange, ServerMeta, build_version};
 
 use super::{DATACENTERS_MAX, Directory, SERVERS_MAX};
 use crate::Area;

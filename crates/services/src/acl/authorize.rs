@@ -10,13 +10,12 @@
 //! Earlier steps of the same transaction need no such care, because they only give a record an owner that the caller may write.
 //!
 //! See [docs/security/write-authorization.md](../../../../docs/security/write-authorization.md).
-pub(crate) mod envoy; // settings that make a proxy run the caller's code
 mod in_flight; // entries that are appended and not yet applied
 mod owners; // permissions that each write needs
-pub mod registration; // permissions for a service instance, which agents check too
 mod writes; // records that an entry would change
 
 use proconsul_netrpc::Fault;
+use proconsul_rights::registration;
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::txn::TxnOp;
 

@@ -2,7 +2,8 @@
 use proconsul_acl::Template;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{WatchSet, acl::policy_hash};
+use proconsul_rights::synthetic_policy;
+use proconsul_state::WatchSet;
 use proconsul_structs::{
     List, Shared,
     acl::{
@@ -13,9 +14,6 @@ use proconsul_structs::{
 
 use super::{AclSettings, DownPolicy, grants::keep_first, stored::Stored};
 use crate::{View, methods::go_list::nil_if_empty};
-
-/// End of the id of a synthetic policy, behind its rules in hexadecimal: FNV-1a (128 bits) of no bytes.
-const SYNTHETIC_ID_END: &str = "6c62272e07bb014262b821756295c58d";
 
 /// Lists stored policies first, then the policies of identities, then templated policies.
 pub(super) fn expand(
@@ -67,32 +65,6 @@ fn of_identities(
 fn of_templated(policy: &AclTemplatedPolicy) -> Option<AclPolicy> {
     let name = policy.template_variables.clone().unwrap_or_default().name;
     Some(synthetic_policy(Template::named(&policy.template_name)?, &name, policy.datacenters.clone()))
-}
-
-/// Policy that stands for a templated policy or an identity in the expanded form of a token.
-pub fn synthetic_policy(template: &Template, name: &GoStr, datacenters: List<GoStr>) -> AclPolicy {
-    let rules = laid_out(template, template.text(&name.to_str_lossy()));
-    let digits = rules.bytes().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|it| char::from_digit(it.into(), 16));
-    let id = digits.collect::<String>() + SYNTHETIC_ID_END;
-    let policy = AclPolicy {
-        name: format!("synthetic-policy-{id}").into(),
-        id: id.into(),
-        description: format!("synthetic policy generated from templated policy: {}", template.name).into(),
-        rules: rules.into(),
-        datacenters,
-        ..AclPolicy::default()
-    };
-    AclPolicy { hash: Some(policy_hash(&policy)), ..policy }
-}
-
-/// Gives rules the white space that they have in Consul, on which the id and the hash depend.
-fn laid_out(template: &Template, rules: String) -> String {
-    match template.name {
-        "builtin/api-gateway" => rules.trim_start().to_owned(),
-        "builtin/nomad-client" => rules.trim_start().replace('\t', "  "),
-        "builtin/nomad-server" => rules.replace('\t', "  "),
-        _ => rules,
-    }
 }
 
 fn name_of(policy: DownPolicy) -> &'static str {

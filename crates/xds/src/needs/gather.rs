@@ -81,7 +81,7 @@ fn merged(reader: &mut Reader<'_>, registration: &Registration) -> Option<Arc<Co
     })?;
     let mut proxy = ConnectProxyConfig::clone(own);
     if !registration.is_local {
-        proconsul_services::central::into_proxy(&mut proxy, &central);
+        proconsul_entries::central::into_proxy(&mut proxy, &central);
         restore_own_blocks(&mut proxy, own);
     }
     // The merge drops the version constraints of extensions, because Consul's API shows a merged registration without them.

@@ -121,6 +121,7 @@ impl<'a> Sources<'a> {
                     providers.filter(is_used).for_each(|provider| add(Entry::JwtProvider, &provider));
                 }
             }
+            _ => {}
         }
         others.extend(entries.intersection(&self.entries).cloned());
         others

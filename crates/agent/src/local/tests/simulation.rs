@@ -1,7 +1,7 @@
 //! Random changes, failed writes, and changes during writes. Afterwards the catalog must equal the local state.
 
 use fastrand::Rng;
-use proconsul_services::Rights;
+use proconsul_rights::Rights;
 
 use super::*;
 use crate::local::compare::{is_same_check, is_same_service};

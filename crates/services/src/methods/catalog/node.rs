@@ -16,7 +16,8 @@ use crate::{
     View,
     acl::visible,
     blocking::{Found, Query},
-    methods::{central, filter::RowFilter},
+    central,
+    methods::filter::RowFilter,
 };
 
 /// Finds a node by name or by a prefix of its id, with its services keyed by id.

@@ -19,8 +19,8 @@ use crate::{
     Rights, View,
     acl::{spellings, visible},
     blocking::{Found, Query},
+    central,
     methods::{
-        central,
         filter::RowFilter,
         forms::FormCache,
         fragments::{Assembled, Fragments},

@@ -23,7 +23,8 @@ use crate::{
     Access, Rights, View,
     blocking::{Found, Query, fingerprint_of},
     call::faults::{because, require},
-    methods::{catalog::filtered, central, filter::mesh::matching},
+    central,
+    methods::{catalog::filtered, filter::mesh::matching},
 };
 
 /// Kinds of Consul 1.8, whose servers name none when they replicate.

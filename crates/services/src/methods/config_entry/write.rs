@@ -44,7 +44,7 @@ pub(super) async fn apply(
     mut request: ConfigEntryRequest,
 ) -> Result<bool, Failure> {
     admit(&services, &rights, &mut request, validate).await?;
-    if authorize::envoy::has_code(&request.entry) {
+    if proconsul_rights::proxy_code::has_code(&request.entry) {
         rights.demand(Access::MeshWrite)?;
     }
     warn_of_missing_sni(&request.entry);

@@ -18,7 +18,7 @@ use proconsul_structs::{
 use serde::Serialize;
 
 use super::RowFilter;
-use crate::methods::central::as_value;
+use crate::central::as_value;
 
 macro_rules! fields {
     ($($($name:ident)+: $kind:expr;)+) => {

@@ -17,9 +17,9 @@ use crate::{
     View,
     acl::{spellings, visible},
     blocking::{Found, Query},
+    central,
     methods::{
         catalog::{filtered, list},
-        central,
         filter::RowFilter,
         forms::FormCache,
         fragments::{Assembled, Fragments},

@@ -7,6 +7,7 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
+use proconsul_rights::denied;
 use proconsul_state::{Peer, Snapshot, WatchSet};
 use proconsul_structs::{
     check::{CRITICAL, PASSING, WARNING},
@@ -14,7 +15,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
 };
 
-use crate::{Access, Caller, acl::rights::denied};
+use crate::{Access, Caller};
 
 /// Cache of the newest overview, valid until the catalog changes: computing one reads the whole catalog.
 ///

@@ -15,7 +15,7 @@ use proconsul_agent::{
 };
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, SharedBackend};
 use proconsul_msgpack::{GoStr, Time, Value, from_slice, to_vec};
-use proconsul_services::Authorizer;
+use proconsul_rights::Authorizer;
 use proconsul_structs::{
     HasQueryMeta, Secret, Token,
     catalog::{IndexedNodeServiceList, NodeServiceList},

@@ -72,26 +72,6 @@ pub enum ProtocolError {
 /// - A rejected response is divided until each rejected resource is alone, so that all other resources arrive. A rejected resource is
 ///   sent again after the next change of the resources or of its type's subscriptions. Listeners and routes are also sent again
 ///   after the proxy has accepted clusters.
-///
-/// ```
-/// use proconsul_envoy::{cluster::Cluster, discovery::DeltaDiscoveryRequest};
-/// use proconsul_xds::stream::{DeltaRequest, DeltaStream, Received, Resource, ResourceType, Resources};
-/// use prost::Message;
-///
-/// let mut stream = DeltaStream::default();
-/// let cluster = Cluster { name: "db".into(), ..Default::default() };
-/// stream.set_resources(Resources::new([Resource::new(ResourceType::Cluster, &cluster)]));
-///
-/// let mut request = DeltaDiscoveryRequest { type_url: ResourceType::Cluster.url().into(), ..Default::default() };
-/// stream.receive(DeltaRequest::parse(&request.encode_to_vec())?)?;
-/// let response = stream.poll_response().expect("the proxy lacks the cluster");
-/// assert_eq!(response.resources[0].name(), "db");
-///
-/// request.response_nonce = response.nonce;
-/// assert_eq!(stream.receive(DeltaRequest::parse(&request.encode_to_vec())?)?, Received::Ack(ResourceType::Cluster));
-/// assert!(stream.poll_response().is_none());
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
 #[derive(Debug, Default)]
 pub struct DeltaStream {
     /// `None` before the first configuration, when nothing is sent.
@@ -233,12 +213,14 @@ impl DeltaStream {
     }
 
     /// Returns the versions of the listeners that the proxy has rejected in a response of their own.
-    pub(super) fn rejected_listeners(&self) -> impl Iterator<Item = Version> {
+    #[doc(hidden)]
+    pub fn rejected_listeners(&self) -> impl Iterator<Item = Version> {
         self.subscriptions[Listener as usize].iter().flat_map(Subscription::rejected_versions)
     }
 
     /// True if the proxy has accepted the current listeners and their routes. Until it has the routes, Envoy uses the old listener.
-    pub(super) fn holds_listeners(&self) -> bool {
+    #[doc(hidden)]
+    pub fn holds_listeners(&self) -> bool {
         let Some(resources) = &self.resources else { return false };
         let listeners = resources.of(Listener);
         let routes = listeners.iter().flat_map(Resource::children).filter_map(|name| resources.get(Route, name));

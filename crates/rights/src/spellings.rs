@@ -16,7 +16,7 @@ use crate::{Access, Rights};
 pub const SECOND_SPELLING: &str = "(the name is in use in that letter case: use the same spelling, or another name)";
 
 /// Kinds of config entries that have the name of a service.
-pub(crate) const SERVICE_KINDS: &[Kind] = &[
+pub const SERVICE_KINDS: &[Kind] = &[
     Kind::ServiceDefaults,
     Kind::ServiceIntentions,
     Kind::ServiceResolver,
@@ -34,12 +34,12 @@ pub struct Spellings {
     /// Names of instances, and destinations of proxies.
     pub registered: BTreeSet<GoStr>,
     /// Names of config entries, and names in writes that are in flight.
-    pub(crate) others: BTreeSet<GoStr>,
+    pub others: BTreeSet<GoStr>,
 }
 
 impl Spellings {
     /// Looks up a name. No other spelling restricts a lower-case name that has instances, so that case needs no scan.
-    pub(crate) fn of(at: &Tables, name: &GoStr) -> Self {
+    pub fn of(at: &Tables, name: &GoStr) -> Self {
         if is_lower_case(name) && is_first_spelling(at, name) {
             return Self { registered: [name.clone()].into(), ..Self::default() };
         }
@@ -65,7 +65,7 @@ impl Spellings {
     }
 
     /// Returns the spellings whose permission a new config entry needs.
-    pub(crate) fn against_entry<'a>(&'a self, name: &'a GoStr) -> impl Iterator<Item = &'a GoStr> {
+    pub fn against_entry<'a>(&'a self, name: &'a GoStr) -> impl Iterator<Item = &'a GoStr> {
         let is_established = is_lower_case(name) && self.registered.contains(name);
         self.except(name).filter(move |_| !is_established)
     }
@@ -90,7 +90,7 @@ pub fn conflicts(at: &Tables) -> Vec<BTreeSet<GoStr>> {
 
 /// Requires `service:read` on the stored spellings of a local service, unless the request has one of them. It guards data that has no
 /// name of its own to filter by, such as a virtual IP. The caller checks the name in the request.
-pub(crate) fn demand_stored_service(rights: &Rights, at: &Tables, peer: &[u8], name: &GoStr) -> Result<(), Fault> {
+pub fn demand_stored_service(rights: &Rights, at: &Tables, peer: &[u8], name: &GoStr) -> Result<(), Fault> {
     if !peer.is_empty() || rights.allows_all() || is_first_spelling(at, name) {
         return Ok(());
     }
@@ -103,14 +103,14 @@ pub(crate) fn demand_stored_service(rights: &Rights, at: &Tables, peer: &[u8], n
 }
 
 /// Requires `service:read` on a gateway, by the name in the request and by the stored name of its config entry.
-pub(crate) fn demand_gateway(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
+pub fn demand_gateway(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
     rights.demand(Access::ServiceRead(name))?;
     demand_stored_entries(rights, at, &[Kind::ApiGateway, Kind::IngressGateway, Kind::TerminatingGateway], name)
 }
 
 /// Requires `service:read` on the stored names of a discovery chain. No entry in another spelling hides the chain of a lower-case service
 /// from its callers. The caller checks the name in the request.
-pub(crate) fn demand_stored_chain(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
+pub fn demand_stored_chain(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
     if rights.allows_all() || (is_lower_case(name) && Spellings::of(at, name).registered.contains(name)) {
         return Ok(());
     }
@@ -126,7 +126,7 @@ fn demand_stored_entries(rights: &Rights, at: &Tables, kinds: &[Kind], name: &Go
 
 /// Requires `intention:read` on the stored name of a destination's intentions. The owner of the lower-case name is exempt, as its sidecar
 /// gets no configuration without them. The caller checks the name in the request.
-pub(crate) fn demand_stored_intentions(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
+pub fn demand_stored_intentions(rights: &Rights, at: &Tables, name: &GoStr) -> Result<(), Fault> {
     match entry_name(at, &Kind::ServiceIntentions, name) {
         Some(stored) if stored != *name && !rights.owns_lower_case(Access::ServiceWrite(name)) => {
             rights.demand(Access::IntentionRead(&stored))
@@ -136,7 +136,7 @@ pub(crate) fn demand_stored_intentions(rights: &Rights, at: &Tables, name: &GoSt
 }
 
 /// Explains a denial that names another spelling than the request.
-pub(crate) fn second_spelling(denial: &Fault) -> Fault {
+pub fn second_spelling(denial: &Fault) -> Fault {
     Fault::answer(format!("{} {SECOND_SPELLING}", denial.text))
 }
 
@@ -156,7 +156,7 @@ fn entry_name(at: &Tables, kind: &Kind, name: &GoStr) -> Option<GoStr> {
 }
 
 /// Returns the name of an instance, and the name by which the mesh reaches it.
-pub(crate) fn names_of(instance: &StoredInstance) -> impl Iterator<Item = &GoStr> {
+pub fn names_of(instance: &StoredInstance) -> impl Iterator<Item = &GoStr> {
     let destination = match instance.kind() {
         ServiceKind::ConnectProxy => Some(&instance.shared_proxy_config().destination_service_name),
         _ => instance.is_native().then(|| instance.name()),

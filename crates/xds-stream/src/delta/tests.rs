@@ -15,7 +15,7 @@ use proptest::{collection::vec, prelude::*};
 use prost::Message;
 
 use super::*;
-use crate::stream::{Version, wire::put_field};
+use crate::{Version, wire::put_field};
 
 /// Makes a resource whose bytes depend on `revision`. A cluster has the endpoints of its name, and a listener the routes of its name.
 fn resource(kind: ResourceType, name: &str, revision: u8) -> Resource {

@@ -10,7 +10,7 @@ use proconsul_structs::{
 };
 use proconsul_types::ColdSort;
 
-use super::registration::identity;
+use crate::registration::identity;
 
 /// Extensions that run code.
 const CODE_EXTENSIONS: [&str; 2] = ["builtin/lua", "builtin/wasm"];
@@ -28,7 +28,7 @@ enum Setting {
 type Settings = Vec<(GoStr, Setting)>;
 
 /// True if a config entry has such settings. Only `service-defaults` can without needing `mesh:write` anyway.
-pub(crate) fn has_code(entry: &ConfigEntry) -> bool {
+pub fn has_code(entry: &ConfigEntry) -> bool {
     matches!(entry, ConfigEntry::ServiceDefaults(defaults) if !of_defaults(defaults).is_empty())
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn has_code(entry: &ConfigEntry) -> bool {
 pub struct ProxyCode(Settings);
 
 impl ProxyCode {
-    pub(super) fn of(proxy: &ConnectProxyConfig) -> Self {
+    pub(crate) fn of(proxy: &ConnectProxyConfig) -> Self {
         Self(of_proxy(proxy))
     }
 
@@ -56,7 +56,7 @@ impl ProxyCode {
     }
 
     /// Returns the code that the state store has for a proxy: in its instance, and in its config entries.
-    pub(super) fn in_catalog(tables: &Tables, node: &GoStr, service: &NodeService) -> Self {
+    pub fn in_catalog(tables: &Tables, node: &GoStr, service: &NodeService) -> Self {
         let watches = &mut WatchSet::off();
         let mut known = kept(service, tables.node_service(Peer::LOCAL, node, &service.id, watches).1.as_deref());
         if let Some(all) = tables.proxy_defaults(watches).1 {
@@ -71,11 +71,11 @@ impl ProxyCode {
         Self(known)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn is_within(&self, Self(mut known): Self) -> bool {
+    pub(crate) fn is_within(&self, Self(mut known): Self) -> bool {
         known.cold_sort();
         self.0.iter().all(|setting| known.binary_search(setting).is_ok())
     }

@@ -3,7 +3,9 @@ mod merge; // merges central settings into service instances
 mod opaque; // settings that only proxies interpret
 mod resolve; // resolves the config entries that apply to one service
 
-pub(crate) use merge::in_service_node;
+#[doc(hidden)]
+pub use merge::in_service_node;
 pub use merge::{in_service, into_proxy};
-pub(crate) use opaque::as_value;
+#[doc(hidden)]
+pub use opaque::as_value;
 pub use resolve::resolve;

@@ -38,11 +38,7 @@ pub fn in_service(at: &Tables, service: Shared<NodeService>, watches: &mut Watch
 }
 
 /// Like [`in_service`], for a row with fields of its node. Merging clears those fields, as in Consul.
-pub(crate) fn in_service_node(
-    at: &Tables,
-    row: Shared<ServiceNode>,
-    watches: &mut WatchSet,
-) -> (u64, Shared<ServiceNode>) {
+pub fn in_service_node(at: &Tables, row: Shared<ServiceNode>, watches: &mut WatchSet) -> (u64, Shared<ServiceNode>) {
     let Some((index, proxy)) = merged(at, (&row.service_kind, &row.service_name), &row.service_proxy, watches) else {
         return (0, row);
     };

@@ -5,7 +5,6 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::wan_name;
 use crate::{Member, Status};
 
 /// Version of Consul: major, minor, patch.
@@ -33,6 +32,11 @@ fn version_at(text: &str) -> Option<BuildVersion> {
         Some(number)
     };
     Some(BuildVersion(number(false)?, number(false)?, number(true)?))
+}
+
+/// Name of a server in the pool between datacenters.
+pub fn wan_name(node: &str, datacenter: &str) -> String {
+    format!("{node}.{datacenter}")
 }
 
 /// Datacenter of a member that is a client agent; `None`: it is none.
@@ -175,68 +179,5 @@ impl ServerMeta {
 impl fmt::Display for ServerMeta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (Addr: tcp/{}) (DC: {})", self.name, self.address, self.datacenter)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::consul::{ServerTags, rules::tests::member};
-
-    fn server() -> ServerTags {
-        ServerTags {
-            datacenter: "dc1".into(),
-            node_id: "7".into(),
-            build: "1.21.4:abc".into(),
-            port: 8300,
-            grpc_port: Some(8502),
-            wan_join_port: Some(8302),
-            bootstrap: true,
-            ..ServerTags::default()
-        }
-    }
-
-    #[test]
-    fn a_server_reads_its_own_tags() {
-        let meta = ServerMeta::of(&member("a.dc1", server().tags())).unwrap();
-        assert_eq!(meta.to_string(), "a.dc1 (Addr: tcp/127.0.0.1:8300) (DC: dc1)");
-        assert_eq!(
-            (&*meta.short_name, meta.build, meta.grpc_port, meta.wan_join_port),
-            ("a", BuildVersion(1, 21, 4), 8502, 8302)
-        );
-        assert!(meta.bootstrap && !meta.read_replica);
-        assert_eq!(meta.features, BTreeMap::from([("fs".into(), 1), ("si".into(), 1)]));
-    }
-
-    #[test]
-    fn invalid_tags_make_no_server() {
-        for (name, value) in [
-            ("role", "node"),
-            ("port", "x"),
-            ("vsn", ""),
-            ("expect", "x"),
-            ("raft_vsn", "x"),
-            ("wan_join_port", "x"),
-            ("ft_fs", "x"),
-            ("grpc_port", "x"),
-            ("build", "none"),
-        ] {
-            let mut tags = server().tags();
-            tags.insert(name.into(), value.into());
-            assert_eq!(ServerMeta::of(&member("a", tags)), None, "{name} {value}");
-        }
-    }
-
-    #[test]
-    fn a_version_is_found_in_a_build() {
-        for (build, version) in [
-            ("1.21.4", Some(BuildVersion(1, 21, 4))),
-            ("v10.0.3-dev:59b8", Some(BuildVersion(10, 0, 3))),
-            ("1.2", None),
-            ("a1.2.b3.4.5", Some(BuildVersion(3, 4, 5))),
-            ("", None),
-        ] {
-            assert_eq!(build_version(build), version, "{build}");
-        }
     }
 }

@@ -4,10 +4,10 @@ pub use proconsul_netrpc::Fault;
 use proconsul_structs::service::{NodeService, ServiceKind};
 use proconsul_types::fold::same;
 
-pub use super::envoy::ProxyCode;
+pub use crate::proxy_code::ProxyCode;
 use crate::{
     Access, Rights,
-    acl::spellings::{Spellings, second_spelling},
+    spellings::{Spellings, second_spelling},
 };
 
 /// The place in which an instance is to be stored: a node of the catalog, or an agent.
@@ -65,6 +65,6 @@ pub fn names(service: &NodeService) -> impl Iterator<Item = &GoStr> {
 }
 
 /// Returns the service whose certificate and config entries an instance gets.
-pub(super) fn identity(service: &NodeService) -> &GoStr {
+pub(crate) fn identity(service: &NodeService) -> &GoStr {
     if service.kind == ServiceKind::ConnectProxy { &service.proxy.destination_service_name } else { &service.service }
 }

@@ -1,8 +1,8 @@
 //! The configuration of a proxy, encoded once and shared between streams.
 use std::{fmt, sync::Arc};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message;
+use sha2::{Digest, Sha256};
 
 use super::wire::{field_len, nested, put_field, put_header, repeated, string, varint};
 
@@ -69,7 +69,7 @@ pub struct Version([u8; 16]);
 
 impl Version {
     fn of(bytes: &[u8]) -> Self {
-        Self(digest(&SHA256, bytes).as_ref().first_chunk().copied().unwrap_or_default())
+        Self(Sha256::digest(bytes).first_chunk().copied().unwrap_or_default())
     }
 
     /// Parses a version that a proxy states; `None`: another control plane made it.
@@ -143,7 +143,8 @@ impl Resource {
     }
 
     /// True for a listener of inbound traffic, which is where intentions are enforced.
-    pub(super) fn is_inbound(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_inbound(&self) -> bool {
         self.0.is_inbound
     }
 
@@ -241,7 +242,8 @@ impl Resources {
     }
 
     /// Replaces all listeners by these, which are sorted by name. The removal of the last listener is sent too.
-    pub(super) fn with_listeners(mut self, listeners: Arc<[Resource]>) -> Self {
+    #[doc(hidden)]
+    pub fn with_listeners(mut self, listeners: Arc<[Resource]>) -> Self {
         self.may_be_empty[ResourceType::Listener as usize] |= listeners.is_empty();
         self.lists[ResourceType::Listener as usize] = listeners;
         self
@@ -283,7 +285,7 @@ impl Resources {
         Self { listeners_guard_clusters: true, ..self }
     }
 
-    pub(super) fn has_guarded_clusters(&self) -> bool {
+    pub(crate) fn has_guarded_clusters(&self) -> bool {
         self.listeners_guard_clusters
     }
 

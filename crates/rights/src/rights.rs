@@ -1,17 +1,11 @@
 //! Access checks.
 //!
 //! A method never looks at a token. It is given [`Rights`] and demands one [`Access`] after another. An [`Authorizer`] decides;
-//! it is resolved from the token once a call. With ACLs off ([`AllowAll`]) everything is allowed, and lists are not scanned.
+//! it is resolved from the token once a call. With ACLs off everything is allowed, and lists are not scanned.
 use std::{fmt, sync::Arc};
 
-use futures_util::future::BoxFuture;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Tables, WatchSet};
-use proconsul_structs::Token;
-use proconsul_types::WireText;
-
-use crate::Failure;
 
 /// Access that a caller needs. Names are the stored names of the resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -191,83 +185,6 @@ pub trait Authorizer: Send + Sync {
     }
 }
 
-/// Resolver of tokens to permissions.
-pub trait Authorizers: Send + Sync {
-    /// Resolves a token.
-    ///
-    /// # Errors
-    /// There is no such token.
-    fn of(&self, token: Option<&Token>) -> Result<Rights, Fault>;
-
-    /// Like [`of`](Self::of), with `None` for a token that only another server can know: [`fetch`](Self::fetch) resolves it. The default
-    /// takes `WireText::ACL_UNRESOLVED` from `of` for that.
-    ///
-    /// # Errors
-    /// There is no such token.
-    fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
-        match self.of(token) {
-            Err(fault) if fault.text == WireText::ACL_UNRESOLVED.as_str() => Ok(None),
-            resolved => resolved.map(Some),
-        }
-    }
-
-    /// Like [`fetch`](Self::fetch), with [`Failure::NOT_LEADER`] if the leader can resolve the token and this server cannot.
-    #[doc(hidden)]
-    fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
-        Box::pin(async move { self.fetch(token).await.map_err(Failure::from_text) })
-    }
-
-    /// Asks other servers for a token that [`resolve_locally`](Self::resolve_locally) could not resolve.
-    ///
-    /// # Errors
-    /// There is no such token.
-    fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
-        Box::pin(std::future::ready(self.of(token)))
-    }
-
-    /// Resolves the token of a call that waits, in one snapshot, and adds the records that its permissions depend on to `watches`.
-    ///
-    /// # Errors
-    /// There is no such token any more.
-    fn watching(&self, token: Option<&Token>, _at: &Tables, _watches: &mut WatchSet) -> Result<Rights, Fault> {
-        self.of(token)
-    }
-
-    /// True if each call must ask for its accesses, so that no answer is cached: `acl.dry_run`.
-    fn reports_accesses(&self) -> bool {
-        false
-    }
-
-    /// True if a list of keys needs [`Access::KeyList`]: `acl.enable_key_list_policy`.
-    fn demands_key_list(&self) -> bool {
-        false
-    }
-}
-
-/// Authorizer that allows everything: ACLs are off.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct AllowAll;
-
-impl Authorizer for AllowAll {
-    fn allows(&self, _: Access<'_>) -> bool {
-        true
-    }
-
-    fn allows_all(&self) -> bool {
-        true
-    }
-
-    fn accessor(&self) -> Option<GoStr> {
-        None
-    }
-}
-
-impl Authorizers for AllowAll {
-    fn of(&self, _: Option<&Token>) -> Result<Rights, Fault> {
-        Ok(Rights::default())
-    }
-}
-
 struct DenyAll;
 
 impl Authorizer for DenyAll {
@@ -335,27 +252,31 @@ impl Rights {
     /// locks such a caller out.
     #[doc(hidden)]
     pub fn owns_lower_case(&self, access: Access<'_>) -> bool {
-        access.subject().is_some_and(|name| super::spellings::is_lower_case(name))
+        access.subject().is_some_and(|name| crate::spellings::is_lower_case(name))
             && self.0.as_ref().is_some_and(|authorizer| authorizer.has_exact_rule(access))
     }
 
     /// The authorizer that decides; `None` if ACLs are off.
-    pub(crate) fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
+    #[doc(hidden)]
+    pub fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
         self.0.as_ref()
     }
 
     /// Permissions of a caller whose token was not resolved: none.
-    pub(crate) fn none() -> Self {
+    #[doc(hidden)]
+    pub fn none() -> Self {
         Self::new(Arc::new(DenyAll))
     }
 
     /// See [`Authorizer::reads_every_node`].
-    pub(crate) fn reads_every_node(&self) -> bool {
+    #[doc(hidden)]
+    pub fn reads_every_node(&self) -> bool {
         self.0.as_ref().is_none_or(|authorizer| authorizer.reads_every_node())
     }
 
     /// See [`Authorizer::allows_imported`].
-    pub(crate) fn allows_imported(&self, read_all: Access<'_>) -> bool {
+    #[doc(hidden)]
+    pub fn allows_imported(&self, read_all: Access<'_>) -> bool {
         self.0.as_ref().is_none_or(|authorizer| authorizer.allows_imported(read_all))
     }
 
@@ -375,7 +296,8 @@ impl Rights {
     }
 
     /// Error for an access that the caller lacks.
-    pub(crate) fn refusal(&self, access: Access<'_>) -> Fault {
+    #[doc(hidden)]
+    pub fn refusal(&self, access: Access<'_>) -> Fault {
         denied(self.accessor().as_ref(), access)
     }
 
@@ -396,14 +318,8 @@ impl fmt::Debug for Rights {
     }
 }
 
-/// True if a fault says that the token must be fetched first, see [`Authorizers::fetch`]. The call has changed nothing then.
-#[deprecated(note = "use `Authorizers::resolve_locally`")]
-pub fn is_unresolved(fault: &Fault) -> bool {
-    fault.text == WireText::ACL_UNRESOLVED.as_str()
-}
-
 /// Error for a missing access. `accessor`: `None` for the anonymous token.
-pub(crate) fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
+pub fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
     let accessor_id = accessor.map_or("anonymous".into(), GoStr::to_str_lossy);
     tracing::debug!(%accessor_id, permission = access.permission(), "an access is refused");
     let anonymous = accessor.is_none();

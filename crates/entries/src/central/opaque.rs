@@ -64,7 +64,7 @@ fn is_empty(value: &Value) -> bool {
 }
 
 /// Converts a structure to its wire value, which is what settings hold. `None` if it cannot be encoded.
-pub(crate) fn as_value(structure: &impl Serialize) -> Option<Value> {
+pub fn as_value(structure: &impl Serialize) -> Option<Value> {
     let encoded = proconsul_msgpack::to_vec(structure).ok()?;
     proconsul_msgpack::from_slice(&encoded).ok()
 }

@@ -1,0 +1,8 @@
+#![doc = include_str!("../README.md")]
+mod coordinate; // network coordinates
+mod member; // members with their tags and states
+mod server; // servers, as their tags describe them
+
+pub use coordinate::Coordinate;
+pub use member::{Member, MemberChange, Status, Tags, Versions};
+pub use server::{BuildVersion, ServerMeta, build_version, client_datacenter, wan_name};

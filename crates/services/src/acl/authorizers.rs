@@ -1,0 +1,92 @@
+//! The resolution of a call's token to its [`Rights`].
+use futures_util::future::BoxFuture;
+use proconsul_msgpack::GoStr;
+use proconsul_netrpc::Fault;
+use proconsul_state::{Tables, WatchSet};
+use proconsul_structs::Token;
+use proconsul_types::WireText;
+
+use crate::{Access, Authorizer, Failure, Rights};
+
+/// Resolver of tokens to permissions.
+pub trait Authorizers: Send + Sync {
+    /// Resolves a token.
+    ///
+    /// # Errors
+    /// There is no such token.
+    fn of(&self, token: Option<&Token>) -> Result<Rights, Fault>;
+
+    /// Like [`of`](Self::of), with `None` for a token that only another server can know: [`fetch`](Self::fetch) resolves it. The default
+    /// takes `WireText::ACL_UNRESOLVED` from `of` for that.
+    ///
+    /// # Errors
+    /// There is no such token.
+    fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
+        match self.of(token) {
+            Err(fault) if fault.text == WireText::ACL_UNRESOLVED.as_str() => Ok(None),
+            resolved => resolved.map(Some),
+        }
+    }
+
+    /// Like [`fetch`](Self::fetch), with [`Failure::NOT_LEADER`] if the leader can resolve the token and this server cannot.
+    #[doc(hidden)]
+    fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
+        Box::pin(async move { self.fetch(token).await.map_err(Failure::from_text) })
+    }
+
+    /// Asks other servers for a token that [`resolve_locally`](Self::resolve_locally) could not resolve.
+    ///
+    /// # Errors
+    /// There is no such token.
+    fn fetch<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Fault>> {
+        Box::pin(std::future::ready(self.of(token)))
+    }
+
+    /// Resolves the token of a call that waits, in one snapshot, and adds the records that its permissions depend on to `watches`.
+    ///
+    /// # Errors
+    /// There is no such token any more.
+    fn watching(&self, token: Option<&Token>, _at: &Tables, _watches: &mut WatchSet) -> Result<Rights, Fault> {
+        self.of(token)
+    }
+
+    /// True if each call must ask for its accesses, so that no answer is cached: `acl.dry_run`.
+    fn reports_accesses(&self) -> bool {
+        false
+    }
+
+    /// True if a list of keys needs [`Access::KeyList`]: `acl.enable_key_list_policy`.
+    fn demands_key_list(&self) -> bool {
+        false
+    }
+}
+
+/// Authorizer that allows everything: ACLs are off.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AllowAll;
+
+impl Authorizer for AllowAll {
+    fn allows(&self, _: Access<'_>) -> bool {
+        true
+    }
+
+    fn allows_all(&self) -> bool {
+        true
+    }
+
+    fn accessor(&self) -> Option<GoStr> {
+        None
+    }
+}
+
+impl Authorizers for AllowAll {
+    fn of(&self, _: Option<&Token>) -> Result<Rights, Fault> {
+        Ok(Rights::default())
+    }
+}
+
+/// True if a fault says that the token must be fetched first, see [`Authorizers::fetch`]. The call has changed nothing then.
+#[deprecated(note = "use `Authorizers::resolve_locally`")]
+pub fn is_unresolved(fault: &Fault) -> bool {
+    fault.text == WireText::ACL_UNRESOLVED.as_str()
+}
