@@ -1,7 +1,9 @@
 //! `cargo xtask tidy`: checks rules about the workspace that no compiler or lint checks. Each complaint names the fault and its
 //! remedy.
+mod budgets; // the packages that a crate costs a program
 mod code_map; // the code map in ARCHITECTURE.md, compared with the crates
 mod cores; // protocol crates without a runtime
+mod families; // crates that stay out of each other's builds
 mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
 mod layers; // dependencies between crates, by layer
@@ -17,7 +19,8 @@ use crate::metadata::{self, Package};
 const USAGE: &str = "\
 cargo xtask tidy
 
-Checks the layers of the crates and their rows in ARCHITECTURE.md, that cores need no tokio, that tests turn on no further
+Checks the layers and families of the crates, their rows in ARCHITECTURE.md and their budgets of packages,
+that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that no test is ignored or left out of the build, that a crate has one
 binary of integration tests, and that no file has a path of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
@@ -32,6 +35,8 @@ struct Rule {
 
 const RULES: &[Rule] = &[
     Rule { name: "layers", check: layers::check },
+    Rule { name: "families", check: families::check },
+    Rule { name: "budgets of packages", check: budgets::check },
     Rule { name: "code map", check: code_map::check },
     Rule { name: "cores without tokio", check: cores::check },
     Rule { name: "features", check: features::check },

@@ -1,9 +1,9 @@
-//! Checks the code map in `ARCHITECTURE.md`: a row for every crate, with its layer, and no others.
+//! Checks the code map in `ARCHITECTURE.md`: a row for every crate, in its family and with its layer, and no others.
 use anyhow::{Context, Result};
 
 use super::{
     Checkout, Complaints, files,
-    layers::{LAYERS, written},
+    layers::{crates, written},
 };
 
 /// Heading of the code map.
@@ -14,32 +14,42 @@ pub(super) fn check(_: &Checkout) -> Result<Complaints> {
     Ok(compare(&rows(&text)))
 }
 
-/// A row of the map: layer, crate.
-type Row = (String, String);
+/// A row of the map: family, layer, crate.
+type Row = (String, String, String);
 
-/// The rows of the table under the heading: a layer, then a crate's name in backticks.
+/// The rows of the tables under the heading. Each table follows the heading of its family, and has a layer, then a crate's name in backticks.
 fn rows(text: &str) -> Vec<Row> {
+    let mut family = "";
     text.lines()
         .skip_while(|line| line.trim_end() != HEADING)
         .skip(1)
         .take_while(|line| !line.starts_with("## "))
         .filter_map(|line| {
+            family = line.strip_prefix("### ").unwrap_or(family);
             let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
             let layer = cells.next()?;
             let name = cells.next()?.strip_prefix('`')?.split('`').next()?;
-            Some((layer.to_owned(), name.to_owned()))
+            Some((family.to_owned(), layer.to_owned(), name.to_owned()))
         })
         .collect()
 }
 
+fn expected_rows() -> Vec<Row> {
+    crates().map(|(name, family, layer)| (family.to_owned(), written(layer), name.to_owned())).collect()
+}
+
 fn compare(rows: &[Row]) -> Complaints {
-    let expected: Vec<Row> = LAYERS.iter().map(|(name, layer)| (written(*layer), (*name).to_owned())).collect();
+    let expected = expected_rows();
     let missing = expected.iter().filter(|row| !rows.contains(row));
     let surplus = rows.iter().filter(|row| !expected.contains(row));
     missing
-        .map(|(layer, name)| format!("ARCHITECTURE.md has no row `| {layer} | `{name}` | … |` under {HEADING:?}"))
-        .chain(surplus.map(|(layer, name)| {
-            format!("ARCHITECTURE.md has {name} in layer {layer}, and there is no such crate there")
+        .map(|(family, layer, name)| {
+            format!("ARCHITECTURE.md has no row `| {layer} | `{name}` | … |` under \"### {family}\"")
+        })
+        .chain(surplus.map(|(family, layer, name)| {
+            format!(
+                "ARCHITECTURE.md has {name} in layer {layer} of the family {family}, and there is no such crate there"
+            )
         }))
         .collect()
 }
@@ -48,19 +58,25 @@ fn compare(rows: &[Row]) -> Complaints {
 mod tests {
     use super::*;
 
+    fn row(family: &str, layer: &str, name: &str) -> Row {
+        (family.to_owned(), layer.to_owned(), name.to_owned())
+    }
+
     #[test]
-    fn the_map_is_the_table_under_its_heading() {
-        let text = "| 1 | `not-this` |\n## Code map\nWords.\n| layer | crate |\n|---|---|\n| 7 | `a` (the binary) | why |\n| – | `b` |\n## Next\n| 2 | `c` |\n";
-        assert_eq!(rows(text), [("7".to_owned(), "a".to_owned()), ("–".to_owned(), "b".to_owned())]);
+    fn the_map_is_the_tables_under_its_heading() {
+        let text = "| 1 | `not-this` |\n## Code map\nWords.\n### x\n| layer | crate |\n|---|---|\n| 7 | `a` (the binary) | why |\n### y\n| – | `b` |\n## Next\n| 2 | `c` |\n";
+        assert_eq!(rows(text), [row("x", "7", "a"), row("y", "–", "b")]);
     }
 
     #[test]
     fn a_crate_too_few_and_one_too_many_are_told() {
-        let mut rows: Vec<Row> = LAYERS.iter().map(|(name, layer)| (written(*layer), (*name).to_owned())).collect();
+        let mut rows = expected_rows();
         assert_eq!(compare(&rows), Vec::<String>::new());
         rows.remove(0);
         assert_eq!(compare(&rows).len(), 1);
-        rows.push(("3".to_owned(), "proconsul-gone".to_owned()));
+        rows.push(row("rpc", "3", "proconsul-gone"));
         assert_eq!(compare(&rows).len(), 2);
+        rows[0].0 = "server".to_owned();
+        assert_eq!(compare(&rows).len(), 4, "a crate in another family");
     }
 }

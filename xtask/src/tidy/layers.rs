@@ -4,61 +4,95 @@ use anyhow::Result;
 use super::{Checkout, Complaints};
 use crate::metadata::Package;
 
-/// Layer of every crate of the workspace. `None` marks crates for tests and tools: they may use every crate, and none may use them.
-pub(super) const LAYERS: &[(&str, Option<u8>)] = &[
-    ("proconsul", Some(11)),
-    ("proconsul-cli", Some(10)),
-    ("proconsul-node", Some(9)),
-    ("proconsul-config", Some(8)),
-    ("proconsul-telemetry", Some(7)),
-    ("proconsul-server", Some(7)),
-    ("proconsul-http", Some(7)),
-    ("proconsul-xds", Some(7)),
-    ("proconsul-remote", Some(7)),
-    ("proconsul-agent", Some(6)),
-    ("proconsul-grpc", Some(6)),
-    ("proconsul-admin", Some(6)),
-    ("proconsul-client", Some(6)),
-    ("proconsul-router", Some(5)),
-    ("proconsul-peering", Some(5)),
-    ("proconsul-services", Some(5)),
-    ("proconsul-decode", Some(5)),
-    ("proconsul-raft", Some(5)),
-    ("proconsul-mux", Some(4)),
-    ("proconsul-netrpc", Some(4)),
-    ("proconsul-grpc-server", Some(4)),
-    ("proconsul-gossip", Some(4)),
-    ("proconsul-stream", Some(4)),
-    ("proconsul-entries", Some(4)),
-    ("proconsul-dns", Some(4)),
-    ("proconsul-login", Some(3)),
-    ("proconsul-layers", Some(3)),
-    ("proconsul-yamux", Some(3)),
-    ("proconsul-tls", Some(3)),
-    ("proconsul-snapshot", Some(3)),
-    ("proconsul-state", Some(3)),
-    ("proconsul-methods", Some(3)),
-    ("proconsul-backend", Some(3)),
-    ("proconsul-convert", Some(3)),
-    ("proconsul-acl", Some(2)),
-    ("proconsul-structs", Some(2)),
-    ("proconsul-proto", Some(2)),
-    ("proconsul-proto-public", Some(2)),
-    ("proconsul-envoy", Some(2)),
-    ("proconsul-hil", Some(2)),
-    ("proconsul-os", Some(2)),
-    ("proconsul-ca", Some(2)),
-    ("proconsul-bexpr", Some(1)),
-    ("proconsul-hcl", Some(1)),
-    ("proconsul-sockaddr", Some(1)),
-    ("proconsul-msgpack", Some(1)),
-    ("proconsul-msgpack-derive", Some(1)),
-    ("proconsul-types", Some(1)),
-    ("proconsul-budget", Some(0)),
-    ("proconsul-testkit", None),
-    ("proconsul-tests", None),
-    ("xtask", None),
+/// A crate and its layer. `None` marks crates for tests and tools: they may use every crate, and none may use them.
+type Crate = (&'static str, Option<u8>);
+
+/// Every crate of the workspace, by family.
+const FAMILIES: &[(&str, &[Crate])] = &[
+    (
+        "rpc",
+        &[
+            ("proconsul-client", Some(6)),
+            ("proconsul-router", Some(5)),
+            ("proconsul-decode", Some(5)),
+            ("proconsul-mux", Some(4)),
+            ("proconsul-netrpc", Some(4)),
+            ("proconsul-grpc-server", Some(4)),
+            ("proconsul-stream", Some(4)),
+            ("proconsul-layers", Some(3)),
+            ("proconsul-yamux", Some(3)),
+            ("proconsul-tls", Some(3)),
+            ("proconsul-methods", Some(3)),
+            ("proconsul-convert", Some(3)),
+            ("proconsul-proto", Some(2)),
+            ("proconsul-proto-public", Some(2)),
+            ("proconsul-structs", Some(2)),
+            ("proconsul-members", Some(2)),
+            ("proconsul-msgpack", Some(1)),
+            ("proconsul-msgpack-derive", Some(1)),
+            ("proconsul-types", Some(1)),
+            ("proconsul-budget", Some(0)),
+        ],
+    ),
+    (
+        "model",
+        &[
+            ("proconsul-rights", Some(5)),
+            ("proconsul-entries", Some(4)),
+            ("proconsul-backend", Some(3)),
+            ("proconsul-acl", Some(2)),
+            ("proconsul-envoy", Some(2)),
+            ("proconsul-ca", Some(2)),
+            ("proconsul-hil", Some(2)),
+            ("proconsul-os", Some(2)),
+            ("proconsul-bexpr", Some(1)),
+            ("proconsul-hcl", Some(1)),
+            ("proconsul-sockaddr", Some(1)),
+        ],
+    ),
+    (
+        "server",
+        &[
+            ("proconsul-server", Some(8)),
+            ("proconsul-grpc", Some(7)),
+            ("proconsul-services", Some(6)),
+            ("proconsul-admin", Some(6)),
+            ("proconsul-raft", Some(5)),
+            ("proconsul-peering", Some(5)),
+            ("proconsul-gossip", Some(4)),
+            ("proconsul-login", Some(3)),
+            ("proconsul-snapshot", Some(3)),
+            ("proconsul-state", Some(3)),
+        ],
+    ),
+    (
+        "agent",
+        &[
+            ("proconsul-remote", Some(7)),
+            ("proconsul-http", Some(7)),
+            ("proconsul-xds", Some(7)),
+            ("proconsul-agent", Some(6)),
+            ("proconsul-dns", Some(4)),
+            ("proconsul-xds-stream", Some(2)),
+        ],
+    ),
+    (
+        "program",
+        &[
+            ("proconsul", Some(12)),
+            ("proconsul-cli", Some(11)),
+            ("proconsul-node", Some(10)),
+            ("proconsul-config", Some(9)),
+            ("proconsul-telemetry", Some(7)),
+        ],
+    ),
+    ("tests", &[("proconsul-testkit", None), ("proconsul-tests", None), ("xtask", None)]),
 ];
+
+/// Lists every crate with its family and its layer.
+pub(super) fn crates() -> impl Iterator<Item = (&'static str, &'static str, Option<u8>)> {
+    FAMILIES.iter().flat_map(|(family, crates)| crates.iter().map(|(name, layer)| (*name, *family, *layer)))
+}
 
 /// A crate, and a part of it that cargo requires to be a crate of its own. The first may use the second in the same layer.
 const PARTS: &[(&str, &str)] =
@@ -66,8 +100,8 @@ const PARTS: &[(&str, &str)] =
 
 pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
     let mut complaints: Complaints = checkout.members.iter().flat_map(complain).collect();
-    for (name, _) in LAYERS {
-        if !checkout.members.iter().any(|package| package.name == *name) {
+    for (name, ..) in crates() {
+        if !checkout.members.iter().any(|package| package.name == name) {
             complaints.push(format!("{name} has a layer in xtask/src/tidy/layers.rs and is no crate of the workspace"));
         }
     }
@@ -76,7 +110,7 @@ pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
 
 fn complain(package: &Package) -> Complaints {
     let Some(layer) = layer_of(&package.name) else {
-        return vec![format!("{} has no layer: add it to LAYERS in xtask/src/tidy/layers.rs", package.name)];
+        return vec![format!("{} has no layer: add it to FAMILIES in xtask/src/tidy/layers.rs", package.name)];
     };
     let ours = package.depends_on.iter().filter_map(|name| Some((name, layer_of(name)?)));
     ours.filter(|(name, other)| match (layer, other) {
@@ -91,9 +125,9 @@ fn complain(package: &Package) -> Complaints {
     .collect()
 }
 
-/// Entry of a crate in [`LAYERS`]; `None` for a crate from outside the workspace.
+/// Layer of a crate in [`FAMILIES`]; `None` for a crate from outside the workspace.
 fn layer_of(name: &str) -> Option<Option<u8>> {
-    LAYERS.iter().find(|(crate_, _)| *crate_ == name).map(|(_, layer)| *layer)
+    crates().find(|(crate_, ..)| *crate_ == name).map(|(.., layer)| layer)
 }
 
 /// Text of a layer; a dash for none.
