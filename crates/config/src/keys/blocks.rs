@@ -91,10 +91,7 @@ pub(super) static CACHE: Keys = Keys(&[
         node::entry_fetch_max_burst,
         "refreshes of one entry that may exceed `cache.entry_fetch_rate` in a burst",
     ),
-    key("entry_fetch_rate", Float).applies(
-        node::entry_fetch_rate,
-        "refreshes a second of one entry of a client agent's cache; a server has no cache",
-    ),
+    key("entry_fetch_rate", Float).applies(node::entry_fetch_rate, "refreshes a second of one entry of the cache"),
 ]);
 
 pub(super) static CLOUD: Keys = Keys(&[

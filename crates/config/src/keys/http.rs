@@ -18,7 +18,8 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
         http::allow_write_from,
         "networks from which the HTTP API accepts writes, for example `127.0.0.0/8`. Default: all",
     ),
-    key("response_headers", TextMap).applies(http::response_headers, "headers that are added to every HTTP response"),
+    key("response_headers", TextMap)
+        .applies(http::response_headers, "headers that are added to the responses of the API and the UI"),
     key("use_cache", Bool)
         .default("true")
         .applies(|to, value| switch(to, value, |all| &mut all.http.use_cache), "false: the HTTP API ignores `?cached`"),

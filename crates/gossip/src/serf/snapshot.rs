@@ -146,7 +146,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{Config, Member, Node, SerfConfig, Tags, Versions};
+    use crate::{Config, Node, SerfConfig, Tags, Versions};
 
     const FILE: &str =
         "alive: a 127.0.0.1:1\nalive: b c [::1]:2\nclock: 7\nnot-alive: a\nevent-clock: 3\n# note\nalive: cut 127.";
