@@ -27,6 +27,9 @@ use std::{
 use bytes::Bytes;
 pub use proconsul_members::MemberChange;
 
+pub(crate) use self::members::member_of;
+#[cfg(feature = "tokio")]
+pub(crate) use self::roster::Unread;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
     events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
@@ -38,8 +41,6 @@ pub use self::{
     state::{EVENTS_PER_TIME_MAX, INTENTS_MAX},
 };
 use self::{leave::Leaving, state::State};
-#[cfg(feature = "tokio")]
-pub(crate) use self::{members::member_of, roster::Unread};
 use crate::{
     memberlist::{Identity, Memberlist, StreamId, StreamReply, Transmit},
     release::release,

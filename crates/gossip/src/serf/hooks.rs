@@ -82,7 +82,7 @@ impl Delegate for State {
         // The receiver takes each time for a join. A join with the time of a leave would make it ignore that leave as old, if the exchange
         // overtakes the announcement, and it would then take the member's end for a failure.
         let join_time = |known: &Known| known.status_time.saturating_sub((known.status == Status::Leaving).into());
-        let times = self.members.iter().map(|row| (row.node.name().to_owned(), join_time(&row.known)));
+        let times = self.members.iter().map(|row| (row.node.name().to_owned(), join_time(row.known)));
         let state = PushPull {
             l_time: self.clock.time(),
             status_l_times: times.collect(),
