@@ -5,7 +5,7 @@ use std::{
 };
 
 use syn::{
-    Attribute, Generics, ImplItem, Item, ItemImpl, ItemTrait, Path, Signature, Token, TraitItem, Type,
+    Attribute, Generics, ImplItem, Item, ItemImpl, ItemTrait, Meta, Path, Signature, Token, TraitItem, Type,
     punctuated::Punctuated,
 };
 
@@ -208,10 +208,7 @@ fn of_declaration(scope: &mut Scope<'_>, path: &str, generics: &Generics, attrib
     for (number, parameter) in generics.type_params().enumerate() {
         facts.extend(parameter.default.iter().map(|ty| Fact::plain(format!("default T{number} = {}", scope.ty(ty)))));
     }
-    let derives = attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
-    for derived in
-        derives.flat_map(|it| it.parse_args_with(Punctuated::<Path, Token![,]>::parse_terminated).unwrap_or_default())
-    {
+    for derived in attributes.iter().flat_map(|attribute| derived_traits(&attribute.meta)) {
         let name = scope.trait_name(&derived);
         let mut fact = Fact::bounded(format!("impl {name} for Self{parameters}"), scope);
         fact.demands.extend((0..generics.type_params().count()).map(|number| format!("T{number}: {name}")));
@@ -221,6 +218,19 @@ fn of_declaration(scope: &mut Scope<'_>, path: &str, generics: &Generics, attrib
         }
     }
     facts
+}
+
+/// Returns the traits that an attribute derives. The condition of a `cfg_attr` counts as true, as every feature does.
+fn derived_traits(attribute: &Meta) -> Vec<Path> {
+    let Meta::List(list) = attribute else { return Vec::new() };
+    let arguments = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).unwrap_or_default();
+    if list.path.is_ident("derive") {
+        arguments.iter().map(|argument| argument.path().clone()).collect()
+    } else if list.path.is_ident("cfg_attr") {
+        arguments.iter().skip(1).flat_map(derived_traits).collect()
+    } else {
+        Vec::new()
+    }
 }
 
 /// A program may both call and implement a trait, so the bounds of its items may become neither more nor fewer.

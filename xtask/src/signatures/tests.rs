@@ -59,6 +59,7 @@ fn a_change_that_no_program_notices_passes() {
         ("pub fn inner", "pub const fn inner"),
         ("pub fn inner", "pub use self::renamed as inner; pub fn renamed"),
         ("#[derive(Clone)]", "impl std::clone::Clone for Pool {}"),
+        ("#[derive(Clone)]", "#[cfg_attr(feature = \"clone\", derive(Clone))]"),
         ("pub enum Event", "pub type Event = Change; pub enum Change"),
         ("fn dial(&self);", "fn dial(&self) {} fn more(&self) {}"),
         ("= 1", "= 2"),
