@@ -8,7 +8,7 @@ use proconsul_client::{
 };
 use proconsul_proto::{
     pboperator::{TransferLeaderRequest, operator_service_client::OperatorServiceClient},
-    pbpeering::{TrustBundleListByServiceRequest, peering_service_client::PeeringServiceClient},
+    pbpeering::{GenerateTokenRequest, peering_service_client::PeeringServiceClient},
 };
 use proconsul_proto_public::{
     pbdataplane::{
@@ -61,9 +61,8 @@ async fn generated_clients_call_on_the_server_port_and_on_a_port_of_its_own() {
 async fn a_status_that_repeats_a_large_request_does_not_close_the_shared_connection() {
     let server = start(Settings::default()).await;
     let mut peerings = PeeringServiceClient::new(channel(server.rpc_address(), Transport::Plain));
-    let request = TrustBundleListByServiceRequest { service_name: "a".repeat(1 << 20), ..Default::default() };
-    let status =
-        promptly("a status", peerings.trust_bundle_list_by_service(request)).await.expect_err("no such service");
+    let request = GenerateTokenRequest { peer_name: "a".repeat(1 << 20), ..Default::default() };
+    let status = promptly("a status", peerings.generate_token(request)).await.expect_err("the name is too long");
     assert!(status.message().ends_with("aaa..."), "{:?}: {:.200}", status.code(), status.message());
     assert_eq!(server.connections(), 1);
 }
