@@ -5,10 +5,10 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Method, Request, StatusCode,
-    client::conn::http1,
+    client::conn::http1::Builder,
     header::{CONNECTION, HOST},
 };
-use hyper_util::rt::TokioIo;
+use proconsul_http_client::{Connection, Stream};
 use serde::de::DeserializeOwned;
 use tokio::{
     net::{TcpStream, UnixStream},
@@ -211,14 +211,19 @@ impl Client {
         let request = request.body(Full::new(body)).map_err(|error| self.broken(path, error))?;
 
         let absent = |cause| ClientError::Connect { address: self.address.clone(), cause };
-        let (status, body) = match &self.address {
+        let stream: Box<dyn Stream> = match &self.address {
             Address::Unix(path) => {
                 let short = SocketPath::of(path).map_err(absent)?;
-                exchange(UnixStream::connect(&short.path).await.map_err(absent)?, request).await
+                Box::new(UnixStream::connect(&short.path).await.map_err(absent)?)
             }
-            Address::Tcp(address) => exchange(TcpStream::connect(address).await.map_err(absent)?, request).await,
-        }
-        .map_err(|error| self.broken(path, error))?;
+            Address::Tcp(address) => Box::new(TcpStream::connect(address).await.map_err(absent)?),
+        };
+        let broken = |error| self.broken(path, error);
+        let mut connection = Connection::open(stream, &Builder::new()).await.map_err(broken)?;
+        let response = connection.send(request).await.map_err(broken)?;
+        let status = response.status();
+        let body = connection.during(Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect()).await;
+        let body = body.map_err(|error| self.broken(path, error))?.to_bytes();
 
         if status.is_success() {
             return Ok(body);
@@ -226,27 +231,4 @@ impl Client {
         let text = String::from_utf8_lossy(&body).trim().to_owned();
         Err(ClientError::Refused { address: self.address.clone(), status: status.as_u16(), text })
     }
-}
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// Sends one request and reads its answer. Dropping the future closes the connection.
-async fn exchange<IO>(io: IO, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), Failure>
-where
-    IO: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-    let answer = async {
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        Ok((status, body))
-    };
-    let mut answer = std::pin::pin!(answer);
-    let mut connection = std::pin::pin!(connection);
-    tokio::select! {
-        answer = &mut answer => return answer,
-        ended = &mut connection => ended?,
-    }
-    answer.await // the connection has ended; what it brought is there
 }

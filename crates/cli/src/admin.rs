@@ -196,7 +196,8 @@ fn explain(error: ClientError) -> anyhow::Error {
     AdminError { error }.into()
 }
 
-fn hint(error: &ClientError) -> &'static str {
+/// Advice that follows an error.
+pub(crate) fn hint(error: &ClientError) -> &'static str {
     match error {
         ClientError::Connect { .. } => {
             "; is the server running, and is this its admin listener? The server prints the address when it starts: pass it with \

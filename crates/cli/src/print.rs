@@ -2,6 +2,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use comfy_table::{Table, presets::NOTHING};
+pub(crate) use proconsul_go_json::marshal as go_json;
 use proconsul_server::CONSUL_VERSION;
 use serde_json::{Value, json};
 
@@ -13,17 +14,6 @@ pub(crate) fn value(value: &Value, compact: bool) {
 /// Formats a value as JSON, one line for programs, several for people.
 pub(crate) fn json(value: &Value, compact: bool) -> String {
     if compact { format!("{value}") } else { format!("{value:#}") }
-}
-
-/// Formats a value as Go's `json.MarshalIndent` does, which escapes the characters that mean something in HTML.
-pub(crate) fn go_json(value: &Value, indent: &str) -> String {
-    let indented = |line: &str| {
-        let rest = line.trim_start_matches(' ');
-        indent.repeat((line.len() - rest.len()) / 2) + rest
-    };
-    let text = json(value, false).lines().map(indented).collect::<Vec<_>>().join("\n");
-    let escape = |text: String, special: char| text.replace(special, &format!("\\u{:04x}", u32::from(special)));
-    ['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(text, escape)
 }
 
 /// Prints one line.

@@ -1,34 +1,88 @@
 //! JSON as Consul's HTTP API writes and reads it, which is Go's `encoding/json` with the rules of Consul's structures.
 //!
-//! | to | use |
-//! |---|---|
-//! | answer with a field of an encoded reply, without decoding it | [`Document::reply`], [`query_meta`] |
-//! | answer with one of Consul's structures | [`Document::typed`] |
-//! | answer with a type that derives `serde::Serialize`, or with a `serde_json::Value` | [`Document::plain`], [`raw`] |
-//! | read a body into one of Consul's structures, or into a type that derives `Wire` | [`decode`], [`decode_over`] |
-//! | read a config entry | [`decode_config_entry`] |
-//! | read a body of any form | [`parse`] |
-//!
-//! Both directions convert between JSON and msgpack by [`proconsul_msgpack::Shape`], so there is no code per structure. What JSON has
-//! beyond the shape (names, `omitempty`, aliases, durations as text) is in one table, by the name of the structure in Rust.
-mod assign; // from parsed JSON to the wire
-mod body; // entry points for request bodies
-mod document; // entry points for responses
-mod go_errors; // names and texts in Go's errors
-mod omitted; // the table of `omitempty`
-mod parse; // the syntax of JSON
-mod plan; // shapes combined with their rules
-mod reply; // the parts of an encoded reply
-mod rules; // the table of all other rules
-mod shared; // the cache of encodings
-mod text; // strings, numbers and indentation
-mod tokens; // the syntax of msgpack
-mod transcode; // from the wire to JSON
+//! [`Document`] encodes a response, and [`decode`] decodes a body. The rules are in [`proconsul_go_json`]; this module adds the choice
+//! of a decoder, and the loosely typed decoders of `proconsul-entries`.
+use proconsul_entries::loose;
+pub(crate) use proconsul_go_json::has_items;
+#[doc(inline)]
+pub use proconsul_go_json::{BodyError, Document, EncodeError, Style, parse, query_meta, raw};
+use proconsul_go_json::{UnknownFields, to_wire, untyped_object, untyped_value};
+use proconsul_msgpack::{Shaped, Value, decoding_request, from_slice, to_vec};
+use proconsul_structs::config_entry::ConfigEntry;
+use serde::{Serialize, de::DeserializeOwned};
 
-pub use body::{BodyError, Mode, decode, decode_config_entry, decode_over, parse};
-pub use document::{Document, EncodeError, Style, raw};
-pub(crate) use reply::has_items;
-pub use reply::query_meta;
+/// The Go decoder that Consul uses for a route. All decoders match keys without regard to case, and ignore what follows the first value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mode {
+    /// `decodeBody` and `lib.DecodeJSON`, which nearly every route uses: an unknown field is an error.
+    Strict,
+    /// Go's default: an unknown field is ignored.
+    Lenient,
+    /// `mapstructure` with weak types, as for discovery chain overrides: snake_case aliases, numbers and truth values
+    /// as text, durations as text, a single value for a list. An unknown field is ignored.
+    Weak,
+}
+
+impl Mode {
+    fn unknown_fields(self) -> UnknownFields {
+        if self == Self::Strict { UnknownFields::Refused } else { UnknownFields::Ignored }
+    }
+}
+
+/// Decodes a body into one of Consul's structures, a type that derives `Wire`, or a list or map of these. A duration may be text or
+/// nanoseconds.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn decode<T: Shaped + DeserializeOwned>(body: &[u8], mode: Mode) -> Result<T, BodyError> {
+    match mode {
+        Mode::Weak => {
+            let document = untyped_object(body)?;
+            decoding_request(|| loose::decode(&document, loose::Mode::Document)).map_err(invalid)
+        }
+        _ => typed(&to_wire(T::shape, None, body, mode.unknown_fields())?),
+    }
+}
+
+/// As [`decode`], into a structure that has values already, as Go does: a field that the body does not set keeps its value from `base`.
+/// [`Mode::Weak`] counts as [`Mode::Lenient`] here.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn decode_over<T: Shaped + Serialize + DeserializeOwned>(
+    base: &T,
+    body: &[u8],
+    mode: Mode,
+) -> Result<T, BodyError> {
+    typed(&to_wire(T::shape, Some(&to_vec(base).map_err(invalid)?), body, mode.unknown_fields())?)
+}
+
+/// Decodes a config entry of any kind, as loosely as [`Mode::Weak`]. An unknown field is an error.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn decode_config_entry(body: &[u8]) -> Result<ConfigEntry, BodyError> {
+    let document = untyped_value(body)?;
+    if !matches!(document, Value::Map(_) | Value::Nil) {
+        let kind = match document {
+            Value::List(_) => "slice",
+            Value::Str(_) => "string",
+            Value::Bool(_) => "bool",
+            _ => "float64",
+        };
+        return Err(invalid(format!("'' expected a map, got '{kind}'")));
+    }
+    decoding_request(|| proconsul_entries::from_document(&document)).map_err(invalid)
+}
+
+fn typed<T: DeserializeOwned>(wire: &[u8]) -> Result<T, BodyError> {
+    decoding_request(|| from_slice(wire)).map_err(invalid)
+}
+
+fn invalid(cause: impl ToString) -> BodyError {
+    BodyError::Invalid(cause.to_string())
+}
 
 #[cfg(test)]
 mod tests;

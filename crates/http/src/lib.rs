@@ -17,7 +17,7 @@ mod state; // what all requests share
 mod table; // the types of the route table
 
 #[doc(hidden)]
-pub use {connection::check_head, dispatch::check_url};
+pub use {connection::check_head, dispatch::check_url, routes::peering::peering_json};
 
 pub use listener::{Http, HttpPorts, IssuedCertificate, ListenError};
 pub use routes::routes;

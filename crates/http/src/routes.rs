@@ -17,7 +17,7 @@ mod intentions; // intentions
 mod internal; // federation states, ACL authorization and virtual IPs
 mod kv; // the key/value store
 mod operator; // Raft, autopilot, the gossip keyring and usage
-mod peering; // cluster peering
+pub(crate) mod peering; // cluster peering
 mod query; // prepared queries
 mod read; // the driver of most reads
 mod resource; // resources, under `/api/`

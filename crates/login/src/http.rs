@@ -1,9 +1,9 @@
 //! Calls to outside services, bounded in time, size and number.
-mod proxy; // proxies of the environment
 mod trust; // accepted certificates
 
 use std::{borrow::Cow, error::Error, io, time::Duration};
 
+use proconsul_http_client::Proxies;
 use proconsul_types::GoQuoted;
 use reqwest::{
     Client, Method, Proxy, Request, StatusCode,
@@ -13,8 +13,6 @@ use reqwest::{
 use tokio::{sync::Semaphore, time::timeout};
 pub(crate) use trust::Trust;
 use url::Url;
-
-pub use self::proxy::Proxies;
 
 /// Longest time for one call, from the wait for its turn to the end of the answer.
 pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);

@@ -5,10 +5,8 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+pub(crate) use proconsul_http_client::Stream;
+use tokio::net::TcpStream;
 
 use super::{
     go_error_text,
@@ -17,11 +15,6 @@ use super::{
 
 /// Time after which the next address is tried while earlier attempts continue.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
-
-/// A connection of any kind.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// A host and a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,22 +1,11 @@
 //! One request on one connection.
-use std::{
-    error::Error,
-    future::poll_fn,
-    io,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU8, Ordering::SeqCst},
-    },
-    task::{Context, Poll, Wake, Waker},
-};
+use std::{error::Error, io};
 
 use bytes::Bytes;
-use futures_util::task::AtomicWaker;
 use http::{HeaderMap, Request, StatusCode, header::LOCATION, response::Parts};
 use http_body_util::{BodyExt, Full};
 use hyper::ext::ReasonPhrase;
-use hyper_util::rt::TokioIo;
+use proconsul_http_client::{Connection, drive};
 use tokio::time::{Instant, timeout_at};
 
 use super::{dial::Stream, go_error_text, tail::Tail};
@@ -26,9 +15,6 @@ const HEAD_BYTES_MAX: u32 = 256 << 10;
 
 /// Bytes of a response body that are read. The connection is closed then, and the status counts.
 pub(crate) const BODY_BYTES_MAX: usize = 8 << 20;
-
-/// Polls of a connection before its task yields to others.
-const POLLS_IN_A_ROW_MAX: usize = 16;
 
 /// Limits of one request.
 #[derive(Clone, Copy, Debug)]
@@ -97,26 +83,24 @@ pub(crate) async fn http1(
     let mut builder = hyper::client::conn::http1::Builder::new();
     builder.title_case_headers(true).max_buf_size(HEAD_BYTES_MAX as usize);
     builder.allow_obsolete_multiline_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
-    let handshake = builder.handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| Failure::Other(hyper_error_text(&error)))?;
-    let sent = sender.send_request(request.map(Full::new));
-    drive(connection, async {
-        let received = before(limits.deadline, async { sent.await.map_err(|error| hyper_error_text(&error)) }).await?;
-        let (head, mut body) = received.into_parts();
-        let mut response = Response::new(head, limits);
-        let read = before(limits.deadline, async {
-            while response.wants_more(limits) {
-                let Some(frame) = body.frame().await else { break };
-                if let Some(chunk) = frame.map_err(|error| hyper_error_text(&error))?.data_ref() {
-                    response.body.push(chunk);
-                }
+    let sent = before(limits.deadline, async {
+        let mut connection = Connection::open(stream, &builder).await.map_err(hyper_error_text)?;
+        Ok((connection.send(request.map(Full::new)).await.map_err(hyper_error_text)?, connection))
+    });
+    let (received, mut connection) = sent.await?;
+    let (head, mut body) = received.into_parts();
+    let mut response = Response::new(head, limits);
+    let read = connection.during(async {
+        while response.wants_more(limits) {
+            let Some(frame) = body.frame().await else { break };
+            if let Some(chunk) = frame.map_err(hyper_error_text)?.data_ref() {
+                response.body.push(chunk);
             }
-            Ok(())
-        });
-        let body_failure = read.await.err();
-        Ok(Response { body_failure, ..response })
-    })
-    .await
+        }
+        Ok(())
+    });
+    let body_failure = before(limits.deadline, read).await.err();
+    Ok(Response { body_failure, ..response })
 }
 
 type H2Connection = h2::client::Connection<Box<dyn Stream>, Bytes>;
@@ -167,7 +151,7 @@ pub(crate) async fn http2(
     .await
 }
 
-fn hyper_error_text(error: &hyper::Error) -> String {
+fn hyper_error_text(error: hyper::Error) -> String {
     match error.source().and_then(|source| source.downcast_ref::<io::Error>()) {
         Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => "EOF".into(),
         Some(error) => go_error_text(error),
@@ -179,50 +163,4 @@ fn hyper_error_text(error: &hyper::Error) -> String {
 
 pub(crate) fn h2_error_text(error: h2::Error) -> String {
     error.get_io().map_or_else(|| error.to_string(), go_error_text)
-}
-
-/// Runs `work` and the connection that serves it in the calling task, and closes the connection when the work is done.
-///
-/// The two wake each other several times for one request. Given the task's own waker, each of those wakes would send the task through
-/// the scheduler, which also rouses an idle worker thread; that costs more than the request. So a wake that arrives during a poll only
-/// causes another poll.
-pub(crate) async fn drive<T>(connection: impl Future, work: impl Future<Output = T>) -> T {
-    let (mut connection, mut work) = (pin!(Some(connection)), pin!(work));
-    let wakes = Arc::new(InlineWakes::default());
-    let waker = Waker::from(wakes.clone());
-    poll_fn(|task| {
-        wakes.task.register(task.waker());
-        let mut context = Context::from_waker(&waker);
-        for _ in 0..POLLS_IN_A_ROW_MAX {
-            wakes.state.store(POLLING, SeqCst);
-            if connection.as_mut().as_pin_mut().is_some_and(|open| open.poll(&mut context).is_ready()) {
-                connection.set(None);
-            }
-            let outcome = work.as_mut().poll(&mut context);
-            if outcome.is_ready() || wakes.state.compare_exchange(POLLING, IDLE, SeqCst, SeqCst).is_ok() {
-                return outcome;
-            }
-        }
-        task.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await
-}
-
-const IDLE: u8 = 0;
-const POLLING: u8 = 1;
-const WOKEN: u8 = 2;
-
-#[derive(Default)]
-struct InlineWakes {
-    state: AtomicU8,
-    task: AtomicWaker,
-}
-
-impl Wake for InlineWakes {
-    fn wake(self: Arc<Self>) {
-        if self.state.swap(WOKEN, SeqCst) == IDLE {
-            self.task.wake();
-        }
-    }
 }

@@ -2,7 +2,7 @@
 use std::sync::LazyLock;
 
 use http::HeaderValue;
-use proconsul_login::Proxies;
+use proconsul_http_client::Proxies;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

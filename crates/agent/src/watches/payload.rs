@@ -102,14 +102,7 @@ pub(super) fn encode(kind: WatchType, mut data: Value) -> String {
         WatchType::ConnectLeaf => Pointer(tables::LEAF),
         WatchType::AgentService => Pointer(tables::SERVICE),
     };
-    let mut json = convert(form, data).to_string();
-    // These characters occur only inside strings.
-    for character in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
-        if json.contains(character) {
-            json = json.replace(character, &format!("\\u{:04x}", u32::from(character)));
-        }
-    }
-    json
+    proconsul_go_json::marshal(&convert(form, data), "")
 }
 
 fn convert(form: Form, value: Value) -> Value {

@@ -1,99 +1,37 @@
 //! Records as Consul's commands print them in JSON.
 use anyhow::Result;
-use proconsul_msgpack::{Shaped, Time, from_slice, to_vec};
-use proconsul_structs::{
-    GoDuration,
-    acl::{
-        AclAuthMethod, AclAuthMethodListStub, AclBindingRule, AclPolicy, AclPolicyListStub, AclRole, AclToken,
-        AclTokenListStub, ExpandedTokenInfo,
-    },
-    json::{Form, from_wire, to_wire},
-};
+use proconsul_go_json::ClientRules;
+use proconsul_msgpack::{Shaped, to_vec};
 use serde::Serialize;
 use serde_json::Value;
 
+const RULES: ClientRules = ClientRules {
+    kept: &[
+        ("AclToken AclTokenListStub", "CreateIndex ModifyIndex AccessorID SecretID Description Local CreateTime Hash"),
+        ("AclLink AclNodeIdentity AclPolicy AclPolicyListStub AclTemplatedPolicyVariables ExpandedTokenInfo", "*"),
+        ("AclAuthMethod AclAuthMethodListStub", "Name Type Config CreateIndex ModifyIndex"),
+        ("AclBindingRule", "ID Description AuthMethod Selector BindType BindName CreateIndex ModifyIndex"),
+        ("AclRole", "ID Name Description Hash CreateIndex ModifyIndex"),
+        ("AclServiceIdentity AclTemplatedPolicy", "ServiceName TemplateName"),
+    ],
+    leading: &[("AclToken AclTokenListStub", "CreateIndex ModifyIndex"), ("*", "MaxTokenTTL")],
+    hidden: &[("AclToken", "ExpirationTTL"), ("AclTemplatedPolicy", "TemplateID")],
+    as_text: &[("*", "MaxTokenTTL CreateTime ExpirationTime")],
+};
+
 /// Record that commands print.
 pub(super) trait ApiJson: Serialize + Shaped + Sized {
-    /// Keys in the order of the output. One with `?` is left out while it is empty.
-    const KEYS: &'static str;
-
     fn api_json(&self) -> Result<Value> {
-        Ok(arranged(from_wire(Self::shape(), Form::Wire, &to_vec(self)?)?, Self::KEYS))
+        Ok(RULES.json(Self::shape, &to_vec(self)?)?)
     }
 }
 
-macro_rules! keys {
-    ($($($record:ty),+: $keys:literal;)*) => {$($(
-        impl ApiJson for $record {
-            const KEYS: &'static str = $keys;
-        }
-    )+)*};
-}
-
-keys! {
-    AclToken, AclTokenListStub: "CreateIndex ModifyIndex AccessorID SecretID Description Policies? Roles? ServiceIdentities? \
-        NodeIdentities? TemplatedPolicies? Local AuthMethod? ExpirationTime? CreateTime Hash";
-    ExpandedTokenInfo: "ExpandedPolicies ExpandedRoles NamespaceDefaultPolicyIDs NamespaceDefaultRoleIDs \
-        AgentACLDefaultPolicy AgentACLDownPolicy ResolvedByAgent";
-    AclPolicy, AclPolicyListStub: "ID Name Description Rules Datacenters Hash CreateIndex ModifyIndex";
-    AclRole: "ID Name Description Policies? ServiceIdentities? NodeIdentities? TemplatedPolicies? Hash CreateIndex ModifyIndex";
-    AclAuthMethod, AclAuthMethodListStub: "MaxTokenTTL? Name Type DisplayName? Description? TokenLocality? Config \
-        CreateIndex ModifyIndex";
-    AclBindingRule: "ID Description AuthMethod Selector BindType BindName BindVars? CreateIndex ModifyIndex";
-}
-
-/// Keeps these keys of an object, or of each in a list.
-fn arranged(mut value: Value, keys: &str) -> Value {
-    match value {
-        Value::Array(items) => items.into_iter().map(|item| arranged(item, keys)).collect(),
-        Value::Object(_) => keys.split(' ').filter_map(|key| take(&mut value, key)).collect(),
-        _ => value,
-    }
-}
-
-fn take<'k>(object: &mut Value, marked: &'k str) -> Option<(&'k str, Value)> {
-    let key = marked.trim_end_matches('?');
-    let value = object.get_mut(key)?.take();
-    let is_empty = value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty);
-    let value = match key {
-        _ if is_empty && key != marked => return None,
-        "MaxTokenTTL" => GoDuration(value.as_i64().filter(|nanos| *nanos != 0)?).to_string().into(),
-        "CreateTime" | "ExpirationTime" => time_text(&value).map_or(value, Value::from),
-        "Policies" | "Roles" => arranged(value, "ID Name"),
-        "ServiceIdentities" => arranged(value, "ServiceName Datacenters?"),
-        "NodeIdentities" => arranged(value, "NodeName Datacenter"),
-        "TemplatedPolicies" => arranged(value, "TemplateName TemplateVariables? Datacenters?"),
-        "ExpandedPolicies" => arranged(value, AclPolicy::KEYS),
-        "ExpandedRoles" => arranged(value, AclRole::KEYS),
-        "Config" => untyped(value),
-        _ => value,
-    };
-    Some((key, value))
-}
-
-/// Time in RFC 3339. The lossless form has bytes for a local zone without an offset, in which most of Consul's servers run.
-fn time_text(time: &Value) -> Option<String> {
-    Some(from_slice::<Time>(&to_wire(Time::shape(), Form::Wire, time).ok()?).ok()?.to_string())
-}
-
-/// Sorts keys and drops fractions of zero, as Go does with values that have no type.
-fn untyped(value: Value) -> Value {
-    match value {
-        Value::Array(items) => items.into_iter().map(untyped).collect(),
-        Value::Object(mut fields) => {
-            fields.sort_keys();
-            fields.into_iter().map(|(key, field)| (key, untyped(field))).collect()
-        }
-        Value::Number(ref number) => {
-            number.to_string().strip_suffix(".0").and_then(|whole| whole.parse().ok()).unwrap_or(value)
-        }
-        _ => value,
-    }
-}
+impl<T: Serialize + Shaped> ApiJson for T {}
 
 #[cfg(test)]
 mod tests {
-    use proconsul_msgpack::Offset;
+    use proconsul_msgpack::{Offset, Time};
+    use proconsul_structs::acl::AclToken;
 
     use super::*;
 

@@ -12,15 +12,14 @@ use http_body_util::{BodyExt, Full};
 use hyper::{
     HeaderMap, Method,
     body::Incoming,
-    client::conn::http1::{SendRequest, handshake},
+    client::conn::http1::Builder,
     header::{self, HeaderValue},
 };
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use proconsul_http_client::{Connection, Stream};
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
     time::timeout,
 };
@@ -43,15 +42,12 @@ const BODY_BYTES_MAX: usize = 2 << 30;
 /// Most redirects of a request. An agent redirects a path with `//` or `..` to its clean form.
 const REDIRECTS_MAX: usize = 3;
 
-trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
-
 /// Client of one agent. Requests may run concurrently, each on a separate connection.
 pub(crate) struct Client {
     settings: Settings,
     tls: Option<(TlsConnector, ServerName<'static>)>,
     /// Connection of the last request, and the time at which it was completed.
-    idle: Mutex<Option<(SendRequest<Body>, Instant)>>,
+    idle: Mutex<Option<(Connection<Body>, Instant)>>,
     time_limit: Option<Duration>,
 }
 
@@ -60,7 +56,7 @@ pub(crate) struct Download {
     status: u16,
     headers: HeaderMap,
     body: Incoming,
-    connection: SendRequest<Body>,
+    connection: Connection<Body>,
     /// Verb and URL, for errors.
     request: String,
 }
@@ -151,7 +147,7 @@ impl Client {
         let request = self.describe(verb, target);
         let failed = |why| HttpError::NoResponse { request: request.clone(), why };
         let mut connection = self.connection().await.map_err(failed)?;
-        let response = connection.send_request(message).await.map_err(|error| failed(cause(&error)))?;
+        let response = connection.send(message).await.map_err(|error| failed(cause(&error)))?;
         let (head, body) = response.into_parts();
         Ok(Download { status: head.status.as_u16(), headers: head.headers, body, connection, request })
     }
@@ -198,22 +194,19 @@ impl Client {
         Ok(Response { status: download.status, headers: download.headers, body })
     }
 
-    async fn connection(&self) -> Result<SendRequest<Body>, String> {
+    async fn connection(&self) -> Result<Connection<Body>, String> {
         let idle = self.idle.lock().take().filter(|(_, since)| since.elapsed() < IDLE_TIME_MAX);
         if let Some((mut connection, _)) = idle
-            && connection.ready().await.is_ok()
+            && connection.is_reusable().await
         {
             return Ok(connection);
         }
         let late = |_| Err(format!("no connection in {CONNECT_TIME_MAX:?}"));
         let io = timeout(CONNECT_TIME_MAX, self.dial()).await.unwrap_or_else(late)?;
-        let (connection, driver) = handshake(TokioIo::new(io)).await.map_err(|error| cause(&error))?;
-        // The driver's errors reach the request, too.
-        tokio::spawn(driver);
-        Ok(connection)
+        Connection::open(io, &Builder::new()).await.map_err(|error| cause(&error))
     }
 
-    async fn dial(&self) -> Result<Box<dyn Io>, String> {
+    async fn dial(&self) -> Result<Box<dyn Stream>, String> {
         let endpoint = &self.settings.endpoint;
         let refused = |place: String, error: io::Error| {
             let why = error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase();
@@ -221,7 +214,7 @@ impl Client {
                 "dial {place}: connect: {why} (is an agent running there? -http-addr or CONSUL_HTTP_ADDR names another)"
             )
         };
-        let io: Box<dyn Io> = if let Some(path) = &endpoint.socket {
+        let io: Box<dyn Stream> = if let Some(path) = &endpoint.socket {
             let stream = UnixStream::connect(path).await;
             Box::new(stream.map_err(|error| refused(format!("unix {}", path.display()), error))?)
         } else {
@@ -242,7 +235,7 @@ impl Client {
 impl Download {
     /// Returns the next piece of the body, or `None` at its end. A body that is cut off is an error.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, HttpError> {
-        while let Some(frame) = self.body.frame().await {
+        while let Some(frame) = self.connection.during(self.body.frame()).await {
             let frame =
                 frame.map_err(|error| HttpError::NoResponse { request: self.request.clone(), why: cause(&error) })?;
             if let Ok(piece) = frame.into_data() {

@@ -8,7 +8,7 @@ use proconsul_admin::{
 use serde_json::json;
 
 use super::{arguments::MembersArguments, http};
-use crate::admin::listener::{AdminListener, TOKEN_HINT};
+use crate::admin::listener::AdminListener;
 use crate::api::{Client, ConnectionFlags, NativeChoice, Request, block_on};
 use crate::exit::{ANSWERED_WITH_ERROR, NO_ANSWER};
 
@@ -108,12 +108,7 @@ impl Failure {
 /// Advice that follows an error.
 fn hint(error: &ClientError) -> &'static str {
     match error {
-        ClientError::Connect { .. } => {
-            "; is the server running, and is this its admin listener? The server prints the address when it starts: pass it with \
-             --admin or PROCONSUL_ADMIN"
-        }
-        ClientError::Refused { status: 401 | 403, .. } => TOKEN_HINT,
         ClientError::TimedOut { .. } => "; the server's log may say why",
-        _ => "",
+        _ => crate::admin::hint(error),
     }
 }

@@ -86,37 +86,7 @@ fn stream(peering: &Peering) -> Vec<String> {
 }
 
 fn as_json(peering: &Peering) -> Value {
-    let (status, remote) =
-        (peering.stream_status.clone().unwrap_or_default(), peering.remote.clone().unwrap_or_default());
-    let or_null = |names: Vec<String>| (!names.is_empty()).then_some(names);
-    let mut json = json!({
-        "ID": peering.id,
-        "Name": peering.name,
-        "DeletedAt": time_json(peering.deleted_at),
-        "Meta": peering.meta,
-        "State": peering.state().as_str_name(),
-        "PeerID": peering.peer_id,
-        "PeerCAPems": peering.peer_ca_pems,
-        "PeerServerName": peering.peer_server_name,
-        "PeerServerAddresses": peering.peer_server_addresses,
-        "StreamStatus": {
-            "ImportedServices": or_null(status.imported_services),
-            "ExportedServices": or_null(status.exported_services),
-            "LastHeartbeat": time_json(status.last_heartbeat),
-            "LastReceive": time_json(status.last_receive),
-            "LastSend": time_json(status.last_send),
-        },
-        "CreateIndex": peering.create_index,
-        "ModifyIndex": peering.modify_index,
-        "Remote": {"Partition": remote.partition, "Datacenter": remote.datacenter},
-    });
-    if let Some(locality) = remote.locality {
-        json["Remote"]["Locality"] = json!({"Region": locality.region, "Zone": locality.zone});
-    }
-    if let Some(fields) = json.as_object_mut() {
-        fields.retain(|_, value| ![Value::Null, json!(""), json!([]), json!({})].contains(value));
-    }
-    json
+    proconsul_http::peering_json(Peering { partition: String::new(), ..peering.clone() })
 }
 
 fn meta(peering: &Peering) -> Vec<String> {

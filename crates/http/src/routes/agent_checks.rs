@@ -36,7 +36,7 @@ pub(super) static ROUTES: &[Route] = &[
         .summary("Sets the status and the output of a TTL check, and restarts its timer."),
 ];
 
-/// The body of `/v1/agent/check/register`. Its aliases, and the fields of `check` that it lacks, are in `json::rules`.
+/// The body of `/v1/agent/check/register`. Its aliases, and the fields of `check` that it lacks, are in `proconsul-go-json`.
 #[derive(Wire, Default)]
 struct CheckDefinition {
     #[wire("ID")]

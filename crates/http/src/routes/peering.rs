@@ -91,7 +91,7 @@ async fn read(request: &Request) -> Result<Response> {
     let missing = || Error::not_found(format!("Peering not found for {}", quoted(request.argument())));
     let peering = reply.peering.ok_or_else(missing)?;
     request.set_meta(&grpc_query_meta(&metadata));
-    Ok(Response::plain(&describe(peering)))
+    Ok(Response::plain(&peering_json(peering)))
 }
 
 async fn list(request: &Request) -> Result<Response> {
@@ -99,7 +99,7 @@ async fn list(request: &Request) -> Result<Response> {
     let options = leader_options(request)?;
     let (reply, metadata) = call_grpc::<PeeringList>(request, PeeringListRequest::default(), options).await?;
     request.set_meta(&grpc_query_meta(&metadata));
-    Ok(Response::plain(&reply.peerings.into_iter().map(describe).collect::<Value>()))
+    Ok(Response::plain(&reply.peerings.into_iter().map(peering_json).collect::<Value>()))
 }
 
 async fn delete(request: &Request) -> Result<Response> {
@@ -133,7 +133,7 @@ fn metadata_of(meta: &Map<GoStr>) -> BTreeMap<String, String> {
 }
 
 /// A peering as the Go client's `api.Peering` has it.
-fn describe(peering: Peering) -> Value {
+pub fn peering_json(peering: Peering) -> Value {
     let state = peering.state().as_str_name();
     let (stream, remote) = (peering.stream_status.unwrap_or_default(), peering.remote.unwrap_or_default());
     let names = |names: Vec<String>| if names.is_empty() { Value::Null } else { Value::from(names) };

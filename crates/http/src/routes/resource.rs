@@ -151,7 +151,7 @@ fn consistency(is_consistent: bool) -> HeaderMap {
 
 /// Builds the JSON on the pool, as the resources may be many and large.
 async fn respond(build: impl FnOnce() -> Result<Value> + Send + 'static) -> Result<Response> {
-    run_on_pool(move || build().map(|value| Response::text(protojson::indent(&value)))).await
+    run_on_pool(move || build().map(|value| Response::text(proconsul_go_json::marshal(&value, "  ")))).await
 }
 
 fn failure(error: GrpcStatus) -> Error {

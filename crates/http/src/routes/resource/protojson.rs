@@ -73,18 +73,6 @@ pub(super) fn describe(resource: &Resource) -> Result<Value> {
     Ok(described)
 }
 
-/// Formats JSON with an indent of two spaces and with Go's escapes.
-pub(super) fn indent(value: &Value) -> String {
-    let mut escaped = String::new();
-    for character in format!("{value:#}").chars() {
-        match character {
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => escaped.push_str(&format!("\\u{:04x}", u32::from(character))),
-            _ => escaped.push(character),
-        }
-    }
-    escaped
-}
-
 fn descriptor(name: &str) -> Result<MessageDescriptor> {
     let pool = DESCRIPTORS.as_ref().map_err(internal)?;
     pool.get_message_by_name(name).ok_or_else(|| internal(format!("no descriptor of the message {name}")))

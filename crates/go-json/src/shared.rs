@@ -19,13 +19,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::{
+use crate::{
     EncodeError, Style,
     tokens::{Malformed, Tokens},
 };
 
 /// Size from which on a value is shared. A smaller one is encoded faster than it is found.
-pub(super) const SHARED_BYTES_MIN: usize = 1024;
+pub(crate) const SHARED_BYTES_MIN: usize = 1024;
 
 /// Bytes of replies and their JSON in one generation of the cache. There are two generations.
 const GENERATION_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -39,24 +39,24 @@ const ENCODINGS_MAX: usize = 4;
 /// Bytes at the start and in the middle of a value that its hash covers.
 const SAMPLE_BYTES: usize = 128;
 
-pub(super) static CACHE: LazyLock<Cache> = LazyLock::new(Cache::default);
+pub(crate) static CACHE: LazyLock<Cache> = LazyLock::new(Cache::default);
 
 /// Everything but the msgpack that decides the JSON.
 #[derive(Clone, PartialEq)]
-pub(super) struct Form {
+pub(crate) struct Form {
     /// Address of the plan.
-    pub(super) plan: usize,
-    pub(super) kind: Option<Box<[u8]>>,
-    pub(super) never_nil: &'static [&'static str],
-    pub(super) style: Style,
+    pub(crate) plan: usize,
+    pub(crate) kind: Option<Box<[u8]>>,
+    pub(crate) never_nil: &'static [&'static str],
+    pub(crate) style: Style,
 }
 
 /// The JSON of a value. The first request that needs it fills it, and the others wait.
-pub(super) type Encoding = Arc<OnceCell<Result<Bytes, EncodeError>>>;
+pub(crate) type Encoding = Arc<OnceCell<Result<Bytes, EncodeError>>>;
 
 /// One msgpack value and its encodings.
-pub(super) struct SharedValue {
-    pub(super) msgpack: Bytes,
+pub(crate) struct SharedValue {
+    pub(crate) msgpack: Bytes,
     hash: u64,
     /// Bytes that the value keeps alive: its whole reply, and its JSON.
     weight: AtomicUsize,
@@ -65,7 +65,7 @@ pub(super) struct SharedValue {
 
 /// Values in two generations. When the young one is full it replaces the old one, and a value that is used moves to the young one.
 #[derive(Default)]
-pub(super) struct Cache(Mutex<Generations>);
+pub(crate) struct Cache(Mutex<Generations>);
 
 #[derive(Default)]
 struct Generations {
@@ -78,7 +78,7 @@ struct Generations {
 
 impl Cache {
     /// Returns the value that `rest` begins with. `rest` is a part of `reply`.
-    pub(super) fn value(&self, reply: &Bytes, rest: &[u8]) -> Result<Arc<SharedValue>, Malformed> {
+    pub(crate) fn value(&self, reply: &Bytes, rest: &[u8]) -> Result<Arc<SharedValue>, Malformed> {
         let hash = hash_of(rest);
         let candidate = self.0.lock().get(hash);
         if let Some(value) = candidate.filter(|value| value.begins(rest)) {
@@ -97,7 +97,7 @@ impl Cache {
     }
 
     /// Counts the JSON of a value towards the limit.
-    pub(super) fn charge(&self, value: &Arc<SharedValue>, json_bytes: usize) {
+    pub(crate) fn charge(&self, value: &Arc<SharedValue>, json_bytes: usize) {
         let weight = value.weight.fetch_add(json_bytes, Ordering::Relaxed) + json_bytes;
         let mut generations = self.0.lock();
         if generations.young.get(&value.hash).is_some_and(|cached| Arc::ptr_eq(cached, value)) {
@@ -111,7 +111,7 @@ impl Cache {
 
     /// Returns the bytes that the cache keeps alive.
     #[cfg(test)]
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let generations = self.0.lock();
         generations.young.values().chain(generations.old.values()).map(|value| value.weight()).sum()
     }
@@ -164,7 +164,7 @@ impl SharedValue {
     }
 
     /// Returns the place for the JSON in one form.
-    pub(super) fn encoding(&self, form: Form) -> Encoding {
+    pub(crate) fn encoding(&self, form: Form) -> Encoding {
         let mut encodings = self.encodings.lock();
         if let Some((_, encoding)) = encodings.iter().find(|(known, _)| *known == form) {
             return Arc::clone(encoding);

@@ -8,7 +8,7 @@ use std::ops::Range;
 use proconsul_msgpack::{OneOf, Time};
 use proconsul_structs::GoDuration;
 
-use super::{
+use crate::{
     EncodeError,
     plan::{Field, Plan, Structure},
     text,
@@ -18,7 +18,7 @@ use super::{
 type Written = Result<(), EncodeError>;
 
 /// Nil on the wire. A field that a reply lacks is read from here, which gives its zero value.
-pub(super) const NIL: &[u8] = &[0xc0];
+pub(crate) const NIL: &[u8] = &[0xc0];
 
 /// Nesting of a reply, at most. A reply wraps stored values, so it may be deeper than any request.
 const DEPTH_MAX: u16 = 2 * proconsul_msgpack::DEPTH_MAX;
@@ -26,8 +26,8 @@ const DEPTH_MAX: u16 = 2 * proconsul_msgpack::DEPTH_MAX;
 /// Marks a field that has not been seen, as opposed to one that was left out.
 const UNSEEN: Range<usize> = usize::MAX..usize::MAX;
 
-pub(super) struct Transcoder<'a> {
-    pub(super) out: Vec<u8>,
+pub(crate) struct Transcoder<'a> {
+    pub(crate) out: Vec<u8>,
     /// Kind of the config entries, where the reply names it apart from them.
     kind: Option<&'a [u8]>,
     never_nil: &'a [&'a str],
@@ -38,12 +38,12 @@ pub(super) struct Transcoder<'a> {
 }
 
 impl<'a> Transcoder<'a> {
-    pub(super) fn new(capacity: usize, kind: Option<&'a [u8]>, never_nil: &'a [&'a str]) -> Self {
+    pub(crate) fn new(capacity: usize, kind: Option<&'a [u8]>, never_nil: &'a [&'a str]) -> Self {
         Self { out: Vec::with_capacity(capacity), kind, never_nil, pieces: Vec::new(), scratch: Vec::new(), depth: 0 }
     }
 
     /// As [`value`](Self::value), but a nil list or map is written as an empty one.
-    pub(super) fn value_or_empty(&mut self, plan: &Plan, from: &mut Tokens<'_>) -> Written {
+    pub(crate) fn value_or_empty(&mut self, plan: &Plan, from: &mut Tokens<'_>) -> Written {
         match (from.0.strip_prefix(NIL), plan.content()) {
             (Some(rest), empty @ (Plan::List(_) | Plan::Map(_))) => {
                 from.0 = rest;
@@ -53,7 +53,7 @@ impl<'a> Transcoder<'a> {
         }
     }
 
-    pub(super) fn value(&mut self, plan: &Plan, from: &mut Tokens<'_>) -> Written {
+    pub(crate) fn value(&mut self, plan: &Plan, from: &mut Tokens<'_>) -> Written {
         let before = *from;
         match (plan, from.token()?) {
             (Plan::Text(_) | Plan::Any, Token::Raw(raw)) => text::string(&mut self.out, raw),

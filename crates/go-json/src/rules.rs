@@ -4,29 +4,32 @@
 
 /// Differences between the JSON of one structure and its shape. Each list is separated by spaces.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// Fields that are neither written nor read.
-    pub(super) hidden: &'static str,
+    pub(crate) hidden: &'static str,
     /// Fields that are written before the others, in this order. Durations among them are written as text, and times and structures
     /// among them are left out when they are zero. Go has this effect from a method that shadows these fields.
-    pub(super) first: &'static str,
+    pub(crate) first: &'static str,
     /// Fields with another name in JSON: `Key=name`.
-    pub(super) renamed: &'static str,
+    pub(crate) renamed: &'static str,
     /// Further names that are read: `name=Key`, or only `name` if it is the key in snake case. The field's own name wins unless its
     /// value is zero.
-    pub(super) aliases: &'static str,
+    pub(crate) aliases: &'static str,
     /// Names that are accepted and have no effect.
-    pub(super) ignored: &'static str,
+    pub(crate) ignored: &'static str,
     /// Byte fields that are read as the bytes of a string, not as base64.
-    pub(super) bytes_as_text: &'static str,
+    pub(crate) bytes_as_text: &'static str,
     /// Set if the structure has its own decoder in Go.
-    pub(super) decoder: Option<UnknownFields>,
+    pub(crate) decoder: Option<UnknownFields>,
 }
 
-/// Treatment of unknown fields by a structure's own decoder, whatever the route does.
+/// Treatment of unknown fields by a decoder. A structure's own decoder overrides the route's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UnknownFields {
+#[non_exhaustive]
+pub enum UnknownFields {
+    /// An unknown field is an error.
     Refused,
+    /// An unknown field is skipped.
     Ignored,
 }
 
@@ -36,7 +39,7 @@ const STRICT: Rule = Rule { decoder: Some(UnknownFields::Refused), ..PLAIN };
 const LENIENT: Rule = Rule { decoder: Some(UnknownFields::Ignored), ..PLAIN };
 
 #[rustfmt::skip]
-pub(super) const RULES: &[(&str, Rule)] = &[
+pub(crate) const RULES: &[(&str, Rule)] = &[
     ("AclAuthMethod", Rule { first: "MaxTokenTTL", ..STRICT }),
     ("AclAuthMethodListStub", Rule { first: "MaxTokenTTL", ..PLAIN }),
     ("AclPolicy", Rule { bytes_as_text: "Hash", ..STRICT }),
@@ -92,11 +95,11 @@ pub(super) const RULES: &[(&str, Rule)] = &[
 ];
 
 /// Config entries that have no field for their kind, and the `Kind` that their JSON begins with.
-pub(super) const KINDS: &[(&str, &str)] =
+pub(crate) const KINDS: &[(&str, &str)] =
     &[("ExportedServices", "exported-services"), ("Mesh", "mesh"), ("SamenessGroup", "sameness-group")];
 
 /// Go's names of types, where an error shows one that does not follow from the shape: `Structure.Key` and the name.
-pub(super) const GO_TYPES: &[(&str, &str)] = &[
+pub(crate) const GO_TYPES: &[(&str, &str)] = &[
     ("AclRole.Policies", "[]structs.ACLRolePolicyLink"),
     ("AclToken.Policies", "[]structs.ACLTokenPolicyLink"),
     ("AclToken.Roles", "[]structs.ACLTokenRoleLink"),
@@ -110,7 +113,7 @@ pub(super) const GO_TYPES: &[(&str, &str)] = &[
 ];
 
 /// The types without a name through which Go reads these structures. An error shows them if a body is not an object.
-pub(super) const DECODER_TYPES: &[(&str, &str)] = &[
+pub(crate) const DECODER_TYPES: &[(&str, &str)] = &[
     ("AclAuthMethod", "struct { MaxTokenTTL interface {}; *structs.Alias }"),
     ("AclPolicy", "struct { Hash string; *structs.Alias }"),
     ("AclRole", "struct { Hash string; *structs.Alias }"),
@@ -123,11 +126,11 @@ pub(super) const DECODER_TYPES: &[(&str, &str)] = &[
 ];
 
 /// Returns the rule of a structure.
-pub(super) fn rule_of(structure: &str) -> Rule {
+pub(crate) fn rule_of(structure: &str) -> Rule {
     row(RULES, structure).unwrap_or(PLAIN)
 }
 
 /// Looks a name up in one of the tables.
-pub(super) fn row<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
+pub(crate) fn row<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
     table.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }

@@ -9,13 +9,13 @@ use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
 use proconsul_structs::json::same_name;
 use proconsul_types::ColdSort;
 
-use super::{
+use crate::{
     omitted::OMIT_EMPTY,
     rules::{KINDS, Rule, row, rule_of},
 };
 
 /// A [`Shape`] whose parts are resolved.
-pub(super) enum Plan {
+pub(crate) enum Plan {
     Bool,
     Int {
         bits: u8,
@@ -41,30 +41,30 @@ pub(super) enum Plan {
     Sequence(Layout, Structure),
 }
 
-pub(super) struct Structure {
-    pub(super) name: &'static str,
-    pub(super) rule: Rule,
+pub(crate) struct Structure {
+    pub(crate) name: &'static str,
+    pub(crate) rule: Rule,
     /// Sorted by key, as on the wire.
-    pub(super) fields: Vec<Field>,
+    pub(crate) fields: Vec<Field>,
     /// Positions in `fields` of the visible fields, in the order of the JSON.
-    pub(super) order: Vec<usize>,
+    pub(crate) order: Vec<usize>,
     /// The `Kind` to write first.
-    pub(super) kind: Option<&'static str>,
+    pub(crate) kind: Option<&'static str>,
     /// Further names that are read, each with a position in `fields`.
-    pub(super) aliases: Vec<(&'static str, usize)>,
+    pub(crate) aliases: Vec<(&'static str, usize)>,
 }
 
-pub(super) struct Field {
+pub(crate) struct Field {
     /// Key on the wire.
-    pub(super) key: &'static str,
+    pub(crate) key: &'static str,
     /// Name in JSON.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// `,"name":`
-    pub(super) prefix: Box<[u8]>,
-    pub(super) is_hidden: bool,
-    pub(super) omit_empty: bool,
+    pub(crate) prefix: Box<[u8]>,
+    pub(crate) is_hidden: bool,
+    pub(crate) omit_empty: bool,
     /// True if the field is in [`Rule::first`].
-    pub(super) is_first: bool,
+    pub(crate) is_first: bool,
     shape: fn() -> Shape,
     /// Resolved on first use, because a structure may contain itself.
     plan: OnceLock<&'static Plan>,
@@ -74,7 +74,7 @@ pub(super) struct Field {
 static PLANS: LazyLock<RwLock<BTreeMap<usize, &'static Plan>>> = LazyLock::new(RwLock::default);
 
 impl Plan {
-    pub(super) fn of(shape: fn() -> Shape) -> &'static Self {
+    pub(crate) fn of(shape: fn() -> Shape) -> &'static Self {
         let address = shape as usize;
         if let Some(plan) = PLANS.read().get(&address) {
             return plan;
@@ -107,7 +107,7 @@ impl Plan {
     }
 
     /// Returns the plan of the value itself, without pointers and nesting.
-    pub(super) fn content(&self) -> &Self {
+    pub(crate) fn content(&self) -> &Self {
         match self {
             Self::Optional(inner) | Self::Nested(inner) => inner.content(),
             plan => plan,
@@ -134,7 +134,7 @@ impl Structure {
     }
 
     /// Returns the position of the field with this key on the wire.
-    pub(super) fn position(&self, key: &[u8]) -> Option<usize> {
+    pub(crate) fn position(&self, key: &[u8]) -> Option<usize> {
         self.fields.binary_search_by(|field| field.key.as_bytes().cmp(key)).ok()
     }
 }
@@ -160,12 +160,12 @@ impl Field {
     }
 
     #[inline]
-    pub(super) fn plan(&self) -> &'static Plan {
+    pub(crate) fn plan(&self) -> &'static Plan {
         self.plan.get_or_init(|| Plan::of(self.shape))
     }
 }
 
 /// Returns true if a list of a [`Rule`] has this word.
-pub(super) fn lists(words: &str, word: &str) -> bool {
+pub(crate) fn lists(words: &str, word: &str) -> bool {
     words.split_whitespace().any(|listed| listed == word)
 }

@@ -3,13 +3,13 @@
 //! They follow Go 1.24 and later. Earlier versions leave embedded structures out of a field's path.
 use proconsul_types::GoQuoted;
 
-use super::{
+use crate::{
     parse::Json,
     plan::{Plan, Structure, lists},
     rules::{DECODER_TYPES, row},
 };
 
-pub(super) fn kind_of(json: &Json<'_>) -> &'static str {
+pub(crate) fn kind_of(json: &Json<'_>) -> &'static str {
     match json {
         Json::Null => "null",
         Json::Bool(_) => "bool",
@@ -20,7 +20,7 @@ pub(super) fn kind_of(json: &Json<'_>) -> &'static str {
     }
 }
 
-pub(super) fn go_type(plan: &Plan) -> String {
+pub(crate) fn go_type(plan: &Plan) -> String {
     match plan {
         Plan::Bool => "bool".into(),
         Plan::Int { bits: 64, signed: true } => "int".into(),
@@ -41,7 +41,7 @@ pub(super) fn go_type(plan: &Plan) -> String {
 }
 
 /// Converts the name of a type in Rust to its name in Go, which has acronyms in capitals.
-pub(super) fn go_name(name: &str) -> String {
+pub(crate) fn go_name(name: &str) -> String {
     let acronyms = [
         ("Acl", "ACL"),
         ("CaConf", "CAConf"),
@@ -56,7 +56,7 @@ pub(super) fn go_name(name: &str) -> String {
 }
 
 /// Returns one step of a field's path: a dot and the name, after the names of the structures in which Go has the field embedded.
-pub(super) fn go_path(structure: &Structure, name: &str) -> String {
+pub(crate) fn go_path(structure: &Structure, name: &str) -> String {
     // A structure's own decoder embeds the structure as `Alias`, and declares the aliases and the fields that it converts beside that.
     let field = structure.fields.iter().find(|field| field.name == name);
     let is_in_alias = structure.rule.decoder.is_some() && field.is_some() && !lists(structure.rule.bytes_as_text, name);
@@ -69,7 +69,7 @@ pub(super) fn go_path(structure: &Structure, name: &str) -> String {
 }
 
 /// Names the first part of RFC 3339 that the text lacks, as Go does.
-pub(super) fn time_error(text: &str) -> String {
+pub(crate) fn time_error(text: &str) -> String {
     const PARTS: [&str; 11] = ["2006", "-", "01", "-", "02", "T", "15", ":", "04", ":", "05"];
     let mut rest = text;
     let lacks = |part: &&&str| {

@@ -4,7 +4,7 @@ use proconsul_msgpack::{Shape, Shaped};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{
+use crate::{
     plan::Plan,
     reply::{Selection, select},
     shared::{CACHE, Form, SHARED_BYTES_MIN},
@@ -32,7 +32,7 @@ pub enum Style {
 /// A value has no JSON form. The text is Go's where Go fails too, as for NaN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct EncodeError(pub(super) String);
+pub struct EncodeError(pub(crate) String);
 
 /// A value that becomes JSON. It is not generic, and creating it never fails: a fault is reported by [`encode`](Self::encode).
 #[derive(Clone)]

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use proconsul_msgpack::to_vec;
 use proconsul_structs::{check::HealthCheck, health::IndexedHealthChecks, query::QueryMeta};
 
-use crate::json::{
+use crate::{
     Document, Style,
     shared::{CACHE, Cache},
     tokens::Tokens,

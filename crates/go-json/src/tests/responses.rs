@@ -11,7 +11,14 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::compact;
-use crate::json::{Document, Style, query_meta, raw};
+use crate::{Document, Style, marshal, query_meta, raw};
+
+#[test]
+fn a_marshalled_value_has_the_escapes_of_go_and_the_given_indent() {
+    let value = json!({"<": ["a  &\u{2028}€"], "b": {}});
+    assert_eq!(marshal(&value, ""), r#"{"\u003c":["a  \u0026\u2028€"],"b":{}}"#);
+    assert_eq!(marshal(&value, "\t"), "{\n\t\"\\u003c\": [\n\t\t\"a  \\u0026\\u2028€\"\n\t],\n\t\"b\": {}\n}");
+}
 
 #[test]
 fn strings_have_the_escapes_of_go() {

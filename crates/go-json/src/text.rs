@@ -2,8 +2,10 @@
 use std::fmt::{Display, LowerExp};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use serde::Serialize;
+use serde_json::ser::{PrettyFormatter, Serializer};
 
-use super::{EncodeError, Style};
+use crate::{EncodeError, Style};
 
 /// True for each byte that is written as it is: printable ASCII except the quote, the backslash and the three characters of HTML.
 static IS_PLAIN: [bool; 256] = {
@@ -18,7 +20,7 @@ static IS_PLAIN: [bool; 256] = {
 
 /// Writes a quoted string. Each byte that is not part of a UTF-8 character becomes U+FFFD.
 #[inline]
-pub(super) fn string(out: &mut Vec<u8>, text: &[u8]) {
+pub(crate) fn string(out: &mut Vec<u8>, text: &[u8]) {
     out.reserve(text.len() + 2);
     out.push(b'"');
     if text.iter().all(|byte| IS_PLAIN[usize::from(*byte)]) {
@@ -54,7 +56,7 @@ fn unicode_escape(out: &mut Vec<u8>, unit: u16) {
 }
 
 /// Writes bytes as a string of base64.
-pub(super) fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);
@@ -63,7 +65,7 @@ pub(super) fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-pub(super) fn unsigned(out: &mut Vec<u8>, mut number: u64) {
+pub(crate) fn unsigned(out: &mut Vec<u8>, mut number: u64) {
     let mut digits = [0; 20];
     let mut start = digits.len();
     loop {
@@ -76,7 +78,7 @@ pub(super) fn unsigned(out: &mut Vec<u8>, mut number: u64) {
     }
 }
 
-pub(super) fn signed(out: &mut Vec<u8>, number: i64) {
+pub(crate) fn signed(out: &mut Vec<u8>, number: i64) {
     if number < 0 {
         out.push(b'-');
     }
@@ -84,7 +86,7 @@ pub(super) fn signed(out: &mut Vec<u8>, number: i64) {
 }
 
 /// Writes the shortest digits that identify a float of 32 or 64 bits, with an exponent only below 1e-6 and from 1e21 on.
-pub(super) fn float(out: &mut Vec<u8>, number: f64, bits: u8) -> Result<(), EncodeError> {
+pub(crate) fn float(out: &mut Vec<u8>, number: f64, bits: u8) -> Result<(), EncodeError> {
     fn digits(number: impl Display + LowerExp, is_plain: bool) -> String {
         if is_plain { format!("{number}") } else { format!("{number:e}").replace('e', "e+").replace("e+-", "e-") }
     }
@@ -107,7 +109,7 @@ pub(super) fn float(out: &mut Vec<u8>, number: f64, bits: u8) -> Result<(), Enco
 }
 
 /// Rewrites valid JSON of another encoder with Go's escapes and floats, and without white space.
-pub(super) fn in_go_form(mut json: &[u8]) -> Result<Vec<u8>, EncodeError> {
+pub(crate) fn in_go_form(mut json: &[u8]) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::with_capacity(json.len());
     while let Some(first) = json.first() {
         let length = match first {
@@ -127,6 +129,20 @@ pub(super) fn in_go_form(mut json: &[u8]) -> Result<Vec<u8>, EncodeError> {
         }
     }
     Ok(out)
+}
+
+/// Formats a value with Go's escapes, as `json.MarshalIndent` does, or as `json.Marshal` does if `indent` is empty. Numbers keep the
+/// form that `serde_json` gives them.
+pub fn marshal(value: &serde_json::Value, indent: &str) -> String {
+    let mut json = Vec::new();
+    // Writing a `Value` to memory cannot fail.
+    let _ = match indent.as_bytes() {
+        [] => serde_json::to_writer(&mut json, value),
+        indent => value.serialize(&mut Serializer::with_formatter(&mut json, PrettyFormatter::with_indent(indent))),
+    };
+    let mut out = Vec::with_capacity(json.len());
+    html_escaped(&mut out, &json);
+    String::from_utf8(out).unwrap_or_default()
 }
 
 fn html_escaped(out: &mut Vec<u8>, mut quoted: &[u8]) {
@@ -164,7 +180,7 @@ fn string_length(json: &[u8]) -> usize {
 }
 
 /// Lays out compact JSON in a style. An empty list or object stays on its line.
-pub(super) fn styled(compact: Vec<u8>, style: Style) -> Vec<u8> {
+pub(crate) fn styled(compact: Vec<u8>, style: Style) -> Vec<u8> {
     if style == Style::Compact {
         return compact;
     }

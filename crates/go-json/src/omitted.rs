@@ -4,7 +4,7 @@
 ///
 /// Source: the struct tags and `MarshalJSON` methods of Consul 1.21.4.
 #[rustfmt::skip]
-pub(super) const OMIT_EMPTY: &[(&str, &str)] = &[
+pub(crate) const OMIT_EMPTY: &[(&str, &str)] = &[
     ("AccessLogsConfig", "*"),
     ("AclAuthMethod", "DisplayName Description MaxTokenTTL TokenLocality"),
     ("AclAuthMethodListStub", "DisplayName Description MaxTokenTTL TokenLocality"),

@@ -6,7 +6,7 @@ use proconsul_structs::{
     query::{QueryBackend, QueryMeta},
 };
 
-use super::{
+use crate::{
     EncodeError,
     plan::Plan,
     shared::{CACHE, SHARED_BYTES_MIN},
@@ -15,16 +15,16 @@ use super::{
 };
 
 /// The value of a reply that becomes JSON.
-pub(super) struct Selection<'a> {
-    pub(super) plan: &'static Plan,
+pub(crate) struct Selection<'a> {
+    pub(crate) plan: &'static Plan,
     /// The reply from the value on, or [`NIL`] if the reply lacks the value.
-    pub(super) rest: &'a [u8],
+    pub(crate) rest: &'a [u8],
     /// Kind of the config entries in the value, where the reply names it apart from them.
-    pub(super) kind: Option<&'a [u8]>,
+    pub(crate) kind: Option<&'a [u8]>,
 }
 
 /// Selects the whole reply, or one of its fields.
-pub(super) fn select<'a>(plan: &'static Plan, reply: &'a [u8], key: Option<&str>) -> Result<Selection<'a>, Malformed> {
+pub(crate) fn select<'a>(plan: &'static Plan, reply: &'a [u8], key: Option<&str>) -> Result<Selection<'a>, Malformed> {
     let Some(key) = key else { return Ok(Selection { plan, rest: reply, kind: None }) };
     let (mut from, mut kind) = (Tokens(reply), None);
     let (Plan::Struct(structure) | Plan::Sequence(_, structure)) = plan.content() else { return Err(Malformed) };
@@ -85,7 +85,8 @@ pub fn query_meta(reply: &Bytes) -> Result<QueryMeta, EncodeError> {
 }
 
 /// True if this field of an encoded reply is a list with at least one item. The items are not read.
-pub(crate) fn has_items(reply: &[u8], key: &str) -> Result<bool, EncodeError> {
+#[doc(hidden)]
+pub fn has_items(reply: &[u8], key: &str) -> Result<bool, EncodeError> {
     let Some(mut field) = Tokens(reply).find(key)? else { return Ok(false) };
     Ok(matches!(field.token()?, Token::List(1..)))
 }

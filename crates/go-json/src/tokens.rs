@@ -1,9 +1,9 @@
 //! Reads msgpack token by token, without serde and without copying.
-use super::EncodeError;
+use crate::EncodeError;
 
 /// A scalar, or the header of a list or map.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     Nil,
     Bool(bool),
     Int(i64),
@@ -16,11 +16,11 @@ pub(super) enum Token<'a> {
 
 /// The unread rest of the input.
 #[derive(Clone, Copy)]
-pub(super) struct Tokens<'a>(pub(super) &'a [u8]);
+pub(crate) struct Tokens<'a>(pub(crate) &'a [u8]);
 
 /// The input is not msgpack, or does not have the expected shape.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Malformed;
+pub(crate) struct Malformed;
 
 impl From<Malformed> for EncodeError {
     fn from(_: Malformed) -> Self {
@@ -30,7 +30,7 @@ impl From<Malformed> for EncodeError {
 
 impl<'a> Tokens<'a> {
     #[inline]
-    pub(super) fn token(&mut self) -> Result<Token<'a>, Malformed> {
+    pub(crate) fn token(&mut self) -> Result<Token<'a>, Malformed> {
         let [marker] = self.take()?;
         Ok(match marker {
             0x00..=0x7f => Token::Uint(marker.into()),
@@ -65,7 +65,7 @@ impl<'a> Tokens<'a> {
 
     /// Reads a string. Nil is the empty string.
     #[inline]
-    pub(super) fn raw(&mut self) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn raw(&mut self) -> Result<&'a [u8], Malformed> {
         match self.token()? {
             Token::Raw(raw) => Ok(raw),
             Token::Nil => Ok(&[]),
@@ -74,7 +74,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Reads the header of a map, and returns its number of entries. Nil has none.
-    pub(super) fn map(&mut self) -> Result<usize, Malformed> {
+    pub(crate) fn map(&mut self) -> Result<usize, Malformed> {
         match self.token()? {
             Token::Map(count) => Ok(count),
             Token::Nil => Ok(0),
@@ -83,7 +83,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Skips one value of any depth, and returns its bytes.
-    pub(super) fn skip(&mut self) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn skip(&mut self) -> Result<&'a [u8], Malformed> {
         let start = self.0;
         let mut pending = 1_usize;
         while pending > 0 {
@@ -98,7 +98,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Returns the input from the value of a key in the next map on.
-    pub(super) fn find(mut self, key: &str) -> Result<Option<Self>, Malformed> {
+    pub(crate) fn find(mut self, key: &str) -> Result<Option<Self>, Malformed> {
         for _ in 0..self.map()? {
             if self.raw()? == key.as_bytes() {
                 return Ok(Some(self));

@@ -10,7 +10,7 @@ use base64::{
 use proconsul_msgpack::{GoStr, Time, Value};
 use proconsul_structs::GoDuration;
 
-use super::{
+use crate::{
     BodyError,
     go_errors::{go_name, go_path, go_type, kind_of, time_error},
     parse::Json,
@@ -25,7 +25,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_al
 const LOCK_DELAY_NANOS_MIN: i64 = 1000;
 
 /// Assigns `json` to `target`.
-pub(super) fn assign(
+pub(crate) fn assign(
     plan: &Plan,
     json: &Json<'_>,
     target: &mut Value,
@@ -218,7 +218,7 @@ impl<'p> Decoder<'p> {
 
 /// Converts JSON as Go does for `interface{}`: every number is a float, and a map has each key once. The error describes a number that is
 /// too large.
-pub(super) fn untyped(json: &Json<'_>) -> Result<Value, String> {
+pub(crate) fn untyped(json: &Json<'_>) -> Result<Value, String> {
     Ok(match json {
         Json::Null => Value::Nil,
         Json::Bool(truth) => Value::Bool(*truth),

@@ -3,17 +3,17 @@ use std::borrow::Cow;
 
 use proconsul_types::GoQuotedChar;
 
-use super::BodyError;
+use crate::BodyError;
 
 /// Lists and objects around a value, at most. Go allows 10,000, but the servers' codec refuses far fewer.
-pub(super) const DEPTH_MAX: usize = 128;
+pub const DEPTH_MAX: usize = 128;
 
 /// Values in one body, at most. It bounds the memory of a body that is all short values.
-pub(super) const VALUES_MAX: usize = 512 * 1024;
+pub const VALUES_MAX: usize = 512 * 1024;
 
 /// A parsed value. It borrows from the body.
 #[derive(Debug, PartialEq)]
-pub(super) enum Json<'a> {
+pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
     /// The literal, because its meaning depends on the type of the field.
@@ -26,7 +26,7 @@ pub(super) enum Json<'a> {
 }
 
 /// Parses the first value of a body, and ignores what follows it.
-pub(super) fn first_value(body: &[u8]) -> Result<Json<'_>, BodyError> {
+pub(crate) fn first_value(body: &[u8]) -> Result<Json<'_>, BodyError> {
     let mut parser = Parser { rest: body, values: 0 };
     parser.peek_token().map_err(|_| BodyError::Empty)?;
     parser.value(0)

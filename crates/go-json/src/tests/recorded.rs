@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::compact;
-use crate::json::{
-    Document, Mode,
+use crate::{
+    Document, UnknownFields,
     body::to_wire,
     omitted::OMIT_EMPTY,
     plan::{Plan, Structure},
@@ -83,7 +83,7 @@ fn every_structure_is_written_as_go_writes_it() {
 #[test]
 fn every_body_is_read_as_go_reads_it() {
     let check = |row: &Row| {
-        let ours = match to_wire(row.shape(), None, row.body.as_bytes(), Mode::Strict) {
+        let ours = match to_wire(row.shape(), None, row.body.as_bytes(), UnknownFields::Refused) {
             Ok(wire) => compact(&Document::of_shape(row.shape(), wire.into())),
             Err(error) => error.to_string(),
         };

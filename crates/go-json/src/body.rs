@@ -1,11 +1,8 @@
-//! Decodes the body of a request.
-use proconsul_entries::loose;
-use proconsul_msgpack::{Shape, Shaped, Value, decoding_request, from_slice, to_vec};
-use proconsul_structs::config_entry::ConfigEntry;
+//! Reads the body of a request.
+use proconsul_msgpack::{Shape, Value, from_slice, to_vec};
 use proconsul_types::GoQuoted;
-use serde::{Serialize, de::DeserializeOwned};
 
-use super::{
+use crate::{
     assign::{assign, untyped},
     go_errors::kind_of,
     parse::{Json, first_value},
@@ -16,19 +13,6 @@ use super::{
 /// Total length of the paths of all values in a loosely typed body, at most. Its decoder builds the path of every value for its errors,
 /// so one long key above many values would otherwise cost the product of both.
 const PATH_BYTES_MAX: usize = 32 * 1024 * 1024;
-
-/// The Go decoder that Consul uses for a route. All decoders match keys without regard to case, and ignore what follows the first value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Mode {
-    /// `decodeBody` and `lib.DecodeJSON`, which nearly every route uses: an unknown field is an error.
-    Strict,
-    /// Go's default: an unknown field is ignored.
-    Lenient,
-    /// `mapstructure` with weak types, as for discovery chain overrides: snake_case aliases, numbers and truth values
-    /// as text, durations as text, a single value for a list. An unknown field is ignored.
-    Weak,
-}
 
 /// Reason why a body is refused. `Display` gives Go's text, to which the route adds its prefix, such as `Request decode failed: `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,52 +42,6 @@ impl BodyError {
     }
 }
 
-/// Decodes a body into one of Consul's structures, a type that derives `Wire`, or a list or map of these. A duration may be text or
-/// nanoseconds.
-///
-/// # Errors
-/// See [`BodyError`].
-pub fn decode<T: Shaped + DeserializeOwned>(body: &[u8], mode: Mode) -> Result<T, BodyError> {
-    match mode {
-        Mode::Weak => {
-            let document = loose_object(body)?;
-            decoding_request(|| loose::decode(&document, loose::Mode::Document)).map_err(invalid)
-        }
-        _ => typed(&to_wire(T::shape, None, body, mode)?),
-    }
-}
-
-/// As [`decode`], into a structure that has values already, as Go does: a field that the body does not set keeps its value from `base`.
-/// [`Mode::Weak`] counts as [`Mode::Lenient`] here.
-///
-/// # Errors
-/// See [`BodyError`].
-pub fn decode_over<T: Shaped + Serialize + DeserializeOwned>(
-    base: &T,
-    body: &[u8],
-    mode: Mode,
-) -> Result<T, BodyError> {
-    typed(&to_wire(T::shape, Some(&to_vec(base).map_err(invalid)?), body, mode)?)
-}
-
-/// Decodes a config entry of any kind, as loosely as [`Mode::Weak`]. An unknown field is an error.
-///
-/// # Errors
-/// See [`BodyError`].
-pub fn decode_config_entry(body: &[u8]) -> Result<ConfigEntry, BodyError> {
-    let document = loose_value(&first_value(body)?)?;
-    if !matches!(document, Value::Map(_) | Value::Nil) {
-        let kind = match document {
-            Value::List(_) => "slice",
-            Value::Str(_) => "string",
-            Value::Bool(_) => "bool",
-            _ => "float64",
-        };
-        return Err(invalid(format!("'' expected a map, got '{kind}'")));
-    }
-    decoding_request(|| proconsul_entries::from_document(&document)).map_err(invalid)
-}
-
 /// Parses a body of any form, with Go's texts for syntax errors. Of two members with one key, the last counts.
 ///
 /// # Errors
@@ -125,30 +63,40 @@ pub fn parse(body: &[u8]) -> Result<serde_json::Value, BodyError> {
     convert(first_value(body)?)
 }
 
-/// Converts a body to msgpack. It is not generic, so it is compiled once.
-pub(super) fn to_wire(
+/// Converts a body to the msgpack of a shape. A field that the body does not set keeps its value from the msgpack `base`.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn to_wire(
     shape: fn() -> Shape,
     base: Option<&[u8]>,
     body: &[u8],
-    mode: Mode,
+    unknown: UnknownFields,
 ) -> Result<Vec<u8>, BodyError> {
-    let (plan, json) = (Plan::of(shape), first_value(body)?);
+    let plan = Plan::of(shape);
+    let json = first_value(body)?;
     let mut value = match (base, plan) {
         (Some(base), _) => from_slice(base).map_err(invalid)?,
         (None, Plan::Struct(_)) => Value::Map(Vec::new()),
         (None, _) => Value::Nil,
     };
-    let unknown = if mode == Mode::Strict { UnknownFields::Refused } else { UnknownFields::Ignored };
     assign(plan, &json, &mut value, unknown)?;
     to_vec(&value).map_err(invalid)
 }
 
-fn typed<T: DeserializeOwned>(wire: &[u8]) -> Result<T, BodyError> {
-    decoding_request(|| from_slice(wire)).map_err(invalid)
+/// Reads a body as Go decodes it into an `interface{}`.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn untyped_value(body: &[u8]) -> Result<Value, BodyError> {
+    loose_value(&first_value(body)?)
 }
 
-/// Reads a body that Go decodes into a `map[string]interface{}` first.
-fn loose_object(body: &[u8]) -> Result<Value, BodyError> {
+/// Reads a body as Go decodes it into a `map[string]interface{}`.
+///
+/// # Errors
+/// See [`BodyError`].
+pub fn untyped_object(body: &[u8]) -> Result<Value, BodyError> {
     match first_value(body)? {
         Json::Null => Ok(Value::Map(Vec::new())),
         object @ Json::Object(_) => loose_value(&object),
