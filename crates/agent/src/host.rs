@@ -3,6 +3,8 @@ mod gossip; // members and user events
 mod grpc; // unary gRPC calls within the process
 mod identity; // the node, its ACL settings and its tokens
 mod process; // descriptions of the process, and its log
+#[cfg(test)]
+pub(crate) mod test_stub; // a host for tests
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc};
 

@@ -17,6 +17,10 @@ pub mod events; // user events
 pub mod leaves; // leaf certificates and their renewal
 pub mod watches; // the `watches` of the configuration
 
+// The stub of `Host` names the crate.
+#[cfg(test)]
+extern crate self as proconsul_agent;
+
 pub use agent::{
     Agent,
     report::{ServiceSync, SyncReport, SyncState},

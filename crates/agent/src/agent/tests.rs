@@ -1,18 +1,14 @@
 //! Tests of the driver with paused time, against a catalog that never lists anything.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
-use bytes::Bytes;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_structs::{Token, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest};
+use proconsul_structs::{Token, query::QueryMeta};
 use serde_json::{Value, json};
-use tokio::{
-    sync::{broadcast, mpsc},
-    time::sleep,
-};
+use tokio::time::sleep;
 
 use super::*;
-use crate::{checks::Status, host::*, registrations::tests::parse};
+use crate::{checks::Status, host::test_stub::StubHost, registrations::tests::parse};
 
 mod costs; // small requests that could cause much work
 mod disk; // a disk that fails or hangs
@@ -39,7 +35,13 @@ struct Fake {
 impl Fake {
     async fn start(behaviour: Behaviour) -> (Self, Agent) {
         let fake = Self { behaviour: Arc::new(Mutex::new(behaviour)), ..Self::default() };
-        let agent = Agent::start(Settings::default(), SharedBackend::new(fake.clone()), Arc::new(fake.clone())).await;
+        let token = Arc::clone(&fake.token);
+        let host = StubHost {
+            token: Box::new(move |_| token.lock().clone()),
+            token_changes: fake.token_changes.clone(),
+            ..StubHost::named("node")
+        };
+        let agent = Agent::start(Settings::default(), SharedBackend::new(fake.clone()), Arc::new(host)).await;
         (fake, agent.unwrap())
     }
 
@@ -67,64 +69,6 @@ impl EncodedBackend for Fake {
                 Behaviour::Hang => std::future::pending().await,
             }
         })
-    }
-}
-
-/// Declares the methods of [`Host`] that the registry does not call.
-macro_rules! unused {
-    ($(fn $name:ident($($argument:ty),*) -> $result:ty;)*) => {
-        $(fn $name(&self, $(_: $argument),*) -> $result { unreachable!(stringify!($name)) })*
-    };
-}
-
-impl Host for Fake {
-    fn node(&self) -> Arc<NodeIdentity> {
-        Arc::new(NodeIdentity::new("node".into(), "".into(), "dc1".into(), [127, 0, 0, 1].into()))
-    }
-
-    fn rights<'a>(&'a self, _: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
-        Box::pin(async { Ok(Rights::default()) })
-    }
-
-    fn token(&self, _: TokenKind) -> Token {
-        self.token.lock().clone()
-    }
-
-    fn token_changes(&self) -> watch::Receiver<()> {
-        self.token_changes.subscribe()
-    }
-
-    fn cluster_size(&self) -> usize {
-        1
-    }
-
-    fn user_events(&self) -> broadcast::Receiver<GossipEvent> {
-        broadcast::channel(1).1
-    }
-
-    fn check_tls(&self) -> Option<AgentTls> {
-        None
-    }
-
-    unused! {
-        fn acl() -> AclFacts;
-        fn set_token(TokenKind, Token) -> BoxFuture<'_, Result<(), HostError>>;
-        fn members(GossipPool) -> Vec<Member>;
-        fn local_member() -> Member;
-        fn join(GossipPool, Vec<String>) -> BoxFuture<'_, Result<usize, HostError>>;
-        fn force_leave(&str, bool, bool) -> Result<(), HostError>;
-        fn leave() -> BoxFuture<'_, ()>;
-        fn coordinate() -> Option<Point>;
-        fn snapshot(SnapshotRequest, Option<SnapshotStream>) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>>;
-        fn grpc(SocketAddr, GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>>;
-        fn describe() -> Description;
-        fn stats() -> Stats;
-        fn machine() -> BoxFuture<'_, Value>;
-        fn metrics() -> Value;
-        fn next_metrics() -> BoxFuture<'_, Option<Value>>;
-        fn prometheus_metrics() -> Option<String>;
-        fn monitor(LogLevel, bool) -> Result<mpsc::Receiver<Bytes>, HostError>;
-        fn reload() -> BoxFuture<'_, Result<(), HostError>>;
     }
 }
 

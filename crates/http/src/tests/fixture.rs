@@ -1,23 +1,25 @@
 //! A backend and a host that tests control, and a client that speaks HTTP/1 byte by byte.
-use std::{net::SocketAddr, sync::Arc};
+#[path = "../../../agent/src/host/test_stub.rs"]
+mod test_stub;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_agent::{Agent, host::*};
+use proconsul_agent::{Agent, host::AclFacts};
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, SharedBackend};
 use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_structs::{
     Token,
-    coordinate::Point,
     kvs::{DirEntry, IndexedDirEntries, KeyRequest, KvsRequest},
     query::QueryMeta,
-    snapshot::SnapshotRequest,
 };
-use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
-    sync::{broadcast, mpsc, watch},
+    sync::watch,
 };
+
+use self::test_stub::StubHost;
 
 /// A key/value store in which every key has the value `KEY by TOKEN`.
 ///
@@ -33,7 +35,21 @@ impl FakeServer {
     pub(super) async fn start() -> (Arc<Self>, Agent) {
         let server = Arc::new(Self::default());
         let backend = SharedBackend::new(Handle(Arc::clone(&server)));
-        let host = Arc::new(Handle(Arc::clone(&server)));
+        let released = server.released.clone();
+        let host = Arc::new(StubHost {
+            acl: AclFacts::new(true, false),
+            token: Box::new(|kind| Token::new(kind.as_str())),
+            rights: Box::new(|_| Box::pin(async { Err(CallError::NoLeader) })),
+            snapshot: Box::new(move |()| {
+                let waiting = released.subscribe();
+                let chunks = futures_util::stream::once(async move {
+                    let _waiting = waiting;
+                    std::future::pending::<std::io::Result<Bytes>>().await
+                });
+                Box::pin(tokio_util::io::StreamReader::new(chunks))
+            }),
+            ..StubHost::named("node1")
+        });
         (server, Agent::start(Default::default(), backend, host).await.unwrap())
     }
 
@@ -84,80 +100,6 @@ struct Handle(Arc<FakeServer>);
 impl EncodedBackend for Handle {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         Box::pin(self.0.call(call))
-    }
-}
-
-/// Declares the methods of [`Host`] that no test here reaches.
-macro_rules! unused {
-    ($(fn $name:ident($($argument:ty),*) -> $result:ty;)*) => {
-        $(fn $name(&self, $(_: $argument),*) -> $result { unreachable!(stringify!($name)) })*
-    };
-}
-
-impl Host for Handle {
-    fn node(&self) -> Arc<NodeIdentity> {
-        Arc::new(NodeIdentity::new("node1".into(), "".into(), "dc1".into(), [127, 0, 0, 1].into()))
-    }
-
-    fn acl(&self) -> AclFacts {
-        AclFacts::new(true, false)
-    }
-
-    fn rights<'a>(&'a self, _: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
-        Box::pin(async { Err(CallError::NoLeader) })
-    }
-
-    fn token(&self, kind: TokenKind) -> Token {
-        Token::new(kind.as_str())
-    }
-
-    fn token_changes(&self) -> watch::Receiver<()> {
-        watch::channel(()).1
-    }
-
-    fn cluster_size(&self) -> usize {
-        1
-    }
-
-    fn user_events(&self) -> broadcast::Receiver<GossipEvent> {
-        broadcast::channel(1).1
-    }
-
-    fn coordinate(&self) -> Option<Point> {
-        None
-    }
-
-    fn snapshot(
-        &self,
-        _: SnapshotRequest,
-        _: Option<SnapshotStream>,
-    ) -> BoxFuture<'_, Result<(QueryMeta, SnapshotStream), CallError>> {
-        let waiting = self.0.released.subscribe();
-        let chunks = futures_util::stream::once(async move {
-            let _waiting = waiting;
-            std::future::pending::<std::io::Result<Bytes>>().await
-        });
-        let file: SnapshotStream = Box::pin(tokio_util::io::StreamReader::new(chunks));
-        Box::pin(async { Ok((QueryMeta::default(), file)) })
-    }
-
-    unused! {
-        fn set_token(TokenKind, Token) -> BoxFuture<'_, Result<(), HostError>>;
-        fn members(GossipPool) -> Vec<Member>;
-        fn local_member() -> Member;
-        fn join(GossipPool, Vec<String>) -> BoxFuture<'_, Result<usize, HostError>>;
-        fn force_leave(&str, bool, bool) -> Result<(), HostError>;
-        fn leave() -> BoxFuture<'_, ()>;
-        fn grpc(SocketAddr, GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>>;
-        fn check_tls() -> Option<AgentTls>;
-        fn describe() -> Description;
-        fn stats() -> Stats;
-        fn machine() -> BoxFuture<'_, Value>;
-        fn metrics() -> Value;
-        fn next_metrics() -> BoxFuture<'_, Option<Value>>;
-        fn prometheus_metrics() -> Option<String>;
-        fn monitor(LogLevel, bool) -> Result<mpsc::Receiver<Bytes>, HostError>;
-        fn reload() -> BoxFuture<'_, Result<(), HostError>>;
     }
 }
 

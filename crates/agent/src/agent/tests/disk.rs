@@ -12,7 +12,7 @@ type Outcome = Result<(), RegistrationError>;
 
 async fn start(data_dir: &TempDir) -> Agent {
     let settings = Settings { data_dir: Some(data_dir.path().into()), ..Settings::default() };
-    Agent::start(settings, SharedBackend::new(Fake::default()), Arc::new(Fake::default())).await.unwrap()
+    Agent::start(settings, SharedBackend::new(Fake::default()), Arc::new(StubHost::named("node"))).await.unwrap()
 }
 
 /// Starts an agent with the services `db` and `web`.
