@@ -55,6 +55,11 @@ impl Connection {
         }
     }
 
+    /// Waits for the first bytes of a reply. Unlike the other methods, this one may be cancelled.
+    pub(crate) async fn response_begins(&mut self) -> io::Result<()> {
+        if self.decoder.buffer.is_empty() { self.fill().await } else { Ok(()) }
+    }
+
     /// Reads a reply. Its error text becomes an error.
     pub(crate) async fn response<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         let error: String = self.value().await?;

@@ -2,7 +2,8 @@
 mod applying; // entries and snapshots on their way into the state machine
 mod elections; // timeouts, pre-votes, steps down
 mod follower; // requests of other servers
-mod leader; // heartbeats, changes of servers, transfers
+mod heartbeats; // a leader's heartbeats
+mod leader; // changes of servers, transfers
 mod log_io; // the log's writer and its reads
 mod metrics; // handles of metrics
 mod peer; // requests to another server

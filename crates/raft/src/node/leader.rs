@@ -1,11 +1,8 @@
-//! A leader's heartbeats, confirmations, changes of servers, and transfers.
+//! A leader's confirmations, changes of servers, and transfers.
 use std::{io, sync::Arc};
 
 use openraft::Precondition;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout, timeout_at},
-};
+use tokio::time::timeout;
 
 use super::{
     Node, Peer,
@@ -15,9 +12,7 @@ use super::{
 use crate::{
     Change, Entry, Error, PROPOSED_BYTES_MAX, Position,
     engine::{Payload, log_id, membership},
-    latch::Latch,
     state::State,
-    timing::HEARTBEATS_PER_LEASE,
 };
 
 /// Guard of a leader that serves nothing. Dropping it lets the leader go on, if it still is one.
@@ -33,36 +28,6 @@ impl Drop for Pause<'_> {
 }
 
 impl Node {
-    /// Starts the heartbeats of followers that get none yet.
-    pub(super) fn start_heartbeats(self: &Arc<Self>) {
-        let mut state = self.state();
-        let term = state.vote.term;
-        let followers = state.tenure.iter_mut().flat_map(|tenure| &mut tenure.followers);
-        for (id, follower) in followers.filter(|(_, follower)| follower.dismissed.is_none()) {
-            let dismissed = follower.dismissed.insert(Latch::default()).clone();
-            let beating = Arc::clone(self).beat(term, id.clone(), Arc::clone(&follower.beat));
-            self.spawn(async move { dismissed.until(beating).await.unwrap_or_default() });
-        }
-    }
-
-    /// Sends heartbeats on a connection of their own, where they wait for no entries and no disk.
-    async fn beat(self: Arc<Self>, term: u64, id: String, wanted: Arc<Notify>) {
-        let (timing, mut peer) = (self.timing, Peer::new(Arc::clone(&self), &id));
-        loop {
-            let sent = Instant::now();
-            match peer.append(term, Position::default(), Vec::new(), 0).await {
-                Ok(_) => {
-                    // A follower with a shorter timeout than this leader's grants a shorter lease, and needs more heartbeats.
-                    let lease = self.state().follower(term, &id).map(|follower| follower.lease);
-                    let interval =
-                        (lease.unwrap_or_default() / HEARTBEATS_PER_LEASE).clamp(timing.step, timing.heartbeat);
-                    timeout_at(sent + interval, wanted.notified()).await.unwrap_or_default();
-                }
-                Err(_) => sleep(timing.step).await,
-            }
-        }
-    }
-
     /// Waits until a leader that was just elected serves, and returns its term.
     pub(crate) async fn serving_term(&self) -> Result<u64, Error> {
         let mut term = None;

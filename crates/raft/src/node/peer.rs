@@ -9,6 +9,7 @@ use super::{Node, strangers::UNRECOGNIZED};
 use crate::{
     Entry, Error, Position,
     connection::{Connection, invalid},
+    tenure::Stamp,
     timing::UNSTATED_LEASE,
     wire::{
         AppendEntriesRequest, AppendEntriesResponse, COUNTER_MAX, Header, Request, VoteRequest, VoteResponse,
@@ -70,8 +71,12 @@ impl Peer {
         self.node.timing.timeout * 2 + Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
     }
 
+    pub(super) fn addressed(&self, request: Request) -> Addressed {
+        Addressed { request, voter_id: self.id.clone() }
+    }
+
     async fn call<T: DeserializeOwned>(&mut self, request: Request, limit: Duration) -> io::Result<T> {
-        let request = Addressed { request, voter_id: self.id.clone() };
+        let request = self.addressed(request);
         let mut connection = self.take_connection().await?;
         let exchange = async {
             connection.send(request).await?;
@@ -96,7 +101,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Sends entries as the leader of `term`. With the default position and none, this is a heartbeat.
+    /// Sends entries as the leader of `term`.
     pub(super) async fn append(
         &mut self,
         term: u64,
@@ -104,6 +109,21 @@ impl Peer {
         entries: Vec<Entry>,
         commit: u64,
     ) -> io::Result<Appended> {
+        let count = entries.len() as u64;
+        let limit = self.patience(entries.iter().map(|entry| entry.data.len() as u64).sum());
+        let (stamp, request) = self.append_request(term, previous, entries, commit)?;
+        let response = self.call(request, limit).await?;
+        self.record_response(term, stamp, previous, count, response).await
+    }
+
+    /// Makes and stamps a request with entries. With the default position and no entries, the request is a heartbeat.
+    pub(super) fn append_request(
+        &self,
+        term: u64,
+        previous: Position,
+        entries: Vec<Entry>,
+        commit: u64,
+    ) -> io::Result<(Stamp, Request)> {
         // After the entries were read: if this server still leads the term, they are of that leader's log.
         let stamp = {
             let mut state = self.node.state();
@@ -111,7 +131,6 @@ impl Peer {
             state.tenure_of(term).ok_or(Error::NotLeader)?.stamp(now)
         };
         let covered = previous.index + entries.len() as u64;
-        let limit = self.patience(entries.iter().map(|entry| entry.data.len() as u64).sum());
         let request = AppendEntriesRequest {
             header: self.node.header.clone(),
             term,
@@ -123,7 +142,19 @@ impl Peer {
             leader_commit_index: if entries.is_empty() && commit > covered { 0 } else { commit.min(covered) },
             entries,
         };
-        let LeasedResponse { response, lease_ms } = self.call(Request::AppendEntries(request), limit).await?;
+        Ok((stamp, Request::AppendEntries(request)))
+    }
+
+    /// Counts the response to the request of `stamp`, which had `count` entries after `previous`.
+    pub(super) async fn record_response(
+        &mut self,
+        term: u64,
+        stamp: Stamp,
+        previous: Position,
+        count: u64,
+        LeasedResponse { response, lease_ms }: LeasedResponse,
+    ) -> io::Result<Appended> {
+        let covered = previous.index + count;
         self.check(term, &response.header, response.term).await?;
         if response.term == UNRECOGNIZED && !response.success {
             return Ok(Appended::Unrecognized { last_index: response.last_log });

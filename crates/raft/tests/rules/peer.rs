@@ -1,7 +1,7 @@
 //! A follower with the habits of hashicorp/raft's, which records its requests and can be scripted.
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use parking_lot::{Mutex, MutexGuard};
 use proconsul_raft::{
     Connect, Entry, Position, Stream,
@@ -10,7 +10,12 @@ use proconsul_raft::{
         encode_reply,
     },
 };
-use tokio::{io::AsyncWriteExt, task::AbortHandle, time::sleep};
+use tokio::{
+    io::{AsyncWriteExt, DuplexStream, duplex},
+    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    task::AbortHandle,
+    time::{Instant, sleep, sleep_until},
+};
 
 use crate::{lab::TICK, link::Link};
 
@@ -164,14 +169,34 @@ impl Connect for Peers {
         if self.get(address).has_exited {
             return Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) });
         }
-        let (link, stream) = Link::new();
-        let serving = tokio::spawn(serve(Arc::clone(&self.0[address]), Header::new(address, address), link));
+        let (link, requests) = Link::new();
+        let (peer_end, replies) = duplex(1 << 20);
+        let (sender, travelling) = unbounded_channel();
+        let answering = serve(Arc::clone(&self.0[address]), Header::new(address, address), link, sender);
+        let serving = tokio::spawn(join(answering, deliver(travelling, peer_end)));
+        let stream = tokio::io::join(replies, requests);
         self.get(address).connections.push(serving.abort_handle());
         Box::pin(async { Ok(Box::new(stream) as Box<dyn Stream>) })
     }
 }
 
-async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link) -> Option<()> {
+/// A reply, and the time at which it reaches the server.
+type Travelling = (Instant, Vec<u8>);
+
+async fn deliver(mut replies: UnboundedReceiver<Travelling>, mut stream: DuplexStream) -> Option<()> {
+    loop {
+        let (arrival, reply) = replies.recv().await?;
+        sleep_until(arrival).await;
+        stream.write_all(&reply).await.ok()?;
+    }
+}
+
+async fn serve(
+    peer: Arc<Mutex<Peer>>,
+    header: Header,
+    mut link: Link,
+    replies: UnboundedSender<Travelling>,
+) -> Option<()> {
     loop {
         let request = link.read(|decoder| decoder.request().unwrap()).await?;
         let mut missing = if let Request::InstallSnapshot(request) = &request { request.size as usize } else { 0 };
@@ -186,7 +211,6 @@ async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link) -> Option
         let reply = peer.lock().answer(header.clone(), &request);
         // Never zero, so that an endless exchange moves the clock and meets a deadline.
         let latency = peer.lock().latency.max(Duration::from_millis(1));
-        sleep(latency).await;
-        link.stream.write_all(&reply).await.ok()?;
+        replies.send((Instant::now() + latency, reply)).ok()?;
     }
 }

@@ -87,6 +87,16 @@ async fn a_leader_that_stood_still_has_no_lease_from_late_answers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_lease_has_no_gaps_while_round_trips_take_most_of_it() {
+    let lab = Lab::leader().await;
+    lab.peers.each(|peer| peer.latency = TIMEOUT * 35 / 100);
+    for _ in 0..300 {
+        sleep(TIMEOUT / 100).await;
+        assert!(lab.raft.leads());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_votes_for_no_other_during_the_lease_unless_the_leader_asks() {
     let lab = Lab::follower(log(3), 3).await;
     sleep(TIMEOUT / 2).await;

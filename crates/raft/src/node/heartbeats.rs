@@ -1,0 +1,74 @@
+//! A leader's heartbeats. Each follower gets them on a connection of their own, where they wait for no entries and no disk.
+//!
+//! The lease counts from the time at which a heartbeat was sent. If the leader waited for each response before it sent the next
+//! heartbeat, the lease would lapse whenever a round trip takes more than half of it. So heartbeats go out at their interval, also
+//! while earlier ones are in flight. Both Consul and proconsul respond to the requests of a connection in order.
+use std::{collections::VecDeque, convert::Infallible, io, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout_at},
+};
+
+use super::{Node, Peer};
+use crate::{Position, latch::Latch, tenure::Stamp, timing::HEARTBEATS_PER_LEASE};
+
+/// Heartbeats in flight to one follower. The response to a further one would come too late to extend the lease.
+const IN_FLIGHT_MAX: usize = HEARTBEATS_PER_LEASE as usize;
+
+impl Node {
+    /// Starts the heartbeats of followers that get none yet.
+    pub(super) fn start_heartbeats(self: &Arc<Self>) {
+        let mut state = self.state();
+        let term = state.vote.term;
+        let followers = state.tenure.iter_mut().flat_map(|tenure| &mut tenure.followers);
+        for (id, follower) in followers.filter(|(_, follower)| follower.dismissed.is_none()) {
+            let dismissed = follower.dismissed.insert(Latch::default()).clone();
+            let beating = Arc::clone(self).beat(term, id.clone(), Arc::clone(&follower.beat));
+            self.spawn(async move { dismissed.until(beating).await.unwrap_or_default() });
+        }
+    }
+
+    async fn beat(self: Arc<Self>, term: u64, id: String, wanted: Arc<Notify>) {
+        let mut peer = Peer::new(Arc::clone(&self), &id);
+        loop {
+            let Err(_connection_lost) = beat_on_one_connection(&mut peer, term, &wanted).await;
+            sleep(self.timing.step).await;
+        }
+    }
+
+    /// A follower with a shorter timeout than this leader's grants a shorter lease, and needs more heartbeats.
+    fn heartbeat_interval(&self, term: u64, id: &str) -> Duration {
+        let lease = self.state().follower(term, id).map(|follower| follower.lease);
+        (lease.unwrap_or_default() / HEARTBEATS_PER_LEASE).clamp(self.timing.step, self.timing.heartbeat)
+    }
+}
+
+/// Sends a heartbeat at each interval, and earlier if a consistent read has `wanted` one and none is in flight.
+async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> io::Result<Infallible> {
+    let mut connection = peer.take_connection().await?;
+    let mut in_flight = VecDeque::<Stamp>::new();
+    loop {
+        let (newest, request) = peer.append_request(term, Position::default(), Vec::new(), 0)?;
+        connection.send(peer.addressed(request)).await?;
+        in_flight.push_back(newest);
+        loop {
+            let next_due = newest.at + peer.node.heartbeat_interval(term, &peer.id);
+            let Some(&oldest) = in_flight.front() else {
+                timeout_at(next_due, wanted.notified()).await.unwrap_or_default();
+                break;
+            };
+            if in_flight.len() < IN_FLIGHT_MAX {
+                let Ok(arrived) = timeout_at(next_due, connection.response_begins()).await else { break };
+                arrived?;
+            }
+            let response = timeout_at(oldest.at + peer.patience(0), connection.response()).await??;
+            in_flight.pop_front();
+            // A follower that rejects a heartbeat keeps its connection. Another server at the follower's address does not.
+            match peer.record_response(term, oldest, Position::default(), 0, response).await {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+}
