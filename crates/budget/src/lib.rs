@@ -14,9 +14,12 @@ mod connection; // a connection's share of the pool, and its turn
 mod meter; // counts the work of this thread, and interrupts it
 #[cfg(feature = "tokio")]
 mod pool; // lanes of threads for costly work
+mod scoped; // thread-local values that last for a scope
 #[cfg(feature = "tokio")]
 mod work; // drives a call in its connection's turns or on the pool
 
+#[doc(hidden)]
+pub use scoped::{Scoped, Slot};
 #[cfg(feature = "tokio")]
 pub use {
     connection::{

@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::Notify;
 
 use crate::{
-    BYTES_PER_UNIT, LARGE_REQUEST_BYTES,
+    BYTES_PER_UNIT, LARGE_REQUEST_BYTES, Scoped,
     connection::{Share, end_connection_turn, was_costly},
     meter::{Interruptible, Limit, Metered, TURN, is_on_pool, metered, spend},
     pool::Ran,
@@ -141,7 +141,7 @@ impl Work {
             if self.lane.is_some() {
                 return Poll::Ready(None);
             }
-            let outer = RestoreOnDrop(WANTS_POOL.replace(Some(false)));
+            let outer = Scoped::set(&WANTS_POOL, false);
             let polled = self.in_turn(interruptible, || Pin::new(&mut future).poll(cx));
             let wants_pool = WANTS_POOL.get() == Some(true);
             drop(outer);
@@ -184,15 +184,6 @@ impl Work {
             }
             woken.0.notified().await;
         }
-    }
-}
-
-/// Gives [`WANTS_POOL`] its value from before a poll, also after a panic.
-struct RestoreOnDrop(Option<bool>);
-
-impl Drop for RestoreOnDrop {
-    fn drop(&mut self) {
-        WANTS_POOL.set(self.0);
     }
 }
 

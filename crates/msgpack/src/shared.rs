@@ -7,6 +7,7 @@ use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use proconsul_budget::Scoped;
 use serde::de::DeserializeOwned;
 
 use crate::error::DecodeError;
@@ -34,17 +35,8 @@ thread_local! {
 /// # Errors
 /// As [`crate::from_slice`].
 pub fn from_bytes<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, DecodeError> {
-    let _restore = Restore(PARENT.replace(Some(Parent { bytes: bytes.clone(), counted: OnceCell::new() })));
+    let _restore = Scoped::set(&PARENT, Parent { bytes: bytes.clone(), counted: OnceCell::new() });
     crate::from_slice(bytes)
-}
-
-/// Restores the previous buffer on drop, so that calls can nest, and a panic leaves none behind.
-struct Restore(Option<Parent>);
-
-impl Drop for Restore {
-    fn drop(&mut self) {
-        PARENT.set(self.0.take());
-    }
 }
 
 /// Converts `part` to `Bytes`: a reference to the buffer being read if it lies there, otherwise a copy.

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use proconsul_budget::LARGE_REQUEST_BYTES;
+use proconsul_budget::{LARGE_REQUEST_BYTES, Scoped};
 
 use crate::Call;
 
@@ -14,18 +14,9 @@ thread_local! {
     static LENT: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
-/// Restores the buffer of the enclosing [`lending`], also when the call is interrupted.
-struct Loan(Option<Bytes>);
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        LENT.set(self.0.take());
-    }
-}
-
 /// Runs `calls`. Meanwhile, [`Call::body_to_keep`] shares a body that lies within `buffer` instead of copying it.
 pub fn lending<T>(buffer: &Bytes, calls: impl FnOnce() -> T) -> T {
-    let _loan = (buffer.len() >= LARGE_REQUEST_BYTES).then(|| Loan(LENT.replace(Some(buffer.clone()))));
+    let _loan = (buffer.len() >= LARGE_REQUEST_BYTES).then(|| Scoped::set(&LENT, buffer.clone()));
     calls()
 }
 

@@ -5,6 +5,8 @@
 
 use std::cell::Cell;
 
+use proconsul_budget::Scoped;
+
 use crate::error::DecodeError;
 
 /// Memory of one decoded request, at most, without the content of its strings. Structures count with their size, and each element
@@ -22,19 +24,10 @@ thread_local! {
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// Restores the previous allowance on drop, so that a panic leaves none behind.
-struct Restore(Option<usize>);
-
-impl Drop for Restore {
-    fn drop(&mut self) {
-        LEFT.set(self.0);
-    }
-}
-
 /// Runs `decode` on a caller's request. Its decoders fail with [`DecodeError::TooLarge`] beyond [`REQUEST_MEMORY_BYTES_MAX`].
 #[inline]
 pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
-    let _restore = Restore(LEFT.replace(Some(REQUEST_MEMORY_BYTES_MAX)));
+    let _restore = Scoped::set(&LEFT, REQUEST_MEMORY_BYTES_MAX);
     decode()
 }
 
@@ -44,7 +37,7 @@ pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
 /// [`DecodeError::TooLarge`] at that limit, also if a structure has turned it into a text; otherwise the error of `decode`.
 #[doc(hidden)]
 pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeError>) -> Result<(), DecodeError> {
-    let _restore = Restore(LEFT.replace(Some(bytes_max)));
+    let _restore = Scoped::set(&LEFT, bytes_max);
     decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
 }
 

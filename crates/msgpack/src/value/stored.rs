@@ -9,6 +9,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use proconsul_budget::Scoped;
 use serde::de::{Deserialize, Deserializer};
 
 use super::Value;
@@ -25,20 +26,11 @@ thread_local! {
     static DEPTH: Cell<Option<u16>> = const { Cell::new(None) };
 }
 
-/// Restores the previous depth on drop, so that calls can nest, and a panic leaves no mode behind.
-struct Restore(Option<u16>);
-
-impl Drop for Restore {
-    fn drop(&mut self) {
-        DEPTH.set(self.0);
-    }
-}
-
 impl Value {
     /// Runs `decode` on data that must not be refused for its size, such as a committed log entry. A value may then have any depth:
     /// beyond 160 levels it is kept encoded, and is good only for being written again. [`crate::EXPANSION_BYTES_MAX`] is relaxed too.
     pub fn decoding_stored<T>(decode: impl FnOnce() -> T) -> T {
-        let _restore = Restore(DEPTH.replace(Some(0)));
+        let _restore = Scoped::set(&DEPTH, 0);
         decode()
     }
 
@@ -71,7 +63,7 @@ pub(super) fn read<'de, D: Deserializer<'de>>(
             Ok(Value::List(vec![ENCODED, Value::Bytes(Bytes::copy_from_slice(encoded.as_bytes()))]))
         }
         Some(depth) => {
-            let _restore = Restore(DEPTH.replace(Some(depth + 1)));
+            let _restore = Scoped::set(&DEPTH, depth + 1);
             decode(deserializer)
         }
     }
