@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool};
+use proconsul_types::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -21,9 +22,6 @@ use crate::{
 
 /// Longest message, in bytes, that is passed on in pieces as they come. A longer one is buffered until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
-
-/// Length of a message's prefix: a compression flag and the message's length.
-const PREFIX_BYTES: usize = 5;
 
 /// Buffers the bytes of one request, in front of a decoder of messages of at most `max` bytes.
 #[derive(Debug)]
@@ -80,7 +78,7 @@ impl MessageBuffer {
     fn release(&mut self) {
         while self.unbuffered == 0 && !self.ended {
             let Some(declared) = self.declared() else { return };
-            let whole = PREFIX_BYTES + declared;
+            let whole = GRPC_PREFIX_BYTES + declared;
             let here = self.buffered();
             if here >= whole {
                 self.released += whole;
@@ -100,16 +98,16 @@ impl MessageBuffer {
 
     /// Reads the message length from the first prefix that is not released. `None`: the prefix is incomplete.
     fn declared(&self) -> Option<usize> {
-        let mut prefix = [0; PREFIX_BYTES];
+        let mut prefix = [0; GRPC_PREFIX_BYTES];
         let (mut skip, mut got) = (self.released, 0);
         for piece in &self.pieces {
             let skipped = skip.min(piece.len());
             skip -= skipped;
             let piece = &piece[skipped..];
-            let count = piece.len().min(PREFIX_BYTES - got);
+            let count = piece.len().min(GRPC_PREFIX_BYTES - got);
             prefix[got..got + count].copy_from_slice(&piece[..count]);
             got += count;
-            if got == PREFIX_BYTES {
+            if got == GRPC_PREFIX_BYTES {
                 let [_, length @ ..] = prefix;
                 return Some(u32::from_be_bytes(length) as usize);
             }
@@ -177,7 +175,7 @@ mod tests {
     fn message(length: usize) -> Vec<u8> {
         let mut message = vec![0];
         message.extend(u32::try_from(length).expect("short").to_be_bytes());
-        message.resize(PREFIX_BYTES + length, 7);
+        message.resize(GRPC_PREFIX_BYTES + length, 7);
         message
     }
 
@@ -199,8 +197,8 @@ mod tests {
         assert_eq!(passed(&mut buffer), small.len() - 50, "the rest of the small one alone");
         buffer.push(Bytes::copy_from_slice(&large[1000..]));
         assert_eq!(passed(&mut buffer), large.len());
-        buffer.push(message(MAX + 1)[..PREFIX_BYTES].to_vec().into());
-        assert_eq!(passed(&mut buffer), PREFIX_BYTES, "one that is too large is refused by who reads it");
+        buffer.push(message(MAX + 1)[..GRPC_PREFIX_BYTES].to_vec().into());
+        assert_eq!(passed(&mut buffer), GRPC_PREFIX_BYTES, "one that is too large is refused by who reads it");
     }
 
     #[test]

@@ -208,6 +208,25 @@ impl Surface {
         whole.map(|(_, method)| method).ok_or_else(|| unknown_method(service, name))
     }
 
+    /// Serves a unary call of this process without a connection. It passes the same checks and layers as a call on a port.
+    #[doc(hidden)]
+    pub async fn call_locally(
+        &self,
+        request: Request<Body>,
+        peer: SocketAddr,
+        filter: impl MethodFilter,
+    ) -> Response<Body> {
+        let (parts, body) = request.into_parts();
+        let call = match self.begin(parts, body, peer, &filter) {
+            Ok(call) => call,
+            Err(response) => return *response,
+        };
+        match self.layers().call(call).await {
+            Ok(answer) => answer.response,
+            Err(refusal) => *refusal.0,
+        }
+    }
+
     /// Makes a call of a request.
     ///
     /// # Errors

@@ -17,7 +17,10 @@ use proconsul_mux::{
 use proconsul_router::{Backoff, Dialler, Io};
 use tonic::{
     Code, Status,
+    body::Body,
+    client::GrpcService,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codegen::{Body as HttpBody, StdError},
     metadata::MetadataMap,
 };
 
@@ -49,22 +52,31 @@ impl Grpc {
         let only_reads = proconsul_methods::find(call.path).is_some_and(|method| changes_nothing(method.row()));
         // A write has a separate connection, to a server that has just responded, and waits for its outcome however slow the server is.
         let channel = if only_reads { self.reads.clone() } else { channel(&self.servers, false) };
-        let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let mut request = tonic::Request::new(call.message.clone());
-            *request.metadata_mut() = MetadataMap::from_headers(call.metadata.clone());
-            match client.unary(request, PathAndQuery::from_static(call.path), Verbatim).await {
-                Ok(response) => {
-                    let (metadata, message, _) = response.into_parts();
-                    return Ok(GrpcReply::new(metadata.into_headers(), message));
-                }
+            match call_unary(channel.clone(), &call, MESSAGE_BYTES_MAX).await {
+                Ok(reply) => return Ok(reply),
                 Err(status) if only_reads && status.code() == Code::Unavailable && attempts < READ_ATTEMPTS_MAX => {}
                 Err(status) => return Err(GrpcStatus::new(status.code() as u8, status.message())),
             }
         }
     }
+}
+
+/// Makes one call on a channel, and accepts a reply of up to `reply_bytes_max`.
+#[doc(hidden)]
+pub async fn call_unary<S>(channel: S, call: &GrpcRequest, reply_bytes_max: usize) -> Result<GrpcReply, Status>
+where
+    S: GrpcService<Body, ResponseBody: Send + 'static>,
+    <S::ResponseBody as HttpBody>::Error: Into<StdError>,
+{
+    let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(reply_bytes_max);
+    let mut request = tonic::Request::new(call.message.clone());
+    *request.metadata_mut() = MetadataMap::from_headers(call.metadata.clone());
+    let (metadata, message, _) =
+        client.unary(request, PathAndQuery::from_static(call.path), Verbatim).await?.into_parts();
+    Ok(GrpcReply::new(metadata.into_headers(), message))
 }
 
 fn channel(servers: &Arc<Servers>, is_watched: bool) -> GrpcChannel {

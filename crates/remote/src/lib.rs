@@ -31,6 +31,8 @@ pub use cache::{
 };
 #[doc(hidden)]
 pub use datacenters::OtherDatacenters;
+#[doc(hidden)]
+pub use grpc::call_unary;
 pub use remote::Remote;
 pub use settings::{RateLimit, RemoteSettings};
 #[doc(hidden)]

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use http::{Request, Response};
 use parking_lot::Mutex;
 use proconsul_admin::Proxies;
 use proconsul_grpc::{Connection, ConnectionError, Handler, Reach, Surface, Surfaces, XdsRoute};
@@ -20,7 +21,8 @@ use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
 use proconsul_types::RequestSeq;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::body::Body;
 use tracing::Instrument;
 
 use crate::GRPC_HANDSHAKE_TIMEOUT;
@@ -186,25 +188,25 @@ impl GrpcRoutes {
     {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         let connection = Connection::new(unspecified, Reach::of(sni, &self.datacenter));
-        self.serve_unlisted(io, connection, &self.external).await;
+        // The port's registry does not list this connection, and numbers its own from the low end.
+        let guard = self.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
+        if let Err(end) = Arc::clone(&guard.connection).run(Arc::clone(&self.external), io, is_begun).await {
+            tracing::debug!(%end, "a gRPC connection of a unix socket ended");
+        }
     }
 
-    /// Serves a connection within the process, on behalf of the client at `peer`, until it ends.
-    pub(crate) async fn serve_local(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
+    /// Serves a unary call within the process, on behalf of the client at `peer`.
+    pub(crate) async fn call_locally(
+        &self,
+        request: Request<Body>,
+        peer: SocketAddr,
+        is_internal: bool,
+    ) -> Response<Body> {
         let (surface, reach) = match self.surface(Route::InternalGrpc).filter(|_| is_internal) {
             Some(internal) => (internal, Reach::All),
             None => (&self.external, Reach::of(None, &self.datacenter)),
         };
-        self.serve_unlisted(io, Connection::new(peer, reach), surface).await;
-    }
-
-    /// Serves a connection that the port's registry does not list.
-    async fn serve_unlisted(&self, io: impl Transport, connection: Arc<Connection>, surface: &Arc<Surface>) {
-        // The port's registry numbers its connections from the low end.
-        let guard = self.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
-        if let Err(end) = Arc::clone(&guard.connection).run(Arc::clone(surface), io, is_begun).await {
-            tracing::debug!(%end, "a local gRPC connection ended");
-        }
+        surface.call_locally(request, peer, reach).await
     }
 
     fn register(&self, id: u64, connection: Arc<Connection>) -> ConnectionGuard<'_> {
@@ -227,11 +229,6 @@ impl Serve for GrpcRoutes {
         Box::pin(self.serve_accepted(accepted)).instrument(span)
     }
 }
-
-/// Byte stream of a connection.
-trait Transport: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-
-impl<IO: AsyncRead + AsyncWrite + Send + Unpin + 'static> Transport for IO {}
 
 /// Local connections have no time limit for their preface.
 fn is_begun() -> bool {

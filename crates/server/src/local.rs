@@ -4,12 +4,14 @@ mod node; // the parts that servers and client agents share
 
 use std::{net::SocketAddr, sync::Arc};
 
+use http::{Request, Response};
 use proconsul_admin::{Proxies, view::Snapshot};
 use proconsul_backend::SharedBackend;
 use proconsul_grpc::Handler;
 use proconsul_raft::Raft;
 use proconsul_services::{Consensus, Services, autopilot::ready_servers};
 use tokio::io::DuplexStream;
+use tonic::body::Body;
 
 pub use self::node::LocalNode;
 pub(crate) use self::{client_backend::ClientBackend, node::AgentViewSlot};
@@ -86,9 +88,9 @@ impl LocalServer {
         }
     }
 
-    /// Serves HTTP/2 on `io` for the client at `peer`, with the internal gRPC services or with the services of the gRPC ports.
-    pub async fn serve_grpc(&self, io: DuplexStream, peer: SocketAddr, is_internal: bool) {
-        self.port.grpc().serve_local(io, peer, is_internal).await;
+    /// Serves a unary gRPC call of the client at `peer`, with the internal services or with the services of the gRPC ports.
+    pub async fn call_grpc(&self, request: Request<Body>, peer: SocketAddr, is_internal: bool) -> Response<Body> {
+        self.port.grpc().call_locally(request, peer, is_internal).await
     }
 }
 
