@@ -57,7 +57,7 @@ impl Serve for Routes {
     async fn serve(&self, Accepted { route, io, peer, .. }: Accepted) -> Reason {
         let closed_cleanly = match route {
             Route::RpcMulti => self.netrpc.session(io, netrpc::Connection::new(peer)).await.is_ok(),
-            _ => grpc::Connection::new(peer, ()).serve(self.grpc.clone(), io, || true).await.is_ok(),
+            _ => grpc::Connection::new(peer, ()).run(self.grpc.clone(), io, || true).await.is_ok(),
         };
         if closed_cleanly { Reason::PeerClosed } else { Reason::Reset }
     }
