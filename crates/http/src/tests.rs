@@ -1,4 +1,5 @@
 //! Tests of the crate as a whole. The responses of the routes are tested by the recordings in `tests/golden/http`.
+mod against_hyper; // the HTTP/1 wrapper beside plain hyper
 mod connections; // HTTP/1 and HTTP/2 on in-memory sockets, with paused time
 mod fixture; // a backend and a host that tests control
 mod listeners; // ports, Unix sockets and TLS

@@ -165,7 +165,8 @@ async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream) -> (Stream, Outcome
     let mut hyper = builder.serve_connection(io, Responder(Arc::clone(exchange)));
     exchange.progress.lock().restart();
     let outcome = poll_fn(|cx| {
-        if let Poll::Ready(result) = hyper.poll_without_shutdown(cx) {
+        // `poll_without_shutdown` would end with output that the socket has not taken yet.
+        if let Poll::Ready(result) = Pin::new(&mut hyper).poll(cx) {
             if let Err(error) = result {
                 tracing::debug!(from = %Peer(exchange.connection.peer), %error, "HTTP connection failed");
             }
@@ -323,7 +324,8 @@ impl AsyncWrite for WatchedStream {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+    /// Does nothing, because [`serve`] closes the stream.
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 }
