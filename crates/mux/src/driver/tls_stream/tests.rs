@@ -1,4 +1,6 @@
 //! A rustls client against [`TlsStream`], over a pipe that the test cuts, fills and damages.
+mod against_tokio_rustls; // the same client against tokio-rustls
+
 use std::{
     collections::VecDeque,
     io::{Read, Write},
@@ -47,6 +49,12 @@ struct Pipe {
     reads: usize,
 }
 
+impl Pipe {
+    fn new(piece: usize, room: usize) -> Self {
+        Self { input: VecDeque::new(), has_ended: false, output: VecDeque::new(), piece, room, reads: 0 }
+    }
+}
+
 impl AsyncRead for Pipe {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let count = self.input.len().min(self.piece).min(into.remaining());
@@ -77,9 +85,20 @@ impl AsyncWrite for Pipe {
     }
 }
 
-struct Pair {
+/// A server whose socket is a [`Pipe`].
+trait OnPipe {
+    fn pipe(&mut self) -> &mut Pipe;
+}
+
+impl OnPipe for TlsStream<Pipe> {
+    fn pipe(&mut self) -> &mut Pipe {
+        &mut self.io
+    }
+}
+
+struct Pair<S = TlsStream<Pipe>> {
     client: ClientConnection,
-    server: TlsStream<Pipe>,
+    server: S,
     /// Plaintext that the client has received.
     received: Vec<u8>,
 }
@@ -89,32 +108,43 @@ fn context() -> Context<'static> {
 }
 
 impl Pair {
-    /// Completes a handshake. The client's records have at most `fragment` bytes.
+    /// Completes a handshake.
     fn connect(piece: usize, room: usize, fragment: Option<usize>) -> Self {
-        let Dial { config, name } = TLS.outgoing(Outgoing::TypeByte { dc: "dc1" }).expect("a name").expect("a dial");
-        let mut config = ClientConfig::clone(&config);
-        config.max_fragment_size = fragment;
-        config.resumption = tokio_rustls::rustls::client::Resumption::disabled();
-        let mut client = ClientConnection::new(config.into(), name).expect("a client");
-        client.set_buffer_limit(None);
-        let pipe = Pipe { input: VecDeque::new(), has_ended: false, output: VecDeque::new(), piece, room, reads: 0 };
-        let server = TlsStream::new(TLS.incoming(Incoming::TypeByte).expect("a certificate"), pipe).expect("a session");
-        let mut pair = Self { client, server, received: Vec::new() };
+        let config = TLS.incoming(Incoming::TypeByte).expect("a certificate");
+        let mut pair = Self::new(TlsStream::new(config, Pipe::new(piece, room)).expect("a session"), fragment);
         while pair.server.poll_handshake(&mut context()).map(|done| done.expect("a handshake")).is_pending() {
             pair.run_client().expect("valid records");
         }
         pair
     }
 
+    fn buffered_capacity(&self) -> usize {
+        let session = &self.server.session;
+        session.incomplete().len() + session.unread.capacity() + session.unsent.capacity()
+    }
+}
+
+impl<S: OnPipe> Pair<S> {
+    /// Gives a server a client, whose records have at most `fragment` bytes.
+    fn new(server: S, fragment: Option<usize>) -> Self {
+        let Dial { config, name } = TLS.outgoing(Outgoing::TypeByte { dc: "dc1" }).expect("a name").expect("a dial");
+        let mut config = ClientConfig::clone(&config);
+        config.max_fragment_size = fragment;
+        config.resumption = tokio_rustls::rustls::client::Resumption::disabled();
+        let mut client = ClientConnection::new(config.into(), name).expect("a client");
+        client.set_buffer_limit(None);
+        Self { client, server, received: Vec::new() }
+    }
+
     /// Lets the client read what the server has written, and write what it has to send.
     fn run_client(&mut self) -> Result<(), Error> {
-        while !self.server.io.output.is_empty() {
-            self.client.read_tls(&mut self.server.io.output).expect("room");
+        while !self.server.pipe().output.is_empty() {
+            self.client.read_tls(&mut self.server.pipe().output).expect("room");
             self.client.process_new_packets()?;
             let _would_block = self.client.reader().read_to_end(&mut self.received);
         }
         while self.client.wants_write() {
-            self.client.write_tls(&mut self.server.io.input).expect("room");
+            self.client.write_tls(&mut self.server.pipe().input).expect("room");
         }
         Ok(())
     }
@@ -123,7 +153,9 @@ impl Pair {
         self.client.writer().write_all(plaintext).expect("no limit");
         self.run_client().expect("valid records");
     }
+}
 
+impl<S: AsyncRead + AsyncWrite + Unpin> Pair<S> {
     fn read(&mut self, room: usize) -> Poll<io::Result<Vec<u8>>> {
         let mut bytes = vec![0; room];
         let mut buffer = ReadBuf::new(&mut bytes);
@@ -133,11 +165,6 @@ impl Pair {
 
     fn write(&mut self, plaintext: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.server).poll_write(&mut context(), plaintext)
-    }
-
-    fn buffered_capacity(&self) -> usize {
-        let session = &self.server.session;
-        session.incomplete().len() + session.unread.capacity() + session.unsent.capacity()
     }
 }
 
