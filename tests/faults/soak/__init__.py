@@ -140,6 +140,7 @@ class _Soak:
                 seen.setdefault(json.loads(response.body)["SerialNumber"], self._minute())
 
     def _keep_deploying(self, client: Agent) -> None:
+        churn.fill_dns_cache(client)
         for number in itertools.count():
             began = time.monotonic()
             self.outcomes.append(self._deploy(client, with_proxy=number % _ROUNDS_PER_PROXY == 0))

@@ -11,6 +11,15 @@ from faults.matrix import xds
 _PATIENCE = 30
 _BALLAST = "x" * (128 << 10)
 """Fills a segment of the Raft log every few minutes."""
+_DNS_REPLIES_KEPT = 16_384
+"""The limit of an agent's last DNS replies, which it keeps for 72 hours."""
+
+
+def fill_dns_cache(agent: Agent) -> None:
+    """Brings the last DNS replies to their limit. The churn would take most of a day, and until then they grow."""
+    for number in range(_DNS_REPLIES_KEPT):
+        with contextlib.suppress(Refused):
+            _resolves(agent, f"absent-{number}.service.consul")
 
 
 def deploy(agent: Agent, with_proxy: bool) -> None:
