@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
-    dist, faults, interop, licences, metadata, package,
+    dist, faults, interop, licences, metadata, platforms,
     run::{command, succeed},
     signatures, tidy, ui,
 };
@@ -56,8 +56,12 @@ const STEPS: &[Step] = &[
         what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
-    // This also builds the documentation.
-    ours("package", "cargo xtask package", || package::run(&[])),
+    Step {
+        name: "docs",
+        what: "cargo doc --workspace --no-deps --locked",
+        how: How::Command(&[("RUSTDOCFLAGS", "-D warnings")]),
+    },
+    ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos),
     run("tests", "cargo test --workspace --locked"),
     ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
@@ -71,7 +75,7 @@ const STEPS: &[Step] = &[
 ];
 
 /// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
-const LINTS: [&str; 3] = ["clippy", "cores", "package"];
+const LINTS: [&str; 4] = ["clippy", "cores", "docs", "macos"];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
     Step { name, what, how: How::Command(&[]) }

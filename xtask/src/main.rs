@@ -13,6 +13,8 @@ mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
 mod metadata; // the workspace's packages, from `cargo metadata`
 mod package; // the crates' archives, checked outside the workspace
+mod platforms; // type checks for other operating systems
+mod release_check; // the checks that CI leaves to a release
 mod released; // public APIs compared with those of a released version
 mod routes; // the routing diagram
 mod run; // child processes
@@ -52,6 +54,11 @@ const COMMANDS: &[Command] = &[
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),
     command("ci", "all that the build machine checks, step by step", ci::main),
+    command(
+        "release-check",
+        "what only a release needs: package, licences with advisories, released",
+        release_check::run,
+    ),
 ];
 
 const fn command(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<()>) -> Command {
@@ -85,7 +92,7 @@ fn dispatch(args: &[String]) -> Result<()> {
 fn usage() -> String {
     let mut text = String::from("cargo xtask COMMAND [--help]\n");
     for command in COMMANDS {
-        text += &format!("\n  {:<10} {}", command.name, command.about);
+        text += &format!("\n  {:<13} {}", command.name, command.about);
     }
     text
 }
