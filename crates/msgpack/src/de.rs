@@ -3,12 +3,14 @@
 mod ext_or_text; // extensions, and text that is not UTF-8
 mod items; // elements of lists and maps
 pub(crate) mod memory; // limit on the memory of a decoded request
+mod visitors; // the form in which a visitor gets a key or an untyped string
 
 use serde::de::{self, Deserialize, DeserializeSeed, IntoDeserializer, Visitor};
 
 pub(crate) use self::ext_or_text::EXT_VARIANT;
 use self::ext_or_text::ExtOrText;
 use self::items::{Items, Parts, WithBytes};
+use self::visitors::visit_text_or_bytes;
 
 use crate::carrier::CARRIER;
 use crate::error::{DecodeError, Kind};
@@ -66,7 +68,9 @@ pub struct Decoder<'de> {
 impl<'de> Decoder<'de> {
     /// Creates a decoder at the start of `bytes`.
     pub fn new(bytes: &'de [u8]) -> Self {
-        Self { de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0, unknown: 0 } }
+        Self {
+            de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0, unknown: 0, serde_key_end: usize::MAX },
+        }
     }
 
     /// Decodes the next value.
@@ -106,6 +110,7 @@ impl<'de> Decoder<'de> {
     fn reset(&mut self, at: usize) {
         self.de.r.rewind(at);
         self.de.depth = 0;
+        self.de.serde_key_end = usize::MAX;
     }
 
     /// Returns true if the value that was decoded last had an unknown field that is neither nil nor the empty string. Fields in a
@@ -137,6 +142,8 @@ pub(crate) struct Deserializer<'de> {
     expansion: usize,
     /// Number of unknown fields so far that are worth keeping.
     unknown: usize,
+    /// Position after the last key of a structure that does not use this crate's derive.
+    serde_key_end: usize,
 }
 
 impl<'de> Deserializer<'de> {
@@ -276,12 +283,17 @@ impl<'de> Deserializer<'de> {
         match kind(byte).ok_or(DecodeError::NoValue(byte))? {
             Kind::Nil => visitor.visit_unit(),
             Kind::Bool => visitor.visit_bool(byte == m::TRUE),
-            Kind::Int => visitor.visit_i64(self.r.int(byte, 64)?),
+            Kind::Int => match (self.r.int(byte, 64)?, text) {
+                // As in other formats, a visitor of unsigned integers need not accept signed ones.
+                (value @ 0.., Text::OrBytes) => visitor.visit_u64(value.unsigned_abs()),
+                (value, _) => visitor.visit_i64(value),
+            },
             Kind::Uint => visitor.visit_u64(self.r.uint(byte, 64)?),
+            Kind::Float if byte == m::F32 => visitor.visit_f32(f32::from_bits(self.r.u32()?)),
             Kind::Float => visitor.visit_f64(self.r.float(byte)?),
             Kind::Raw => match (self.r.raw(byte)?, text) {
                 (raw, Text::Exact) if std::str::from_utf8(raw).is_err() => visitor.visit_enum(ExtOrText::Text(raw)),
-                (raw, _) => visit_string(raw, visitor),
+                (raw, _) => visit_text_or_bytes(raw, visitor),
             },
             Kind::Bin => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),
             Kind::List => {
@@ -332,7 +344,6 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
         deserialize_i16 int 16 visit_i16 i16;
         deserialize_i32 int 32 visit_i32 i32;
         deserialize_i64 int 64 visit_i64 i64;
-        deserialize_i128 int 64 visit_i64 i64;
         deserialize_u8 uint 8 visit_u8 u8;
         deserialize_u16 uint 16 visit_u16 u16;
         deserialize_u32 uint 32 visit_u32 u32;
@@ -340,8 +351,13 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
         deserialize_u128 uint 64 visit_u64 u64;
     }
 
+    fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        // The unsigned 64 bit form would wrap in `int`, as it does in Go.
+        if self.r.peek()? == m::U64 { visitor.visit_u64(self.uint(64)?) } else { visitor.visit_i64(self.int(64)?) }
+    }
+
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.any(visitor, Text::Lossy)
+        self.any(visitor, Text::OrBytes)
     }
 
     #[inline]
@@ -483,12 +499,15 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     /// Reads a key as the bytes of a string, valid UTF-8 or not, so that a lookup needs no check.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if const { size_of::<V>() == 0 } {
+            return self.serde_key(visitor);
+        }
         visitor.visit_borrowed_bytes(self.string()?)
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         self.unknown += usize::from(!is_absent(self.r.peek()?));
-        self.r.skip_value()?;
+        self.skip_unknown()?;
         visitor.visit_unit()
     }
 }
@@ -524,8 +543,8 @@ impl<'de> Visitor<'de> for NoFields {
 /// Treatment of an untyped string that is not UTF-8.
 #[derive(Clone, Copy)]
 enum Text {
-    /// Replaces invalid bytes, for any visitor.
-    Lossy,
+    /// Passes the bytes as a byte string, for any visitor.
+    OrBytes,
     /// Passes the bytes as [`ExtOrText::Text`].
     Exact,
 }

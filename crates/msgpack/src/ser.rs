@@ -448,7 +448,13 @@ impl ser::SerializeMap for Items<'_> {
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
-        self.item(key)
+        let start = self.out.len();
+        self.item(key)?;
+        // Go, and so the scanner, skips a key of one negative byte as the header of a long string. The two-byte form is unambiguous.
+        if let Some([0xe0..=0xff]) = self.out.get(start..) {
+            self.out.insert(start, m::I8);
+        }
+        Ok(())
     }
 
     #[inline]

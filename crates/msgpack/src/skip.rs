@@ -208,12 +208,24 @@ impl<'de> Reader<'de> {
         self.skip_open(Open::one())
     }
 
+    /// Skips one value, whose maps may have keys of any type.
+    pub(crate) fn skip_with_any_keys(&mut self) -> Result<(), DecodeError> {
+        self.skip_parts::<false>(Open::one())
+    }
+
     /// Skips all parts that are due.
-    pub(crate) fn skip_open(&mut self, mut open: Open) -> Result<(), DecodeError> {
+    pub(crate) fn skip_open(&mut self, open: Open) -> Result<(), DecodeError> {
+        self.skip_parts::<true>(open)
+    }
+
+    fn skip_parts<const STRING_KEYS: bool>(&mut self, mut open: Open) -> Result<(), DecodeError> {
         while !open.is_done() {
             let byte = self.byte()?;
-            let token =
-                if open.key_is_due() { key_token(byte).ok_or(DecodeError::NotLength(byte))? } else { token(byte) };
+            let token = if STRING_KEYS && open.key_is_due() {
+                key_token(byte).ok_or(DecodeError::NotLength(byte))?
+            } else {
+                token(byte)
+            };
             open.begin_part();
             match token {
                 Token::Content(len) => self.pass(len.into())?,

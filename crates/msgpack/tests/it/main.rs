@@ -7,4 +7,5 @@ mod encoder; // the bytes that are written
 mod golden; // encodings recorded from Go
 mod round_trips; // generated values, encoded and decoded
 mod scanner; // the end of a value in a stream
+mod serde_types; // ordinary serde types, compared with rmp-serde
 mod texts; // texts of errors

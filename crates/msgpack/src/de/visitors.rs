@@ -1,0 +1,46 @@
+//! Chooses the form in which a visitor gets a key or an untyped string.
+//!
+//! The dialect has one form for strings and byte strings, and Go's rules for keys are narrower than serde's. Serde does not report
+//! what a visitor accepts, so the choice depends on the visitor's type. Every condition is a constant for a given visitor.
+
+use std::any::type_name;
+use std::mem::needs_drop;
+
+use serde::de::Visitor;
+
+use super::{Deserializer, Result, Text, visit_string};
+
+impl<'de> Deserializer<'de> {
+    /// Reads a key for a visitor without state: one that serde derives, or one that a user wrote. This crate's visitors have state.
+    #[inline]
+    pub(super) fn serde_key<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+        // A structure with a flattened field keeps the key for that field, which may be a map with keys of any type.
+        if needs_drop::<V::Value>() {
+            return self.any(visitor, Text::OrBytes);
+        }
+        let key = self.string()?;
+        self.serde_key_end = self.r.at();
+        // A derived visitor accepts both forms, and bytes save the check for UTF-8. Other visitors often accept only text.
+        if type_name::<V>().ends_with("__FieldVisitor") {
+            visitor.visit_borrowed_bytes(key)
+        } else {
+            visit_text_or_bytes(key, visitor)
+        }
+    }
+
+    /// Skips an unknown field's value. In a serde structure it may hold maps with keys of any type; Go skips only string keys.
+    pub(super) fn skip_unknown(&mut self) -> Result<()> {
+        if self.serde_key_end == self.r.at() { self.r.skip_with_any_keys() } else { self.r.skip_value() }
+    }
+}
+
+/// Passes a raw value as text if it is UTF-8, and otherwise as bytes. Serde buffers the content of flattened fields and of enums
+/// with an inner tag or none before it knows their types, so replacing invalid UTF-8 would corrupt their byte strings.
+pub(super) fn visit_text_or_bytes<'de, V: Visitor<'de>>(raw: &'de [u8], visitor: V) -> Result<V::Value> {
+    match std::str::from_utf8(raw) {
+        Ok(text) => visitor.visit_borrowed_str(text),
+        // JSON has no byte strings.
+        Err(_) if type_name::<V::Value>().starts_with("serde_json::") => visit_string(raw, visitor),
+        Err(_) => visitor.visit_borrowed_bytes(raw),
+    }
+}
