@@ -1,39 +1,60 @@
 //! Accepts connections, detects the route of each, and passes it to its handler.
 mod accept; // accept loop
+#[cfg(feature = "tls")]
 mod auto_flush; // flushes a dialled TLS session by itself
 mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
 mod entry; // facts about one live connection
+#[cfg(feature = "tls")]
 mod handshake_queue; // keeps a flood of handshakes from delaying calls
 mod history; // last closed connections of each peer, with reasons
 mod hold; // keeps a connection on a route without a handler
+#[cfg(feature = "tls")]
 mod in_words; // TLS errors with cause and remedy as text
 mod lingering_close; // lingering close: the client can read why it is refused
 mod log; // limits repeated log lines to one a minute
+mod own; // protocols of the embedder
 mod registry; // registry of live and recently closed connections
 mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
 mod socket; // socket whose responses carry the acknowledgements
 mod stream; // connection type for handlers, plain or TLS
+#[cfg(feature = "tls")]
 mod tls; // TLS handshakes and the reasons of failed ones
+#[cfg(feature = "tls")]
 mod tls_stream; // TLS connection that holds no buffer while idle
+#[cfg(not(feature = "tls"))]
+mod without_tls; // stand-ins for the types of TLS
 
-use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::{Future, ready},
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
 pub use accept::{Listener, serve};
 pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};
 pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
+#[cfg(feature = "tls")]
 pub use in_words::InWords;
 #[allow(deprecated, reason = "the names stay for programs that have them")]
 pub use lingering_close::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
 pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX};
 pub use log::Quiet;
-use proconsul_tls::Tls;
+pub use own::OwnProtocol;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub use proconsul_tls::{PeerCertificate, Tls};
 pub use registry::{Registry, RouteCounts};
 pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};
 pub use rewind::Rewind;
 pub use stream::Stream;
+#[cfg(not(feature = "tls"))]
+pub use without_tls::{PeerCertificate, Tls};
 
 use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 
@@ -98,6 +119,18 @@ pub trait Serve: Send + Sync + 'static {
     /// Serves a connection until it ends, and returns the reason. Called only for routes that [`serves`](Self::serves) accepts.
     /// The future is dropped when an operator kills the connection.
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send;
+
+    /// Returns the protocols that the handler serves beside the routes of the table.
+    fn own_protocols(&self) -> &[OwnProtocol] {
+        &[]
+    }
+
+    /// Serves a connection of the protocol at position `index` of [`own_protocols`](Self::own_protocols), as [`serve`](Self::serve)
+    /// does for a route. `io` starts after the type byte.
+    fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+        let _unused = (index, io, entry);
+        Box::pin(ready(Reason::NotServed))
+    }
 }
 
 impl<T: Serve> Serve for Arc<T> {
@@ -108,7 +141,18 @@ impl<T: Serve> Serve for Arc<T> {
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
         T::serve(self, accepted)
     }
+
+    fn own_protocols(&self) -> &[OwnProtocol] {
+        T::own_protocols(self)
+    }
+
+    fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+        T::serve_own(self, index, io, entry)
+    }
 }
+
+/// The future of [`Serve::serve_own`].
+pub type ServingOwn<'a> = Pin<Box<dyn Future<Output = Reason> + Send + 'a>>;
 
 /// Formats bytes as text for a log line; bytes that are not printable become dots.
 struct Printable<'b>(&'b [u8]);

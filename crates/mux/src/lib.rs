@@ -6,7 +6,7 @@
 #![doc = include_str!("../README.md")]
 pub mod diagram; // the table as SVG and as a flowchart
 mod foreign_protocol; // recognizes protocols meant for another port
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tls")]
 mod hello; // checks the first bytes of a TLS handshake
 mod limit; // limit of connections per client
 mod preamble; // type byte that a client writes first
@@ -16,7 +16,7 @@ mod table; // the table as text
 mod unserved; // behaviour of a route without a handler
 mod verdict; // decides on a first byte or an ALPN name
 
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 pub mod driver;
 
 pub use foreign_protocol::{FOREIGN_PROTOCOL_BYTES, ForeignProtocol};

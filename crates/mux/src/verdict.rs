@@ -82,7 +82,7 @@ pub fn by_first_bytes(bytes: &[u8], on: Posture) -> Option<Verdict> {
 }
 
 /// The first byte of a TLS handshake.
-const CLIENT_HELLO: u8 = 0x16;
+pub(crate) const CLIENT_HELLO: u8 = 0x16;
 
 /// Decides by the protocol name that a TLS handshake agreed on.
 pub fn by_alpn(name: &str) -> Verdict {

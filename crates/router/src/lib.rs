@@ -5,27 +5,33 @@
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 mod area; // network areas
 mod backoff; // pauses that grow from failure to failure
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 mod cause; // causes of failed calls, with advice on a retry
+#[cfg(feature = "driver")]
+mod dialler; // connections to servers, as traits
 mod directory; // servers of all datacenters, and the choice of one
 mod error_chain; // errors with their sources in one line
+#[cfg(feature = "grpc")]
+pub mod grpc;
 mod health; // health of one server
 mod leader_status; // leader checks of one server
 mod no_route; // reasons why no server can be chosen
 mod order; // order in which servers are asked
 mod peer; // servers as targets of calls
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 pub mod pool;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 mod router; // calls, with their retries
 mod server_list; // servers of one datacenter in one area
-#[cfg(feature = "tokio")]
+#[cfg(feature = "tls")]
 mod transport; // dialling by address, in clear or in TLS
 
 pub use area::Area;
 pub use backoff::Backoff;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
+#[cfg(feature = "driver")]
+pub use dialler::{DIAL_TIMEOUT, Dialler, Io};
 pub use directory::{
     DATACENTERS_MAX, DatacenterMap, Directory, MISFITS_MAX, Misfit, Pick, Rebalance, SERVERS_MAX, ServerView,
     rebalance_delay,
@@ -36,17 +42,19 @@ pub use leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderSt
 pub use no_route::NoRoute;
 pub use order::Order;
 pub use peer::Peer;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 pub use pool::{
-    Call, Connect, Gateways, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView,
-    TcpConnect, TimeLimits, call_alone, dial_through, dial_through_from, waits_for_news,
+    Call, Connect, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView, TcpConnect,
+    TimeLimits, call_alone, waits_for_news,
 };
+#[cfg(feature = "tls")]
+pub use pool::{Gateways, dial_through, dial_through_from};
 pub use proconsul_members::{BuildVersion, ServerMeta};
-#[cfg(feature = "tokio")]
+#[cfg(feature = "driver")]
 pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, LEADER_CHECK, Outgoing, Persistence, RouteError, Router,
     RouterOptions, has_leader,
 };
 pub use server_list::ServerId;
-#[cfg(feature = "tokio")]
-pub use transport::{DIAL_TIMEOUT, Dialler, Io, Transport};
+#[cfg(feature = "tls")]
+pub use transport::Transport;

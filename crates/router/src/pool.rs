@@ -2,6 +2,8 @@
 mod call_stream; // stream of a session that carries one call after another
 mod calls; // calls in progress on one session, and its idle streams
 mod connect; // traits: connections and sessions
+#[cfg(feature = "tls")]
+mod gateways; // connections through mesh gateways
 mod opened; // connections outside of sessions
 mod options; // settings and bounds
 mod session; // session over yamux and net/rpc
@@ -15,6 +17,8 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 pub use connect::{Call, Connect, Session};
 use futures_util::{FutureExt, future::join_all};
+#[cfg(feature = "tls")]
+pub use gateways::{Gateways, dial_through, dial_through_from};
 pub use opened::Opened;
 pub use options::{
     CLIENT_IDLE_MAX, CLIENT_IDLE_STREAMS_MAX, CONNECT_TIMEOUT, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
@@ -29,7 +33,7 @@ use proconsul_yamux::OpenError;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub use silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE};
 use table::{Dial, Dialled, Pooled, Table};
-pub use tcp::{Gateways, TcpConnect, dial_through, dial_through_from};
+pub use tcp::TcpConnect;
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},

@@ -18,7 +18,7 @@ use proconsul_mux::Route;
 
 use self::{
     cut_off::{CutOffs, UntilCutOff},
-    exchange::OpenRoute,
+    exchange::{AtFirst, OpenRoute},
     metrics::Metrics,
 };
 pub use self::{
@@ -78,6 +78,15 @@ impl Router {
         persistence: Persistence,
     ) -> Result<Bytes, RouteError> {
         self.0.make(to, &call, persistence).await
+    }
+
+    /// As [`call`](Self::call), but even a repeatable call goes to the server that gets the writes, until that server fails. Successive
+    /// blocking queries then see one server's state.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_sticky(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
+        self.0.make(to, &AtFirst(call), Persistence::Hold).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.

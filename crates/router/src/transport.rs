@@ -1,5 +1,5 @@
 //! Connections to servers, in clear or in TLS.
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use futures_util::future::BoxFuture;
 use proconsul_mux::{
@@ -11,21 +11,8 @@ use proconsul_mux::{
     row_of,
 };
 use proconsul_tls::{Outgoing, Tls};
-use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Time limit for connecting to one server, its TLS handshake included.
-pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A connection to a server.
-pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
-
-/// Makes connections to servers. [`Transport`] is the usual one; others are for tests, tunnels and proxies.
-pub trait Dialler: Send + Sync + 'static {
-    /// Connects to `server`, `host:port`, and announces `route` to it.
-    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>>;
-}
+use crate::{DIAL_TIMEOUT, Dialler, Io};
 
 /// Method of dialling a server port: in clear, or in TLS in one of its two ways.
 ///

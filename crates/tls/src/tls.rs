@@ -39,7 +39,16 @@ impl Tls {
     /// # Errors
     /// [`LoadError`]: the first fault, with its file.
     pub fn load(settings: Settings) -> Result<Self, LoadError> {
-        let configs = Configs::new(Source::read(settings, Automatic::default(), Mesh::default())?)?;
+        Self::load_with(settings, Automatic::default())
+    }
+
+    /// As [`Tls::load`], with a certificate and CAs from memory. With [`use_auto_cert`](crate::Policy::use_auto_cert), they can take
+    /// the place of all files.
+    ///
+    /// # Errors
+    /// As [`Tls::load`] and [`Tls::set_automatic`].
+    pub fn load_with(settings: Settings, automatic: Automatic) -> Result<Self, LoadError> {
+        let configs = Configs::new(Source::read(settings, automatic, Mesh::default())?)?;
         Ok(Self(Arc::new(Inner { current: ArcSwap::from_pointee(configs), reloading: Mutex::new(()) })))
     }
 

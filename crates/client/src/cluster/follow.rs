@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{CLUSTER_SERVERS_MAX, HERE};
-use crate::{Cause, ConnectError, dialling::unreached};
+use crate::{Cause, ConnectError};
 
 /// Time limit for the list of servers.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -102,7 +102,7 @@ impl Follower {
                 Ok(())
             }
             Err(error) => {
-                tried.push(unreached(self.source.names().join(", "), &error));
+                tried.push(error.into_dial_error(self.source.names().join(", ")));
                 Err(Arc::new(ConnectError { tried }))
             }
         }

@@ -17,6 +17,10 @@ use proconsul_proto_public::{
     },
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
+use proconsul_router::grpc::{
+    Overload,
+    attempts::{self, Server, Target},
+};
 use proconsul_structs::Token;
 use tokio::{
     net::lookup_host,
@@ -26,12 +30,7 @@ use tokio::{
 use tonic::{Extensions, Status, body::Body, metadata::MetadataMap};
 use tower_service::Service;
 
-use super::{
-    AnswerBody, GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY,
-    attempts::{self, Server, Target},
-    overload::Overload,
-    pick::Servers,
-};
+use super::{AnswerBody, GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY, pick::Servers};
 use crate::{Backoff, task::Task};
 
 /// Pauses between one server and the next.

@@ -12,18 +12,33 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{Printable, tls::Failed};
+use super::{OwnProtocol, Printable, own};
 use crate::{FOREIGN_PROTOCOL_BYTES, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes};
 
 /// Bytes that are read with the first byte: enough for a small request, which then needs no further read.
 const READ_AHEAD_BYTES: usize = 1024;
 
+/// Reason of a failed detection or handshake, with details.
+#[derive(Debug)]
+pub(super) struct Failed {
+    pub(super) reason: Reason,
+    pub(super) detail: Option<String>,
+}
+
+/// What the first bytes choose.
+pub(super) enum Choice {
+    Table(Verdict),
+    /// The embedder's protocol at this position.
+    Own(usize),
+}
+
 /// Reads until there is a verdict. Returns it with all bytes read, the type byte included; they belong to the following protocol.
 pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
     io: &mut IO,
     on: Posture,
+    own_protocols: &[OwnProtocol],
     deadline: Deadline,
-) -> Result<(Verdict, Bytes), Failed> {
+) -> Result<(Choice, Bytes), Failed> {
     let mut ahead = Bytes::new();
     loop {
         let more = match timeout_at(deadline, read_ahead(io)).await {
@@ -38,8 +53,12 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
         }
         // The first read is nearly always enough.
         ahead = if ahead.is_empty() { more } else { joined(&ahead, &more) };
+        if let Some(index) = own::by_first_byte(own_protocols, &ahead) {
+            let forbidden = Choice::Table(Verdict::Refuse(Reason::PlaintextForbidden));
+            return Ok((if on.require_tls && !on.inside_tls { forbidden } else { Choice::Own(index) }, ahead));
+        }
         if let Some(verdict) = by_first_bytes(&ahead, on) {
-            return Ok((verdict, ahead));
+            return Ok((Choice::Table(verdict), ahead));
         }
     }
 }

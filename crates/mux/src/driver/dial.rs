@@ -7,20 +7,25 @@ use std::{
     time::Duration,
 };
 
+#[cfg(feature = "tls")]
 use proconsul_tls::{Dial, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::{TcpSocket, TcpStream, lookup_host},
     time::{Instant as Deadline, timeout_at},
 };
+#[cfg(feature = "tls")]
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
     rustls::{CommonState, Error as TlsError, pki_types::CertificateDer},
 };
 
+#[cfg(feature = "tls")]
 use super::{auto_flush::AutoFlush, tls};
-use crate::{Route, Then, TlsPolicy, preamble, row_of};
+use crate::{Route, preamble};
+#[cfg(feature = "tls")]
+use crate::{Then, TlsPolicy, row_of};
 
 /// Way to reach a route.
 #[derive(Clone, Debug)]
@@ -28,8 +33,10 @@ pub enum Via {
     /// Plain, by its type byte.
     Plain,
     /// In TLS after byte 3, by its type byte inside. For [`Route::RpcInsecure`] after byte 7, and nothing inside.
+    #[cfg(feature = "tls")]
     TypeByte(Dial),
     /// In TLS from the first byte; the configuration offers the route's ALPN name.
+    #[cfg(feature = "tls")]
     Native(Dial),
 }
 
@@ -43,6 +50,7 @@ pub struct Dialled {
 #[derive(Debug)]
 enum Io {
     Plain(TcpStream),
+    #[cfg(feature = "tls")]
     Tls(Box<AutoFlush<TlsStream<TcpStream>>>),
 }
 
@@ -78,8 +86,9 @@ pub enum Step {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Cause {
-    /// An error of the network, or of TLS in a handshake: see [`DialError::tls`].
-    #[error("{}", io_in_words(.0))]
+    /// An error of the network, or of TLS in a handshake: see `DialError::tls`.
+    #[cfg_attr(feature = "tls", error("{}", io_in_words(.0)))]
+    #[cfg_attr(not(feature = "tls"), error("{0}"))]
     Io(io::Error),
     /// The dial took longer than its limit.
     #[error("not done within {0:?}")]
@@ -101,6 +110,7 @@ impl From<io::Error> for Cause {
     }
 }
 
+#[cfg(feature = "tls")]
 impl DialError {
     /// Returns the TLS error, if TLS was the cause.
     pub fn tls(&self) -> Option<&TlsError> {
@@ -171,30 +181,52 @@ pub async fn dial_from(
     Err(DialError { server: server.to_owned(), step, cause })
 }
 
-/// Steps of a dial after connecting: the byte before the handshake, the handshake, and the byte inside TLS. `named`: an ALPN name
-/// has to be agreed on.
-struct Plan<'v> {
+/// Steps of a dial after connecting.
+struct Plan {
+    /// The byte before any handshake.
     first: Option<u8>,
-    tls: Option<&'v Dial>,
-    inner: Option<u8>,
-    named: bool,
+    #[cfg(feature = "tls")]
+    handshake: Option<Handshake>,
 }
 
-fn plan(route: Route, via: &Via) -> Result<Plan<'_>, Cause> {
+#[cfg(feature = "tls")]
+struct Handshake {
+    dial: Dial,
+    /// The byte inside TLS.
+    inner: Option<u8>,
+    /// An ALPN name has to be agreed on.
+    is_named: bool,
+}
+
+fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
     let byte = preamble(route);
     let insecure = route == Route::RpcInsecure;
     let need = |byte: Option<u8>| byte.ok_or(Cause::NoWay("type byte"));
+    #[cfg(feature = "tls")]
+    let in_tls = |first, dial: &Dial, inner, is_named| Plan {
+        first,
+        handshake: Some(Handshake { dial: dial.clone(), inner, is_named }),
+    };
     Ok(match via {
         Via::Plain if insecure => return Err(Cause::NoWay("way without TLS")),
-        Via::Plain => Plan { first: Some(need(byte)?), tls: None, inner: None, named: false },
-        Via::TypeByte(dial) if insecure => Plan { first: byte, tls: Some(dial), inner: None, named: false },
-        Via::TypeByte(dial) => Plan { first: tls_byte(), tls: Some(dial), inner: Some(need(byte)?), named: false },
+        Via::Plain => Plan {
+            first: Some(need(byte)?),
+            #[cfg(feature = "tls")]
+            handshake: None,
+        },
+        #[cfg(feature = "tls")]
+        Via::TypeByte(dial) if insecure => in_tls(byte, dial, None, false),
+        #[cfg(feature = "tls")]
+        Via::TypeByte(dial) => in_tls(tls_byte(), dial, Some(need(byte)?), false),
+        #[cfg(feature = "tls")]
         Via::Native(_) if row_of(route).is_none_or(|row| row.alpn.is_none()) => return Err(Cause::NoWay("ALPN name")),
-        Via::Native(dial) => Plan { first: None, tls: Some(dial), inner: None, named: true },
+        #[cfg(feature = "tls")]
+        Via::Native(dial) => in_tls(None, dial, None, true),
     })
 }
 
 /// Returns the type byte that starts TLS, from the table.
+#[cfg(feature = "tls")]
 fn tls_byte() -> Option<u8> {
     crate::ROUTES.iter().find(|row| row.then == Then::StartTls(TlsPolicy::Verify)).and_then(|row| row.byte)
 }
@@ -216,18 +248,28 @@ async fn connect(
         *step = Step::Preamble;
         tcp.write_all(&[byte]).await?;
     }
-    let Some(Dial { config, name }) = plan.tls else { return Ok(Dialled { io: Io::Plain(tcp), peer }) };
-    *step = Step::Handshake;
-    let mut io = Box::new(AutoFlush::new(TlsConnector::from(config.clone()).connect(name.clone(), tcp).await?));
-    if plan.named && io.get_ref().get_ref().1.alpn_protocol().is_none() {
-        return Err(Cause::NoAlpn);
+    #[cfg(feature = "tls")]
+    if let Some(handshake) = plan.handshake {
+        return Ok(Dialled { io: handshake.perform(tcp, step).await?, peer });
     }
-    if let Some(byte) = plan.inner {
-        *step = Step::InnerByte;
-        io.write_all(&[byte]).await?;
-        io.flush().await?;
+    Ok(Dialled { io: Io::Plain(tcp), peer })
+}
+
+#[cfg(feature = "tls")]
+impl Handshake {
+    async fn perform(self, tcp: TcpStream, step: &mut Step) -> Result<Io, Cause> {
+        *step = Step::Handshake;
+        let mut io = Box::new(AutoFlush::new(TlsConnector::from(self.dial.config).connect(self.dial.name, tcp).await?));
+        if self.is_named && io.get_ref().get_ref().1.alpn_protocol().is_none() {
+            return Err(Cause::NoAlpn);
+        }
+        if let Some(byte) = self.inner {
+            *step = Step::InnerByte;
+            io.write_all(&[byte]).await?;
+            io.flush().await?;
+        }
+        Ok(Io::Tls(io))
     }
-    Ok(Dialled { io: Io::Tls(io), peer })
 }
 
 async fn first_that_answers(source: Option<IpAddr>, addresses: &[SocketAddr]) -> Result<TcpStream, Cause> {
@@ -257,7 +299,10 @@ impl Dialled {
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
+}
 
+#[cfg(feature = "tls")]
+impl Dialled {
     /// Returns the TLS version, `1.2` or `1.3`; `None` without TLS.
     pub fn tls_version(&self) -> Option<&'static str> {
         self.session().map(tls::version)
@@ -285,6 +330,7 @@ impl AsyncRead for Dialled {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_read(cx, buf),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_read(cx, buf),
         }
     }
@@ -295,6 +341,7 @@ impl AsyncWrite for Dialled {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_write(cx, buf),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_write(cx, buf),
         }
     }
@@ -302,6 +349,7 @@ impl AsyncWrite for Dialled {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_flush(cx),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_flush(cx),
         }
     }
@@ -309,6 +357,7 @@ impl AsyncWrite for Dialled {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_shutdown(cx),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_shutdown(cx),
         }
     }

@@ -1,21 +1,25 @@
 //! Detects a connection's route and calls its handler.
+#[cfg(feature = "tls")]
+mod over_tls; // connections that begin a handshake
+#[cfg(not(feature = "tls"))]
+mod without_tls; // the same in a build without TLS
+
 use std::{future::Future, sync::Arc};
 
 use bytes::{Buf, Bytes};
-use proconsul_tls::{Incoming, Tls};
 use tokio::{net::TcpStream, runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
-use tokio_rustls::rustls::ServerConfig;
 
+#[cfg(feature = "tls")]
+use super::handshake_queue::HandshakeQueue;
 use super::{
     Accepted, Entry, Registry, Serve, Settings, Stream,
     accept::ClientSlot,
-    detect::{first_bytes, read_verdict},
-    handshake_queue::HandshakeQueue,
+    detect::{Choice, Failed, first_bytes, read_verdict},
     hold, lingering_close,
+    own::OWN_ROW,
     registry::Registration,
-    tls::{Established, Failed, Handshake},
 };
-use crate::{H2, Needs, Posture, Reason, Route, Row, TlsPolicy, Verdict, by_alpn, row_of_alpn, row_of_byte};
+use crate::{H2, Needs, Reason, Route, Row, Verdict, row_of_alpn, row_of_byte};
 
 /// State shared by one listener's connections.
 pub(super) struct Dispatcher<H> {
@@ -24,6 +28,7 @@ pub(super) struct Dispatcher<H> {
     pub(super) registry: Arc<Registry>,
     /// Set when the listener stops. Connections without a handler end then.
     pub(super) stopping: watch::Sender<bool>,
+    #[cfg(feature = "tls")]
     handshakes: HandshakeQueue,
 }
 
@@ -48,29 +53,26 @@ impl ConnectionGuard {
 /// A connection whose route is known.
 struct Routed {
     row: &'static Row,
-    /// Route for the handler; `None` if no handler can serve the connection.
-    route: Option<Route>,
+    to: Destination,
     io: Stream,
 }
 
-/// Start of a TLS handshake.
-#[derive(Clone, Copy)]
-enum TlsStart {
-    /// Byte 3.
-    TypeByte,
-    /// Byte 7, with its row.
-    Insecure(&'static Row),
-    /// A ClientHello.
-    Alpn,
+enum Destination {
+    Route(Route),
+    /// The embedder's protocol at this position.
+    Own(usize),
+    /// No handler can serve the connection.
+    Nobody,
 }
 
-impl TlsStart {
-    fn incoming(self) -> Incoming {
-        match self {
-            Self::TypeByte => Incoming::TypeByte,
-            Self::Insecure(_) => Incoming::Insecure,
-            Self::Alpn => Incoming::Alpn,
-        }
+impl Routed {
+    /// Sends a connection where its row leads.
+    fn by(row: &'static Row, io: Stream) -> Self {
+        Self { row, to: row.then.route().map_or(Destination::Nobody, Destination::Route), io }
+    }
+
+    fn own(index: usize, io: Stream) -> Self {
+        Self { row: &OWN_ROW, to: Destination::Own(index), io }
     }
 }
 
@@ -93,9 +95,16 @@ impl From<Failed> for Refusal {
 impl<H: Serve> Dispatcher<H> {
     /// Creates the state of a listener whose accept loop runs on the current runtime.
     pub(super) fn new(settings: Settings, handler: H, registry: Arc<Registry>) -> Arc<Self> {
-        let calls = registry.reserve.as_ref().map_or_else(Handle::current, |reserve| reserve.calls.clone());
-        let (stopping, handshakes) = (watch::Sender::new(false), HandshakeQueue::new(&calls));
-        Arc::new(Self { settings, handler, registry, stopping, handshakes })
+        Arc::new(Self {
+            #[cfg(feature = "tls")]
+            handshakes: HandshakeQueue::new(
+                &registry.reserve.as_ref().map_or_else(Handle::current, |reserve| reserve.calls.clone()),
+            ),
+            settings,
+            handler,
+            registry,
+            stopping: watch::Sender::new(false),
+        })
     }
 
     /// Serves one connection until it ends, then releases `guard`.
@@ -137,7 +146,7 @@ impl<H: Serve> Dispatcher<H> {
         }
     }
 
-    /// Finds a connection's route. Returns the reason if it ends before a handler has it.
+    /// Finds a connection's route. Returns the reason if it ends before the handler of a route has it.
     async fn find_route(self: Arc<Self>, tcp: TcpStream, entry: Arc<Entry>) -> Result<Accepted, Reason> {
         let entry = &entry;
         let found = tokio::select! {
@@ -145,7 +154,7 @@ impl<H: Serve> Dispatcher<H> {
             found = self.detect(tcp, entry) => found,
             () = self.stopped() => return Err(Reason::Stopped),
         };
-        let Routed { row, route, mut io } = match found {
+        let Routed { row, to, mut io } = match found {
             Ok(found) => found,
             Err(refusal) => {
                 if let Some(row) = refusal.row {
@@ -155,8 +164,9 @@ impl<H: Serve> Dispatcher<H> {
             }
         };
         self.registry.set_route(entry, row);
-        match route {
-            Some(route) if self.handler.serves(route) => {
+        match to {
+            Destination::Own(index) => Err(self.handler.serve_own(index, io, Arc::clone(entry)).await),
+            Destination::Route(route) if self.handler.serves(route) => {
                 if route == Route::RpcMulti {
                     io.socket_mut().defer_acks();
                 }
@@ -180,120 +190,20 @@ impl<H: Serve> Dispatcher<H> {
         let _gone = stopping.wait_for(|stopping| *stopping).await;
     }
 
-    /// Returns the facts that hold for every connection before its first byte, with the current certificates.
-    fn posture(&self) -> Posture {
-        let tls = self.settings.tls.as_ref();
-        Posture {
-            inside_tls: false,
-            native_tls: tls.is_some_and(Tls::mutual_tls_capable),
-            require_tls: tls.is_some_and(Tls::verify_incoming),
-            http2_preface: self.settings.http2_preface,
-        }
-    }
-
-    /// Detects the route of a connection. The timeouts are Consul's: one covers the first byte and a ClientHello that begins with
-    /// it; after byte 3 a new one covers the handshake and the byte inside.
+    /// Detects the route of a connection.
     async fn detect(&self, mut tcp: TcpStream, entry: &Arc<Entry>) -> Result<Routed, Refusal> {
-        if let Some(row) = self.settings.only {
-            return self.enter_port(row, tcp, entry).await;
+        match self.settings.only {
+            Some(row) if row.needs == Needs::Tls => return self.enter_tls_port(row, tcp, entry).await,
+            Some(row) => return Ok(Routed::by(row, Stream::plain(Bytes::new(), tcp, Arc::clone(entry)))),
+            None => {}
         }
         let deadline = self.deadline();
-        let (verdict, mut ahead) = read_verdict(&mut tcp, self.posture(), deadline).await?;
-        let row = ahead.first().and_then(|byte| row_of_byte(*byte));
-        let (start, deadline) = match (verdict, row) {
-            (Verdict::StartTls(TlsPolicy::Verify), _) => (TlsStart::TypeByte, self.deadline()),
-            (Verdict::StartTls(TlsPolicy::Insecure), Some(row)) => (TlsStart::Insecure(row), self.deadline()),
-            (Verdict::NativeTls, _) => (TlsStart::Alpn, deadline),
-            _ => return decided(verdict, ahead, |ahead| Stream::plain(ahead, tcp, Arc::clone(entry))),
-        };
-        if row.is_some() {
-            ahead.advance(1);
-        }
-        let Some(config) = self.settings.tls.as_ref().and_then(|tls| tls.incoming(start.incoming())) else {
-            let io = Stream::plain(ahead, tcp, Arc::clone(entry));
-            return match row {
-                Some(row) => Ok(Routed { row, route: None, io }),
-                // The certificate was removed since the verdict.
-                None => Err(Refusal { row, reason: Reason::NoCertificate, detail: None, io: Some(Box::new(io)) }),
-            };
-        };
-        // Boxed: the handshake's state is large, and is freed when it ends.
-        Box::pin(self.over_tls(start, config, ahead, tcp, deadline, entry)).await
-    }
-
-    /// Handles a port with one route. No byte chooses a route, and the row decides whether the port speaks TLS.
-    async fn enter_port(&self, row: &'static Row, tcp: TcpStream, entry: &Arc<Entry>) -> Result<Routed, Refusal> {
-        let route = row.then.route();
-        if row.needs != Needs::Tls {
-            return Ok(Routed { row, route, io: Stream::plain(Bytes::new(), tcp, Arc::clone(entry)) });
-        }
-        let Some((config, all)) = self.settings.tls.as_ref().and_then(|tls| Some((tls.incoming(Incoming::Grpc)?, tls)))
-        else {
-            return Err(Refusal { row: Some(row), reason: Reason::NoCertificate, detail: None, io: None });
-        };
-        let Established { io, facts, .. } =
-            Box::pin(self.handshake(tcp, Bytes::new(), self.deadline(), entry).accept_any_name(config, all)).await?;
-        entry.set_tls(facts);
-        Ok(Routed { row, route, io: Stream::tls(Bytes::new(), io, Arc::clone(entry)) })
-    }
-
-    async fn over_tls(
-        &self,
-        start: TlsStart,
-        config: Arc<ServerConfig>,
-        ahead: Bytes,
-        tcp: TcpStream,
-        deadline: Deadline,
-        entry: &Arc<Entry>,
-    ) -> Result<Routed, Refusal> {
-        let Established { mut io, facts, deadline } =
-            self.handshake(tcp, ahead, deadline, entry).accept(config).await?;
-        let name = facts.alpn;
-        entry.set_tls(facts);
-        let stream = |ahead, io| Stream::tls(ahead, io, Arc::clone(entry));
-        let found = match start {
-            TlsStart::TypeByte => {
-                let on = Posture { inside_tls: true, ..self.posture() };
-                let (verdict, ahead) = read_verdict(&mut io, on, deadline).await?;
-                decided(verdict, ahead, |ahead| stream(ahead, io))?
+        match read_verdict(&mut tcp, self.posture(), self.handler.own_protocols(), deadline).await? {
+            (Choice::Table(verdict @ (Verdict::StartTls(_) | Verdict::NativeTls)), ahead) => {
+                // Boxed: the handshake's state is large, and is freed when it ends.
+                Box::pin(self.start_tls(verdict, ahead, tcp, deadline, entry)).await
             }
-            TlsStart::Insecure(row) => Routed { row, route: row.then.route(), io: stream(Bytes::new(), io) },
-            TlsStart::Alpn => {
-                let (row, io) = (name.and_then(row_of_alpn), stream(Bytes::new(), io));
-                match (row, by_alpn(name.unwrap_or_default())) {
-                    (Some(row), Verdict::Serve(route)) => Routed { row, route: Some(route), io },
-                    (row, Verdict::Refuse(reason)) => {
-                        return Err(Refusal { row, reason, detail: None, io: Some(Box::new(io)) });
-                    }
-                    (row, _) => {
-                        return Err(Refusal { row, reason: Reason::NoAlpn, detail: None, io: Some(Box::new(io)) });
-                    }
-                }
-            }
-        };
-        self.authorize(found)
-    }
-
-    /// Prepares a handshake. Servers never wait behind clients, so that a flood of handshakes cannot delay Raft.
-    fn handshake(&self, tcp: TcpStream, ahead: Bytes, deadline: Deadline, entry: &Entry) -> Handshake<'_> {
-        let is_server = self.registry.reserve.as_ref().is_some_and(|reserve| reserve.is_server(entry.peer().ip()));
-        Handshake::new(tcp, ahead, deadline, (!is_server).then_some(&self.handshakes))
-    }
-
-    /// Checks that the client may use the route: some are for servers only, if the configuration says so.
-    fn authorize(&self, found: Routed) -> Result<Routed, Refusal> {
-        if found.row.needs != Needs::ServerCertificate {
-            return Ok(found);
-        }
-        let tls = self.settings.tls.as_ref();
-        match tls.and_then(|tls| tls.authorize_server(found.io.peer_certificates()).err()) {
-            None => Ok(found),
-            Some(why) => Err(Refusal {
-                row: Some(found.row),
-                reason: Reason::NotAServer,
-                detail: Some(why.to_string()),
-                io: Some(Box::new(found.io)),
-            }),
+            (choice, ahead) => decided(choice, ahead, |ahead| Stream::plain(ahead, tcp, Arc::clone(entry))),
         }
     }
 
@@ -303,17 +213,21 @@ impl<H: Serve> Dispatcher<H> {
 }
 
 /// Returns the route of a verdict that needs no handshake.
-fn decided(verdict: Verdict, mut ahead: Bytes, stream: impl FnOnce(Bytes) -> Stream) -> Result<Routed, Refusal> {
+fn decided(choice: Choice, mut ahead: Bytes, stream: impl FnOnce(Bytes) -> Stream) -> Result<Routed, Refusal> {
+    let verdict = match choice {
+        Choice::Table(verdict) => verdict,
+        Choice::Own(index) => return Ok(Routed::own(index, stream(ahead.split_off(1)))),
+    };
     let row = match verdict {
         Verdict::Http2 => row_of_alpn(H2),
         _ => ahead.first().and_then(|byte| row_of_byte(*byte)),
     };
     match (verdict, row) {
-        (Verdict::Serve(route), Some(row)) => {
+        (Verdict::Serve(_), Some(row)) => {
             ahead.advance(1);
-            Ok(Routed { row, route: Some(route), io: stream(ahead) })
+            Ok(Routed::by(row, stream(ahead)))
         }
-        (Verdict::Http2, Some(row)) => Ok(Routed { row, route: row.then.route(), io: stream(ahead) }),
+        (Verdict::Http2, Some(row)) => Ok(Routed::by(row, stream(ahead))),
         (Verdict::Refuse(reason), row) => {
             let row = row.filter(|_| reason == Reason::Retired);
             Err(Refusal { row, reason, detail: first_bytes(&ahead), io: Some(Box::new(stream(Bytes::new()))) })

@@ -12,9 +12,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_tls::PeerCertificate;
 use tokio::task::AbortHandle;
 
+use super::{PeerCertificate, own::OWN_ROW};
 use crate::{ROW_COUNT, Row, rows};
 
 /// Longest note that is kept for a connection, in bytes.
@@ -90,7 +90,7 @@ impl Entry {
 
     /// Returns the row of the connection's route; `None` until it is known.
     pub fn row(&self) -> Option<&'static Row> {
-        rows().nth(usize::from(self.row.load(Relaxed)))
+        rows().chain([&OWN_ROW]).nth(usize::from(self.row.load(Relaxed)))
     }
 
     /// Returns the label of the connection's route, or [`DETECTING`].
@@ -133,6 +133,7 @@ impl Entry {
         index
     }
 
+    #[cfg(feature = "tls")]
     pub(super) fn set_tls(&self, facts: TlsFacts) {
         // A connection has one handshake.
         let _again = self.tls.set(Box::new(facts));

@@ -13,11 +13,15 @@ use tokio::{
     net::TcpStream,
     runtime::Handle,
 };
+#[cfg(feature = "tls")]
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::{Entry, Rewind, socket::Socket, tls_stream::TlsStream};
+#[cfg(feature = "tls")]
+use super::tls_stream::TlsStream;
+use super::{Entry, Rewind, socket::Socket};
 
 /// A TLS connection. Boxed, so that a plain connection is smaller than a TLS session.
+#[cfg(feature = "tls")]
 pub(super) type TlsIo = Box<TlsStream<Socket>>;
 
 /// A connection of the port. Written bytes need no flush, as on a socket. Bytes read and written are counted in its [`Entry`],
@@ -36,6 +40,7 @@ pub struct Stream {
 #[derive(Debug)]
 enum Io {
     Plain(Rewind<Socket>),
+    #[cfg(feature = "tls")]
     Tls(TlsIo),
 }
 
@@ -46,6 +51,7 @@ impl Stream {
     }
 
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
+    #[cfg(feature = "tls")]
     pub(super) fn tls(ahead: Bytes, mut io: TlsIo, entry: Arc<Entry>) -> Self {
         io.put_back(ahead);
         Self { io: Io::Tls(io), ended: false, entry }
@@ -54,6 +60,7 @@ impl Stream {
     pub(super) fn socket_mut(&mut self) -> &mut Socket {
         match &mut self.io {
             Io::Plain(io) => io.get_mut(),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => io.socket_mut(),
         }
     }
@@ -71,10 +78,11 @@ impl Stream {
 
     /// Returns true for a TLS connection.
     pub fn is_tls(&self) -> bool {
-        matches!(self.io, Io::Tls(_))
+        !matches!(self.io, Io::Plain(_))
     }
 
     /// Returns the client's certificate chain, the leaf first; empty if it sent none.
+    #[cfg(feature = "tls")]
     pub fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         match &self.io {
             Io::Plain(_) => &[],
@@ -88,6 +96,7 @@ impl AsyncRead for Stream {
         let before = buf.filled().len();
         ready!(match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_read(cx, buf),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_read(cx, buf),
         })?;
         let read = buf.filled().len() - before;
@@ -101,6 +110,7 @@ impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let written = ready!(match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_write(cx, buf),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_write(cx, buf),
         })?;
         self.entry.count_written(written);
@@ -110,6 +120,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_flush(cx),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_flush(cx),
         }
     }
@@ -119,6 +130,7 @@ impl AsyncWrite for Stream {
         match &mut self.io {
             Io::Plain(_) if ended => Poll::Ready(Ok(())),
             Io::Plain(io) => Pin::new(io).poll_shutdown(cx),
+            #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_shutdown(cx),
         }
     }

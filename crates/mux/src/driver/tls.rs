@@ -22,7 +22,12 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    TlsFacts, detect::first_bytes, handshake_queue::HandshakeQueue, lingering_close, socket::Socket, stream::TlsIo,
+    TlsFacts,
+    detect::{Failed, first_bytes},
+    handshake_queue::HandshakeQueue,
+    lingering_close,
+    socket::Socket,
+    stream::TlsIo,
     tls_stream::TlsStream,
 };
 use crate::{
@@ -32,13 +37,6 @@ use crate::{
 
 /// Size of a read while the ClientHello is incomplete.
 const HELLO_READ_BYTES: usize = 4096;
-
-/// Reason of a failed detection or handshake, with details.
-#[derive(Debug)]
-pub(super) struct Failed {
-    pub(super) reason: Reason,
-    pub(super) detail: Option<String>,
-}
 
 const TIMED_OUT: Failed = Failed { reason: Reason::TlsTimeout, detail: None };
 

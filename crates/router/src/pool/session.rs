@@ -4,6 +4,7 @@ use std::{fmt, io, pin::pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::client::{self, Client};
+use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, Side};
 use tokio::{
     sync::{oneshot, watch},
@@ -59,6 +60,7 @@ pub struct RpcSession {
     control: Control,
     calls: Arc<Calls>,
     idle_streams_max: usize,
+    token: Option<Arc<Secret>>,
     end: watch::Receiver<End>,
     /// The connection's task closes it when this is gone.
     _held: oneshot::Sender<()>,
@@ -85,7 +87,13 @@ impl RpcSession {
             // Every receiver may have been dropped.
             let _ = ended.send(Some(end.map_err(Arc::new)));
         });
-        Self { control, calls, idle_streams_max: options.idle_streams_max, end, _held: held }
+        Self { control, calls, idle_streams_max: options.idle_streams_max, token: None, end, _held: held }
+    }
+
+    /// Puts a token into the header of every request. Consul's methods do not read it: they have their token in the argument.
+    #[must_use]
+    pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
+        Self { token, ..self }
     }
 
     /// Starts a session on the connection that `dial` makes, as [`start`](Self::start) does. The time that it takes tells how long the
@@ -122,7 +130,10 @@ impl RpcSession {
         let mut progress = self.calls.begin();
         let client = match &mut progress.stream {
             Some(client) => client,
-            none => none.insert(Client::new(CallStream::new(self.control.open().await.map_err(Cause::Open)?))),
+            none => {
+                let stream = CallStream::new(self.control.open().await.map_err(Cause::Open)?);
+                none.insert(Client::new(stream).with_token(self.token.clone()))
+            }
         };
         match client.pass_on(call.method, call.body, call.timeout, call.caller).await {
             Ok(reply) => {

@@ -2,40 +2,29 @@
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+#[cfg(feature = "tls")]
+use proconsul_mux::driver::{
+    InWords,
+    dial::{Cause, Dialled},
+};
 use proconsul_mux::{
     Route,
     driver::{
-        InWords,
-        dial::{Cause, DialError, Dialled, Step, Via, dial_from},
+        Tls,
+        dial::{DialError, Via, dial_from},
     },
-    row_of,
 };
-use proconsul_tls::{Outgoing, Tls};
+#[cfg(feature = "tls")]
+use proconsul_tls::Outgoing;
+use proconsul_types::Secret;
 
+#[cfg(feature = "tls")]
+use super::gateways::{Gateways, NO_TLS, dial_through_from, failed, unusable};
 use super::{
     connect::{Connect, Session},
     session::{RpcSession, RpcSessionOptions},
 };
 use crate::{DIAL_TIMEOUT, Io, Peer};
-
-/// Mesh gateways that lead to other datacenters.
-pub trait Gateways: Send + Sync + 'static {
-    /// Returns the address of a gateway that leads to a datacenter, `HOST:PORT`; `None`: there is none.
-    fn pick(&self, datacenter: &str) -> Option<String>;
-
-    /// Learns whether a server of a datacenter was reached.
-    fn dialled(&self, datacenter: &str, reached: bool);
-}
-
-impl<G: Gateways> Gateways for Arc<G> {
-    fn pick(&self, datacenter: &str) -> Option<String> {
-        (**self).pick(datacenter)
-    }
-
-    fn dialled(&self, datacenter: &str, reached: bool) {
-        (**self).dialled(datacenter, reached);
-    }
-}
 
 /// Connects to the server ports of a cluster, as its servers and client agents do.
 ///
@@ -44,10 +33,12 @@ impl<G: Gateways> Gateways for Arc<G> {
 pub struct TcpConnect {
     datacenter: Arc<str>,
     tls: Option<Tls>,
+    #[cfg(feature = "tls")]
     gateways: Option<Arc<dyn Gateways>>,
     source: Option<IpAddr>,
     options: RpcSessionOptions,
     local_ping_timeout: Duration,
+    token: Option<Arc<Secret>>,
 }
 
 impl TcpConnect {
@@ -56,14 +47,17 @@ impl TcpConnect {
         Self {
             datacenter: datacenter.into(),
             tls,
+            #[cfg(feature = "tls")]
             gateways: None,
             source: None,
             options: RpcSessionOptions::default(),
             local_ping_timeout: Duration::ZERO,
+            token: None,
         }
     }
 
     /// Reaches other datacenters through mesh gateways. Only servers may do so.
+    #[cfg(feature = "tls")]
     #[must_use]
     pub fn through(mut self, gateways: impl Gateways) -> Self {
         self.gateways = Some(Arc::new(gateways));
@@ -92,12 +86,24 @@ impl TcpConnect {
         self
     }
 
+    /// See [`RpcSession::with_token`].
+    #[must_use]
+    pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
+        Self { token, ..self }
+    }
+
     fn session_options(&self, to: &Peer) -> RpcSessionOptions {
         let least = if to.datacenter == self.datacenter { self.local_ping_timeout } else { Duration::ZERO };
         let ping_timeout = self.options.ping_timeout.map(|timeout| timeout.max(least));
         RpcSessionOptions { ping_timeout, ..self.options.clone() }
     }
 
+    #[cfg(not(feature = "tls"))]
+    async fn dial(&self, to: &Peer, route: Route) -> Result<impl Io + use<>, DialError> {
+        dial_from(self.source, &to.address.to_string(), route, &Via::Plain, DIAL_TIMEOUT).await
+    }
+
+    #[cfg(feature = "tls")]
     async fn dial(&self, to: &Peer, route: Route) -> Result<InWords<Dialled>, DialError> {
         let server = to.address.to_string();
         let dialled = match self.gateways.as_ref().filter(|_| to.datacenter != self.datacenter) {
@@ -113,6 +119,7 @@ impl TcpConnect {
         Ok(InWords(dialled))
     }
 
+    #[cfg(feature = "tls")]
     fn via(&self, to: &Peer, route: Route) -> Result<Via, Cause> {
         if route == Route::RpcInsecure && to.datacenter != self.datacenter {
             return Err(Cause::NoWay("way to other datacenters"));
@@ -123,65 +130,11 @@ impl TcpConnect {
     }
 }
 
-/// Cause of a dial through a mesh gateway without TLS, by whose names gateways find the way.
-const NO_TLS: Cause = Cause::NoWay("way through a mesh gateway without TLS");
-
-/// Connects to a server of another datacenter through a mesh gateway, in TLS by the route's ALPN name. `node`: its node name; `*`: any
-/// server.
-///
-/// # Errors
-/// [`DialError`]: no gateway leads there, TLS is off, or the server was not reached.
-pub async fn dial_through(
-    gateways: &dyn Gateways,
-    tls: &Tls,
-    datacenter: &str,
-    node: &str,
-    route: Route,
-) -> Result<Dialled, DialError> {
-    dial_through_from(None, gateways, tls, datacenter, node, route).await
-}
-
-/// As [`dial_through`], from the local address `source` if there is one.
-///
-/// # Errors
-/// As [`dial_through`].
-pub async fn dial_through_from(
-    source: Option<IpAddr>,
-    gateways: &dyn Gateways,
-    tls: &Tls,
-    datacenter: &str,
-    node: &str,
-    route: Route,
-) -> Result<Dialled, DialError> {
-    let server = format!("{node}.{datacenter}");
-    let by_name = || {
-        let name = row_of(route).and_then(|row| row.alpn).ok_or(Cause::NoWay("ALPN name"))?;
-        let dial = tls.outgoing(Outgoing::Alpn { name, dc: datacenter, node }).map_err(unusable)?;
-        dial.map(Via::Native).ok_or(NO_TLS)
-    };
-    let via = by_name().map_err(|cause| failed(&server, cause))?;
-    let Some(gateway) = gateways.pick(datacenter) else {
-        let server = format!("a mesh gateway that leads to {datacenter}");
-        return Err(DialError { server, step: Step::Resolve, cause: Cause::NoAddress });
-    };
-    let dialled = dial_from(source, &gateway, route, &via, DIAL_TIMEOUT).await;
-    gateways.dialled(datacenter, dialled.is_ok());
-    dialled
-}
-
-fn failed(server: &str, cause: Cause) -> DialError {
-    DialError { server: server.to_owned(), step: Step::Handshake, cause }
-}
-
-fn unusable(error: proconsul_tls::DialError) -> Cause {
-    Cause::Io(std::io::Error::other(error))
-}
-
 impl Connect for TcpConnect {
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         Box::pin(async move {
             let session = RpcSession::dial(self.dial(to, Route::RpcMulti), &self.session_options(to)).await?;
-            Ok(Arc::new(session) as Arc<dyn Session>)
+            Ok(Arc::new(session.with_token(self.token.clone())) as Arc<dyn Session>)
         })
     }
 
@@ -192,13 +145,10 @@ impl Connect for TcpConnect {
 
 impl fmt::Debug for TcpConnect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { datacenter, tls, gateways, source, .. } = self;
-        let (tls, gateways) = (tls.is_some(), gateways.is_some());
-        f.debug_struct("TcpConnect")
-            .field("datacenter", datacenter)
-            .field("tls", &tls)
-            .field("gateways", &gateways)
-            .field("source", source)
-            .finish()
+        let mut fields = f.debug_struct("TcpConnect");
+        fields.field("datacenter", &self.datacenter).field("tls", &self.tls.is_some());
+        #[cfg(feature = "tls")]
+        fields.field("gateways", &self.gateways.is_some());
+        fields.field("source", &self.source).finish()
     }
 }

@@ -42,6 +42,9 @@ pub struct Outgoing<'a> {
     pub caller: Option<SocketAddr>,
 }
 
+/// A call that goes to the first server of the list, although it is repeatable.
+pub(super) struct AtFirst<'a>(pub(super) Outgoing<'a>);
+
 /// Opens a connection on a route.
 pub(super) struct OpenRoute {
     pub(super) route: Route,
@@ -112,6 +115,18 @@ impl Exchange for Outgoing<'_> {
     async fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> Result<Bytes, Cause> {
         let Self { method, body, repeatable, caller, .. } = *self;
         pool.send(to, Call { method, body, timeout: limits.timeout, repeatable, caller }, limits.is_impatient).await
+    }
+}
+
+impl Exchange for AtFirst<'_> {
+    type Output = Bytes;
+
+    fn plan(&self) -> Plan {
+        Plan { any_server: false, ..self.0.plan() }
+    }
+
+    fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> impl Future<Output = Result<Bytes, Cause>> + Send {
+        self.0.run(pool, to, limits)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Errors of calls, in Rust and as Consul's peers read them.
 use std::{io, sync::Arc};
 
-use proconsul_mux::driver::dial::{Cause as DialCause, DialError};
+use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 
@@ -27,6 +27,12 @@ pub enum RouteError {
 }
 
 impl RouteError {
+    /// Converts the error of [`Router::open`](super::Router::open) for a [`Dialler`](crate::Dialler). `server` is what was to be reached.
+    pub fn into_dial_error(self, server: String) -> DialError {
+        let cause = DialCause::Io(io::Error::other(ErrorChain(&self).to_string()));
+        DialError { server, step: Step::Connect, cause }
+    }
+
     /// Text for a peer that passed its call on to this node. Consul's peers decide by its parts whether they call again.
     ///
     /// Source: Consul 1.21.4, `agent/pool`, and the errors of Go's `net` and of yamux.

@@ -6,7 +6,7 @@ use tonic::Code;
 
 /// State of that signal since the server was connected to.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Overload(Arc<Sender<bool>>);
+pub struct Overload(Arc<Sender<bool>>);
 
 impl Overload {
     /// Takes the status that a call has ended with.
@@ -16,12 +16,13 @@ impl Overload {
         }
     }
 
-    pub(super) fn is_shown(&self) -> bool {
+    /// Returns true once the server has shed load.
+    pub fn is_shown(&self) -> bool {
         *self.0.borrow()
     }
 
     /// Returns when the server sheds load.
-    pub(super) async fn shown(&self) {
+    pub async fn shown(&self) {
         // The sender is here.
         let _ = self.0.subscribe().wait_for(|is_shown| *is_shown).await;
     }

@@ -1,9 +1,8 @@
 //! gRPC with any server of a datacenter, by the router.
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_router::{Destination, Router};
 
-use crate::{Dialler, Io, dialling::unreached};
+use crate::{Destination, Dialler, Io, Router};
 
 /// Dials the server of a datacenter that suits best. For a [`GrpcChannel`](super::GrpcChannel) whose server is the name of the datacenter.
 ///
@@ -22,7 +21,7 @@ impl Dialler for AnyServer {
         Box::pin(async move {
             match self.0.open(Destination::Datacenter(datacenter), route).await {
                 Ok(io) => Ok(Box::new(self.0.until_cut_off(io)) as Box<dyn Io>),
-                Err(error) => Err(unreached(datacenter.to_owned(), &error)),
+                Err(error) => Err(error.into_dial_error(datacenter.to_owned())),
             }
         })
     }

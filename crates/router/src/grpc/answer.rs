@@ -41,17 +41,33 @@ impl AnswerBody {
 /// Source of a status that no server sent.
 #[derive(Debug, thiserror::Error)]
 #[error("no server has answered")]
-struct NoAnswer;
+struct NoAnswer {
+    /// No server can have received the call.
+    is_unsent: bool,
+}
 
 /// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
 pub fn is_answer(status: &Status) -> bool {
     !status.source().is_some_and(|source| source.is::<NoAnswer>())
 }
 
+/// Returns true if no server can have received the call that ended with this status, because none could be connected to.
+pub fn is_unsent(status: &Status) -> bool {
+    status.source().and_then(|source| source.downcast_ref::<NoAnswer>()).is_some_and(|source| source.is_unsent)
+}
+
 /// Status of a call without an answer.
 pub(super) fn no_answer(code: Code, why: impl Into<String>) -> Status {
-    let mut status = Status::new(code, why);
-    status.set_source(Arc::new(NoAnswer));
+    with_source(Status::new(code, why), NoAnswer { is_unsent: false })
+}
+
+/// Status of an attempt for which there was no connection.
+pub(super) fn unsent(why: impl Into<String>) -> Status {
+    with_source(Status::unavailable(why), NoAnswer { is_unsent: true })
+}
+
+fn with_source(mut status: Status, source: NoAnswer) -> Status {
+    status.set_source(Arc::new(source));
     status
 }
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    GrpcChannel, GrpcOptions,
+    ATTEMPTS_MAX, GrpcChannel, GrpcOptions,
     answer::{self, AnswerBody},
     deadline,
     overload::Overload,
@@ -26,17 +26,23 @@ const PREVIOUS_KEY: &str = "grpc-previous-rpc-attempts";
 const USER_AGENT_TEXT: HeaderValue =
     HeaderValue::from_static(concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION")));
 
+/// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Repeatable;
+
 /// Chooses the server of each attempt.
-pub(super) trait Target: Sync {
+pub trait Target: Sync {
     /// Returns the server for the next attempt. `None`: there is none before `deadline`, or none soon.
     fn next(&self, deadline: Option<Instant>) -> impl Future<Output = Option<Server>> + Send;
 }
 
 /// A server that an attempt goes to.
-pub(super) struct Server {
-    pub(super) channel: GrpcChannel,
+pub struct Server {
+    /// Its channel.
+    pub channel: GrpcChannel,
     /// Told when the server sheds load.
-    pub(super) overload: Overload,
+    pub overload: Overload,
 }
 
 /// An attempt without an answer.
@@ -48,7 +54,7 @@ pub(super) enum Lost {
 }
 
 /// Makes a call: until its deadline, and as often as the policy of `options` allows.
-pub(super) async fn call(
+pub async fn call(
     target: &impl Target,
     options: &GrpcOptions,
     request: Request<Body>,
@@ -71,7 +77,9 @@ async fn attempts(
 ) -> Result<Response<AnswerBody>, Status> {
     let replay = Replay::new(body, true);
     let path = parts.uri.path().to_owned();
-    let (mut made, mut unseen) = (0, 0);
+    let is_repeatable = parts.extensions.get::<Repeatable>().is_some();
+    let mut made = 0;
+    let mut unseen = 0;
     let mut last = answer::no_answer(Code::Unavailable, "no server is connected to");
     loop {
         let Some(Server { channel, overload }) = target.next(deadline).await else { return Err(last) };
@@ -82,6 +90,16 @@ async fn attempts(
             Err(Lost::Unseen(_)) if unseen < UNSEEN_MAX && replay.is_whole() => {
                 unseen += 1;
                 made -= 1;
+                continue;
+            }
+            // An earlier attempt may have been received.
+            Err(Lost::Sent(status)) if made > 1 && answer::is_unsent(&status) => {
+                (answer::no_answer(status.code(), status.message()), Pushback::Silent, None)
+            }
+            Err(Lost::Sent(status))
+                if is_repeatable && made < ATTEMPTS_MAX && !answer::is_unsent(&status) && replay.is_whole() =>
+            {
+                last = status;
                 continue;
             }
             Err(Lost::Unseen(status) | Lost::Sent(status)) => (status, Pushback::Silent, None),

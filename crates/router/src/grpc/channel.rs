@@ -18,7 +18,7 @@ use tokio::{
     sync::{Mutex, OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
 };
-use tonic::{Code, Status, body::Body};
+use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
@@ -27,14 +27,14 @@ use super::{
     overload::Overload,
     replay::Attempt,
 };
-use crate::{Backoff, CALLS_MAX as CALLS_OF_CLIENT_MAX, DIAL_TIMEOUT, Dialler, random::random};
+use crate::{Backoff, DIAL_TIMEOUT, Dialler, ErrorChain};
 
 /// Silence of a server with calls in progress after which it is pinged; as in Consul's agents. Servers refuse more than one ping in 15 s.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Wait for the answer to a ping; as in Consul's agents.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of calls of a channel that are in progress at once; others wait. A stream counts for as long as it lasts.
-pub const CALLS_MAX: usize = CALLS_OF_CLIENT_MAX;
+pub const CALLS_MAX: usize = 4096;
 /// Pauses between attempts to connect. Calls in between fail at once with the last attempt's error.
 pub const REDIAL: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
 
@@ -60,15 +60,21 @@ pub struct GrpcOptions {
 
 impl Default for GrpcOptions {
     fn default() -> Self {
-        Self { dial_timeout: DIAL_TIMEOUT, redial: REDIAL, retries: true, calls_max: CALLS_MAX, random }
+        Self {
+            dial_timeout: DIAL_TIMEOUT,
+            redial: REDIAL,
+            retries: true,
+            calls_max: CALLS_MAX,
+            random: || fastrand::u64(..),
+        }
     }
 }
 
 /// A channel to one server, for generated clients: `ResourceServiceClient::new(channel)`. Clones are the same channel:
 /// one connection, made at the first call, and again when it is lost.
 ///
-/// [`Transport`](crate::Transport) leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`GrpcPort`](super::GrpcPort) to a
-/// gRPC port. Errors are a [`Status`]; a server that cannot be reached is `UNAVAILABLE`.
+/// `Transport` leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`AnyServer`](super::AnyServer) to any server of a router,
+/// and `GrpcPort` of `proconsul-client` to a gRPC port. Errors are a [`Status`]; a server that cannot be reached is `UNAVAILABLE`.
 #[derive(Clone)]
 pub struct GrpcChannel(Arc<Inner>);
 
@@ -167,7 +173,7 @@ impl Inner {
         let limit = self.options.dial_timeout;
         let connects = async {
             let dialled = self.dialler.dial(&self.server, Route::InternalGrpc).await;
-            let io = dialled.map_err(|error| answer::no_answer(Code::Unavailable, in_full(&error)))?;
+            let io = dialled.map_err(|error| answer::unsent(ErrorChain(&error).to_string()))?;
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
                 .timer(TokioTimer::new())
@@ -183,17 +189,9 @@ impl Inner {
             });
             Ok(sender)
         };
-        let late = |_| {
-            answer::no_answer(Code::Unavailable, format!("connecting to {} was not done within {limit:?}", self.server))
-        };
+        let late = |_| answer::unsent(format!("connecting to {} was not done within {limit:?}", self.server));
         timeout(limit, connects).await.map_err(late)?
     }
-}
-
-/// An error with its causes.
-fn in_full(error: &(dyn std::error::Error + 'static)) -> String {
-    std::iter::successors(error.source(), |cause| cause.source())
-        .fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 impl Target for GrpcChannel {

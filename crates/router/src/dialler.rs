@@ -1,0 +1,20 @@
+//! Connections to servers, as traits.
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use proconsul_mux::{Route, driver::dial::DialError};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Time limit for connecting to one server, its TLS handshake included.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A connection to a server.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// Makes connections to servers. `Transport` is the usual one; others are for tests, tunnels and proxies.
+pub trait Dialler: Send + Sync + 'static {
+    /// Connects to `server`, `host:port`, and announces `route` to it.
+    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>>;
+}

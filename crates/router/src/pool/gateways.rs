@@ -1,0 +1,84 @@
+//! Connections to other datacenters through mesh gateways.
+use std::{net::IpAddr, sync::Arc};
+
+use proconsul_mux::{
+    Route,
+    driver::dial::{Cause, DialError, Dialled, Step, Via, dial_from},
+    row_of,
+};
+use proconsul_tls::{Outgoing, Tls};
+
+use crate::DIAL_TIMEOUT;
+
+/// Mesh gateways that lead to other datacenters.
+pub trait Gateways: Send + Sync + 'static {
+    /// Returns the address of a gateway that leads to a datacenter, `HOST:PORT`; `None`: there is none.
+    fn pick(&self, datacenter: &str) -> Option<String>;
+
+    /// Learns whether a server of a datacenter was reached.
+    fn dialled(&self, datacenter: &str, reached: bool);
+}
+
+impl<G: Gateways> Gateways for Arc<G> {
+    fn pick(&self, datacenter: &str) -> Option<String> {
+        (**self).pick(datacenter)
+    }
+
+    fn dialled(&self, datacenter: &str, reached: bool) {
+        (**self).dialled(datacenter, reached);
+    }
+}
+
+/// Cause of a dial through a mesh gateway without TLS, by whose names gateways find the way.
+pub(super) const NO_TLS: Cause = Cause::NoWay("way through a mesh gateway without TLS");
+
+/// Connects to a server of another datacenter through a mesh gateway, in TLS by the route's ALPN name. `node`: its node name; `*`: any
+/// server.
+///
+/// # Errors
+/// [`DialError`]: no gateway leads there, TLS is off, or the server was not reached.
+pub async fn dial_through(
+    gateways: &dyn Gateways,
+    tls: &Tls,
+    datacenter: &str,
+    node: &str,
+    route: Route,
+) -> Result<Dialled, DialError> {
+    dial_through_from(None, gateways, tls, datacenter, node, route).await
+}
+
+/// As [`dial_through`], from the local address `source` if there is one.
+///
+/// # Errors
+/// As [`dial_through`].
+pub async fn dial_through_from(
+    source: Option<IpAddr>,
+    gateways: &dyn Gateways,
+    tls: &Tls,
+    datacenter: &str,
+    node: &str,
+    route: Route,
+) -> Result<Dialled, DialError> {
+    let server = format!("{node}.{datacenter}");
+    let by_name = || {
+        let name = row_of(route).and_then(|row| row.alpn).ok_or(Cause::NoWay("ALPN name"))?;
+        let dial = tls.outgoing(Outgoing::Alpn { name, dc: datacenter, node }).map_err(unusable)?;
+        dial.map(Via::Native).ok_or(NO_TLS)
+    };
+    let via = by_name().map_err(|cause| failed(&server, cause))?;
+    let Some(gateway) = gateways.pick(datacenter) else {
+        let server = format!("a mesh gateway that leads to {datacenter}");
+        return Err(DialError { server, step: Step::Resolve, cause: Cause::NoAddress });
+    };
+    let dialled = dial_from(source, &gateway, route, &via, DIAL_TIMEOUT).await;
+    gateways.dialled(datacenter, dialled.is_ok());
+    dialled
+}
+
+pub(super) fn failed(server: &str, cause: Cause) -> DialError {
+    DialError { server: server.to_owned(), step: Step::Handshake, cause }
+}
+
+pub(super) fn unusable(error: proconsul_tls::DialError) -> Cause {
+    Cause::Io(std::io::Error::other(error))
+}
