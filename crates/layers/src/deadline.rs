@@ -2,12 +2,11 @@
 use std::{
     future::Future,
     pin::Pin,
-    task::{Context, Poll},
-    time::Instant,
+    task::{Context, Poll, ready},
 };
 
 use proconsul_types::{Call, MethodRow, Rejected};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep, sleep_until};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -47,15 +46,13 @@ where
 
     fn call(&mut self, request: R) -> Self::Future {
         let info = request.info();
-        let (method, deadline) = (info.method, info.deadline);
+        let (method, deadline) = (info.method, info.deadline.map(Instant::from));
         match deadline {
             None => DeadlineFuture { method, state: State::Unlimited(self.inner.call(request)) },
             // `received` may be a moment old; the clock decides.
             Some(deadline) if deadline <= Instant::now() => DeadlineFuture { method, state: State::Late },
             Some(deadline) => {
-                let future = self.inner.call(request);
-                let sleep = Box::pin(tokio::time::sleep_until(deadline.into()));
-                DeadlineFuture { method, state: State::Limited(future, sleep) }
+                DeadlineFuture { method, state: State::Limited(self.inner.call(request), deadline, None) }
             }
         }
     }
@@ -63,7 +60,8 @@ where
 
 enum State<F> {
     Unlimited(F),
-    Limited(F, Pin<Box<Sleep>>),
+    /// Only a call that has to wait gets a timer.
+    Limited(F, Instant, Option<Pin<Box<Sleep>>>),
     Late,
 }
 
@@ -84,12 +82,13 @@ where
         let this = &mut *self;
         match &mut this.state {
             State::Unlimited(future) => return Pin::new(future).poll(cx),
-            State::Limited(future, sleep) => match Pin::new(future).poll(cx) {
-                Poll::Pending if sleep.as_mut().poll(cx).is_ready() => {
-                    this.state = State::Late; // drops the handler's future: the call is cancelled
+            State::Limited(future, deadline, sleep) => {
+                if let Poll::Ready(result) = Pin::new(future).poll(cx) {
+                    return Poll::Ready(result);
                 }
-                polled => return polled,
-            },
+                ready!(sleep.get_or_insert_with(|| Box::pin(sleep_until(*deadline))).as_mut().poll(cx));
+                this.state = State::Late; // drops the handler's future: the call is cancelled
+            }
             State::Late => {}
         }
         Poll::Ready(Err(Rejected::Late { method: this.method }.into()))

@@ -19,4 +19,4 @@ pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, Reques
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use slow_calls::SLOW_CALLS_TEND_EVERY;
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
-pub use stack::{Stack, stack};
+pub use stack::{Stack, StackLayer, stack};

@@ -23,9 +23,32 @@ pub fn stack<S>(
     slow: Arc<SlowCalls>,
     limits: Arc<RequestLimits>,
 ) -> Stack<S> {
-    let handler = DeadlineLayer.layer(handler);
-    let limited = LimitsLayer::new(methods, rpc_type, Arc::clone(&limits)).layer(handler);
-    CatchPanicLayer.layer(MeasureLayer::with_role(methods, rpc_type, slow, Some(limits)).layer(limited))
+    StackLayer::new(methods, rpc_type, slow, limits).layer(handler)
+}
+
+/// The layers of [`stack`] as one layer, for handlers that share their metrics, such as one handler for each connection.
+#[derive(Clone)]
+pub struct StackLayer {
+    measure: MeasureLayer,
+    limits: LimitsLayer,
+}
+
+impl StackLayer {
+    /// Takes the arguments of [`stack`].
+    pub fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, limits: Arc<RequestLimits>) -> Self {
+        Self {
+            limits: LimitsLayer::new(methods, rpc_type, Arc::clone(&limits)),
+            measure: MeasureLayer::with_role(methods, rpc_type, slow, Some(limits)),
+        }
+    }
+}
+
+impl<S> Layer<S> for StackLayer {
+    type Service = Stack<S>;
+
+    fn layer(&self, handler: S) -> Stack<S> {
+        CatchPanicLayer.layer(self.measure.layer(self.limits.layer(DeadlineLayer.layer(handler))))
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,13 @@
 //! One request: header facts and body.
+use std::cell::RefCell;
+
+use proconsul_msgpack::GoStr;
 use proconsul_types::CallInfo;
+
+thread_local! {
+    /// The token of the call that a server is passing to its service. A released [`Call`] cannot get another field.
+    pub(crate) static TOKEN: RefCell<Option<GoStr>> = const { RefCell::new(None) };
+}
 
 /// One request: the facts of its header, and its body, borrowed from the read buffer.
 ///
@@ -10,6 +18,14 @@ pub struct Call<'b> {
     pub info: CallInfo,
     /// The argument, one whole msgpack value.
     pub body: &'b [u8],
+}
+
+impl Call<'_> {
+    /// Returns the `Token` of the request's header, an extension that Go's codec neither writes nor reads. Ask for it within the
+    /// service's `call`: its future no longer has it.
+    pub fn token(&self) -> Option<GoStr> {
+        TOKEN.with_borrow(Clone::clone)
+    }
 }
 
 impl proconsul_types::Call for Call<'_> {

@@ -5,17 +5,21 @@ use std::{
     mem::MaybeUninit,
     net::SocketAddr,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner};
-use proconsul_types::RequestSeq;
+use proconsul_types::{RequestSeq, Secret};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::{HEADER_BYTES_MAX, ResponseHeader, write_passed_on_header};
+use crate::{
+    HEADER_BYTES_MAX, ResponseHeader,
+    header::{read_usual_response, write_header_with_token},
+};
 
 /// Largest reply that a client accepts.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -36,6 +40,7 @@ pub struct Client<IO> {
     input: BytesMut,
     /// A call was begun and not ended, so the position in the stream is unknown.
     broken: bool,
+    token: Option<Arc<Secret>>,
 }
 
 /// Reason why a call has no reply.
@@ -76,7 +81,13 @@ pub enum CallError {
 impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Creates a client of the server at the other end of `io`. The type byte, if there is one, has been written.
     pub fn new(io: IO) -> Self {
-        Self { io, seq: 0, input: BytesMut::new(), broken: false }
+        Self { io, seq: 0, input: BytesMut::new(), broken: false, token: None }
+    }
+
+    /// Puts a token into the header of every request, for [`Call::token`](crate::Call::token). Consul's methods do not read it.
+    #[must_use]
+    pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
+        Self { token, ..self }
     }
 
     /// Calls `method` and decodes its reply.
@@ -123,12 +134,22 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.broken = true;
         {
             let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + body.len());
-            write_passed_on_header(&mut request, method, seq, timeout, caller);
+            let token = self.token.as_ref().map(|token| token.reveal().as_bytes());
+            write_header_with_token(&mut request, method, seq, timeout, caller, token);
             request.extend_from_slice(body);
             self.io.write_all(&request).await?;
         }
         self.io.flush().await?;
-        let header: ResponseHeader = proconsul_msgpack::from_slice(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?;
+        if self.input.is_empty() && poll_fn(|cx| self.poll_first_bytes(cx)).await? == 0 {
+            return Err(CallError::Lost(seq));
+        }
+        let header = match read_usual_response(&self.input) {
+            Some((RequestSeq(seq), length)) => {
+                self.input.advance(length);
+                ResponseHeader { seq, ..ResponseHeader::default() }
+            }
+            None => proconsul_msgpack::from_slice(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
+        };
         if header.seq != seq.0 {
             return Err(CallError::OutOfStep { got: header.seq, expected: seq.0 });
         }

@@ -1,5 +1,5 @@
 //! Request and response headers: one msgpack value each.
-use std::{borrow::Cow, net::SocketAddr, time::Duration};
+use std::{borrow::Cow, fmt, net::SocketAddr, time::Duration};
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Wire};
 use proconsul_types::RequestSeq;
@@ -26,7 +26,7 @@ struct RequestFields {
     seq: u64,
 }
 
-/// The header as a map, with this project's `Timeout` and `Caller`.
+/// The header as a map, with this project's `Timeout`, `Caller` and `Token`.
 #[derive(Clone, Debug, Default, Wire)]
 struct NamedFields {
     #[wire(embed)]
@@ -35,6 +35,21 @@ struct NamedFields {
     timeout: i64,
     /// Address of the first caller, if servers passed the call on.
     caller: GoStr,
+    /// Credential of the caller, for services other than Consul's, which have theirs in the argument.
+    token: GoStr,
+}
+
+/// The rare keys of a header.
+#[derive(Default)]
+pub(crate) struct Additions {
+    pub(crate) caller: Option<SocketAddr>,
+    pub(crate) token: Option<GoStr>,
+}
+
+impl fmt::Debug for Additions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Additions").field("caller", &self.caller).finish_non_exhaustive()
+    }
 }
 
 /// Reads one header from the front of `data`. Returns the header and its length, or `None` when more bytes are needed.
@@ -45,14 +60,14 @@ struct NamedFields {
 /// # Errors
 /// The bytes are no header. The start of the next call is then unknown.
 pub fn read_request_header(data: &[u8]) -> Result<Option<(RequestHeader<'_>, usize)>, DecodeError> {
-    Ok(read_header_and_caller(data)?.map(|(header, _, used)| (header, used)))
+    Ok(read_header_and_additions(data)?.map(|(header, _, used)| (header, used)))
 }
 
-/// Header, address of the first caller, and the length.
-type Read<'b> = (RequestHeader<'b>, Option<SocketAddr>, usize);
+/// The header, its rare keys if it has any, and its length.
+type Read<'b> = (RequestHeader<'b>, Option<Box<Additions>>, usize);
 
-/// As [`read_request_header`], with the address of the first caller if a server has passed the call on.
-pub(crate) fn read_header_and_caller(data: &[u8]) -> Result<Option<Read<'_>>, DecodeError> {
+/// As [`read_request_header`], with the rare keys.
+pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>, DecodeError> {
     if let Some((header, used)) = read_usual(data) {
         return Ok(Some((header, None, used)));
     }
@@ -64,43 +79,67 @@ pub(crate) fn read_header_and_caller(data: &[u8]) -> Result<Option<Read<'_>>, De
         decoder.decode::<NamedFields>()
     };
     match decoded {
-        Ok(NamedFields { usual, timeout, caller }) => {
+        Ok(NamedFields { usual, timeout, caller, token }) => {
             let header = RequestHeader {
                 method: Cow::Owned(usual.service_method.as_bytes().to_vec()),
                 seq: RequestSeq(usual.seq),
                 timeout: u64::try_from(timeout).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos),
             };
             let caller = std::str::from_utf8(caller.as_bytes()).ok().and_then(|address| address.parse().ok());
-            Ok(Some((header, caller, decoder.position())))
+            let token = Some(token).filter(|token| !token.as_bytes().is_empty());
+            let additions = (caller.is_some() || token.is_some()).then(|| Box::new(Additions { caller, token }));
+            Ok(Some((header, additions, decoder.position())))
         }
         Err(error) if error.is_incomplete() => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-const USUAL_SEQ: &[u8] = b"\x82\xa3Seq";
+const SEQ_KEY: &[u8] = b"\xa3Seq";
 const USUAL_METHOD: &[u8] = b"\xadServiceMethod";
+const TIMEOUT_KEY: &[u8] = b"\xa7Timeout";
 
-/// Reads the form that every Go client writes, without a decoder. `None` means another form, or an incomplete header.
+/// Reads the form that every Go client writes, and the same with `Timeout`, without a decoder. `None` means another form, or an incomplete
+/// header.
 fn read_usual(data: &[u8]) -> Option<(RequestHeader<'_>, usize)> {
-    let rest = data.strip_prefix(USUAL_SEQ)?;
-    let (seq, rest) = match *rest.first()? {
-        small @ 0..=0x7f => (u64::from(small), &rest[1..]),
-        0xcc => (u64::from(*rest.get(1)?), &rest[2..]),
-        0xcd => (u64::from(u16::from_be_bytes(*rest.get(1..)?.first_chunk()?)), &rest[3..]),
-        0xce => (u64::from(u32::from_be_bytes(*rest.get(1..)?.first_chunk()?)), &rest[5..]),
-        0xcf => (u64::from_be_bytes(*rest.get(1..)?.first_chunk()?), &rest[9..]),
+    let (&keys @ (0x82 | 0x83), rest) = data.split_first()? else { return None };
+    let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
+    let (method, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
+    let (nanos, rest) = if keys == 0x83 { read_uint(rest.strip_prefix(TIMEOUT_KEY)?)? } else { (0, rest) };
+    // The decoder has the error for a number beyond Go's durations.
+    let timeout = (i64::try_from(nanos).ok()? > 0).then(|| Duration::from_nanos(nanos));
+    Some((RequestHeader { method: Cow::Borrowed(method), seq: RequestSeq(seq), timeout }, data.len() - rest.len()))
+}
+
+/// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
+/// error, another form, or an incomplete header.
+#[cfg(feature = "tokio")]
+pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
+    let (seq, rest) = read_uint(data.strip_prefix(b"\x83\xa5Error\xa0")?.strip_prefix(SEQ_KEY)?)?;
+    let (_, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
+    Some((RequestSeq(seq), data.len() - rest.len()))
+}
+
+/// Returns an unsigned integer, and the bytes after it.
+fn read_uint(data: &[u8]) -> Option<(u64, &[u8])> {
+    Some(match data.split_first()? {
+        (&small @ 0..=0x7f, rest) => (small.into(), rest),
+        (0xcc, rest) => rest.split_first().map(|(byte, rest)| ((*byte).into(), rest))?,
+        (0xcd, rest) => rest.split_first_chunk().map(|(bytes, rest)| (u16::from_be_bytes(*bytes).into(), rest))?,
+        (0xce, rest) => rest.split_first_chunk().map(|(bytes, rest)| (u32::from_be_bytes(*bytes).into(), rest))?,
+        (0xcf, rest) => rest.split_first_chunk().map(|(bytes, rest)| (u64::from_be_bytes(*bytes), rest))?,
+        _ => return None,
+    })
+}
+
+/// Returns a string of less than 64 KiB, and the bytes after it.
+fn read_raw(data: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = match data.split_first()? {
+        (&fix @ 0xa0..=0xbf, rest) => (usize::from(fix & 0x1f), rest),
+        (0xda, rest) => rest.split_first_chunk().map(|(bytes, rest)| (u16::from_be_bytes(*bytes).into(), rest))?,
         _ => return None,
     };
-    let rest = rest.strip_prefix(USUAL_METHOD)?;
-    let (length, rest) = match *rest.first()? {
-        fix @ 0xa0..=0xbf => (usize::from(fix & 0x1f), &rest[1..]),
-        0xda => (usize::from(u16::from_be_bytes(*rest.get(1..)?.first_chunk()?)), &rest[3..]),
-        _ => return None,
-    };
-    let method = rest.get(..length)?;
-    let used = data.len() - rest.len() + length;
-    Some((RequestHeader { method: Cow::Borrowed(method), seq: RequestSeq(seq), timeout: None }, used))
+    rest.split_at_checked(length)
 }
 
 /// Appends a request header as Go writes it, plus `Timeout` if there is one.
@@ -116,18 +155,34 @@ pub fn write_passed_on_header(
     timeout: Option<Duration>,
     caller: Option<SocketAddr>,
 ) {
-    out.push(0x82 + u8::from(timeout.is_some()) + u8::from(caller.is_some()));
-    out.extend_from_slice(b"\xa3Seq");
+    write_header_with_token(out, method, seq, timeout, caller, None);
+}
+
+/// As [`write_passed_on_header`], plus `Token` if there is one.
+pub(crate) fn write_header_with_token(
+    out: &mut Vec<u8>,
+    method: &str,
+    seq: RequestSeq,
+    timeout: Option<Duration>,
+    caller: Option<SocketAddr>,
+    token: Option<&[u8]>,
+) {
+    out.push(0x82 + u8::from(timeout.is_some()) + u8::from(caller.is_some()) + u8::from(token.is_some()));
+    out.extend_from_slice(SEQ_KEY);
     write_uint(out, seq.0);
     out.extend_from_slice(USUAL_METHOD);
     write_raw(out, method.as_bytes());
     if let Some(timeout) = timeout {
-        out.extend_from_slice(b"\xa7Timeout");
+        out.extend_from_slice(TIMEOUT_KEY);
         write_uint(out, u64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX as u64).min(i64::MAX as u64));
     }
     if let Some(caller) = caller {
         out.extend_from_slice(b"\xa6Caller");
         write_raw(out, caller.to_string().as_bytes());
+    }
+    if let Some(token) = token {
+        out.extend_from_slice(b"\xa5Token");
+        write_raw(out, token);
     }
 }
 
@@ -146,7 +201,7 @@ pub struct ResponseHeader {
 pub fn write_response_header(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, method: &[u8]) {
     out.extend_from_slice(b"\x83\xa5Error");
     write_raw(out, error);
-    out.extend_from_slice(b"\xa3Seq");
+    out.extend_from_slice(SEQ_KEY);
     write_uint(out, seq.0);
     out.extend_from_slice(USUAL_METHOD);
     write_raw(out, method);
@@ -251,11 +306,11 @@ mod tests {
             let caller = address.parse().ok();
             let mut out = Vec::new();
             write_passed_on_header(&mut out, "KVS.Get", RequestSeq(1), Some(Duration::from_secs(1)), caller);
-            let (header, read, used) = read_header_and_caller(&out).expect("a header").expect("all of it");
+            let (header, read, used) = read_header_and_additions(&out).expect("a header").expect("all of it");
             assert_eq!((header.timeout, read, used), (Some(Duration::from_secs(1)), caller, out.len()));
         }
         let (.., caller, _) =
-            read_header_and_caller(b"\x83\xa3Seq\x01\xa6Caller\xa1x\xadServiceMethod\xa1x").unwrap().unwrap();
+            read_header_and_additions(b"\x83\xa3Seq\x01\xa6Caller\xa1x\xadServiceMethod\xa1x").unwrap().unwrap();
         assert_eq!(caller, None, "no address");
     }
 

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, time::Duration};
 use proconsul_msgpack::{GoStr, Scan, Scanner};
 use proconsul_types::RequestSeq;
 
-use crate::{HEADER_BYTES_MAX, MethodTable, header::read_header_and_caller};
+use crate::{
+    HEADER_BYTES_MAX, MethodTable,
+    header::{Additions, read_header_and_additions},
+};
 
 /// Largest request body that is accepted. Consul has no such limit; the largest legal request, a key's value over RPC,
 /// is limited by Raft to a few MiB.
@@ -134,8 +137,8 @@ impl Partial {
 #[derive(Debug, Default)]
 pub struct Intake {
     phase: Phase,
-    /// Address of the first caller, if a server has passed the pending call on.
-    caller: Option<Box<SocketAddr>>,
+    /// The rare keys in the header of the pending call.
+    additions: Option<Box<Additions>>,
 }
 
 impl Intake {
@@ -155,12 +158,12 @@ impl Intake {
     }
 
     fn header<'d>(&mut self, rest: &'d [u8], at: &mut usize, methods: &MethodTable) -> Step<'d> {
-        let (header, caller, used) = match read_header_and_caller(rest) {
+        let (header, additions, used) = match read_header_and_additions(rest) {
             Ok(None) if rest.len() <= HEADER_BYTES_MAX => return Step::Wait,
-            Ok(Some((header, caller, used))) if used <= HEADER_BYTES_MAX => (header, caller, used),
+            Ok(Some((header, additions, used))) if used <= HEADER_BYTES_MAX => (header, additions, used),
             _ => return self.close(),
         };
-        self.caller = caller.map(Box::new);
+        self.additions = additions;
         *at += used;
         let method = match methods.find(&header.method) {
             Ok(method) => method,
@@ -252,7 +255,12 @@ impl Intake {
 
     /// Address of the first caller of the pending call, as the server that forwarded it reports it. `None`: the peer itself calls.
     pub fn caller(&self) -> Option<SocketAddr> {
-        self.caller.as_deref().copied()
+        self.additions.as_ref()?.caller
+    }
+
+    /// Returns the `Token` in the header of the pending call.
+    pub fn token(&self) -> Option<&GoStr> {
+        self.additions.as_ref()?.token.as_ref()
     }
 
     /// Returns true while a call is being answered.

@@ -19,7 +19,11 @@ mod stream; // state of one stream
 mod timer; // the only timer of a connection
 mod turn; // decodes, dispatches and answers calls, for either kind
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 pub use connection::Connection;
 pub use describe::{ASKING_MAX, CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription};
@@ -38,6 +42,11 @@ pub use single::SingleServer;
 use tower_service::Service;
 
 use crate::{Answer, Call, Fault, MethodTable, Registry};
+
+/// Returns the time of tokio's clock, which tests can move.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
 
 /// A net/rpc server: service, method registry and limits, shared by all its connections.
 #[derive(Clone)]
@@ -86,6 +95,12 @@ impl<S> Server<S> {
     /// Creates a server whose calls go to `service`, which leads to the handlers of `registry`, perhaps through layers.
     pub fn new(service: S, registry: Arc<Registry>, limits: Limits) -> Self {
         Self { service, registry, limits: Arc::new(limits), resets: ResetObserver::default() }
+    }
+
+    /// Returns a server with the same methods and limits whose calls go to `service`, for a service that belongs to one connection.
+    pub fn with_service<T>(&self, service: T) -> Server<T> {
+        let Self { registry, limits, resets, .. } = self;
+        Server { service, registry: Arc::clone(registry), limits: Arc::clone(limits), resets: resets.clone() }
     }
 
     /// Calls `observe` with every stream that a session resets to free memory for its others. `observe` runs within the

@@ -45,7 +45,7 @@ impl Connection {
         Arc::new(Self {
             id,
             peer,
-            since: Instant::now(),
+            since: super::now(),
             asked: AtomicU8::new(Stop::No as u8),
             waker: AtomicWaker::new(),
             answers: Mutex::new(Vec::new()),

@@ -117,7 +117,7 @@ impl<S> Server<S> {
         SessionServer {
             io,
             turn: Turn::new(self.clone(), connection),
-            session: Session::new(Side::Server, yamux, Instant::now()),
+            session: Session::new(Side::Server, yamux, super::now()),
             unsent: Unsent::default(),
             timer: Timer::default(),
             held: 0,
@@ -125,7 +125,7 @@ impl<S> Server<S> {
             holds_reads: false,
             large_pending: VecDeque::new(),
             served_newest: false,
-            large_paused_until: Instant::now(),
+            large_paused_until: super::now(),
             slow: VecDeque::new(),
             closing: false,
             go_away: GoAway::default(),
@@ -201,7 +201,7 @@ where
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
     fn take_turn(&mut self, input: &mut [u8], cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        let now = Instant::now();
+        let now = super::now();
         let asked = self.turn.connection.asked();
         if asked.describe {
             self.turn.connection.tell(self.describe(now));

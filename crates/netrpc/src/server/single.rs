@@ -137,7 +137,7 @@ where
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
     fn take_turn(&mut self, buffers: &mut Buffers, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        let now = Instant::now();
+        let now = super::now();
         let asked = self.turn.connection.asked();
         if asked.describe {
             self.turn.connection.tell(self.describe(now));

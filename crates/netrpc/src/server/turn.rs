@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proconsul_budget::{Account, LARGE_REQUEST_BYTES, TURN, Work, connection_turn_is_over, within};
+use proconsul_budget::{Account, LARGE_REQUEST_BYTES, Scoped, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
 use proconsul_types::{CallInfo, MethodRow, RequestSeq};
 
@@ -20,7 +20,7 @@ use super::{
     late_encoding::LateEncoding,
     spans,
 };
-use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, write_error, write_response_header};
+use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, call::TOKEN, write_error, write_response_header};
 
 /// Longest incomplete body that is checked for errors.
 const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
@@ -165,7 +165,9 @@ where
                     };
                     let to = To { stream, seq, method: row };
                     let waiting = sink.waiting();
+                    let token = intake.token().map(|token| Scoped::set(&TOKEN, token.clone()));
                     let answered = self.call(sink, to, Call { info, body }, cx);
+                    drop(token);
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
                         Answered::Open => intake.answered(),

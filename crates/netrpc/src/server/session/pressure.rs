@@ -90,7 +90,7 @@ where
                 let began = Instant::now();
                 self.serve(key, &[], now, cx);
                 if self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING / 2 {
-                    self.large_paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+                    self.large_paused_until = crate::server::now() + began.elapsed() * PAUSE_FACTOR;
                 }
             }
         }
