@@ -11,10 +11,13 @@ pub mod http2; // HTTP/2 as a pure core
 mod long_status; // shortens a status that repeats a large request
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
+#[cfg(feature = "reflection")]
+mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers
 mod surface; // services behind one kind of connection
 mod timeout; // the header `grpc-timeout`
 mod unfinished; // bound on unfinished messages
+mod whole_service; // rows for services without a table
 
 pub use answer::{Answer, Refusal};
 #[allow(deprecated, reason = "the name stays for programs that have it")]
@@ -29,7 +32,10 @@ pub use http2::{
 };
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
+#[cfg(feature = "reflection")]
+pub use reflection::reflection;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,
 };
 pub use unfinished::UNFINISHED_BYTES_MAX;
+pub use whole_service::whole_service;

@@ -1,3 +1,4 @@
+use http::Extensions;
 use proconsul_types::GrpcRow;
 use tonic::Status;
 
@@ -8,6 +9,11 @@ pub trait MethodFilter: Send + Sync {
     /// # Errors
     /// The connection may not call it. The client gets this status.
     fn check(&self, row: &GrpcRow) -> Result<(), Status>;
+
+    /// Adds what is known about the connection to the extensions of a request that was let through.
+    fn annotate(&self, extensions: &mut Extensions) {
+        let _unchanged = extensions;
+    }
 }
 
 /// Lets every call through.

@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use http::{Request, Response, request::Parts};
@@ -15,6 +15,7 @@ use metrics::Counter;
 use proconsul_budget::Work;
 use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, stack};
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
+use tokio::time::Instant;
 use tonic::{Status, body::Body, server::NamedService};
 use tower_service::Service;
 
@@ -40,6 +41,7 @@ pub struct Surface {
     listener: GrpcListener,
     /// Method table. A row's place in it is the method's number in the layers.
     rows: Vec<&'static GrpcRow>,
+    /// Methods by path. The path of a [`whole_service`](crate::whole_service) is its name.
     methods: HashMap<&'static str, Method>,
     services: HashSet<&'static str>,
     stack: Layers,
@@ -148,7 +150,7 @@ impl Surface {
     /// The table has no method of the service, or offers one on other listeners only.
     #[must_use]
     pub fn with<S: Handler + NamedService + 'static>(self, service: S) -> Self {
-        self.register(service, &[])
+        self.register(S::NAME, Arc::new(service), &[])
     }
 
     /// Registers a service without the methods that `waiting` names. They answer UNIMPLEMENTED, whatever
@@ -158,21 +160,29 @@ impl Surface {
     /// As [`with`](Self::with).
     #[must_use]
     pub fn with_waiting<S: Handler + NamedService + 'static>(self, service: S, waiting: &[&str]) -> Self {
-        self.register(service, waiting)
+        self.register(S::NAME, Arc::new(service), waiting)
     }
 
-    fn register<S: Handler + NamedService + 'static>(mut self, service: S, waiting: &[&str]) -> Self {
-        let handler: Arc<dyn Handler> = Arc::new(service);
+    /// As [`with`](Self::with), for a service whose name is known only at run time.
+    ///
+    /// # Panics
+    /// As [`with`](Self::with).
+    #[must_use]
+    pub fn with_named(self, name: &'static str, handler: Arc<dyn Handler>) -> Self {
+        self.register(name, handler, &[])
+    }
+
+    fn register(mut self, name: &'static str, handler: Arc<dyn Handler>, waiting: &[&str]) -> Self {
         let mut known = false;
-        for (index, row) in self.rows.iter().enumerate().filter(|(_, row)| row.row.service() == S::NAME) {
+        for (index, row) in self.rows.iter().enumerate().filter(|(_, row)| row.row.service() == name) {
             assert!(row.is_on(self.listener), "{} is not for the {} surface", row.row.name, self.listener.as_str());
             let is_implemented = !waiting.contains(&row.row.method());
             let index = u16::try_from(index).unwrap_or(u16::MAX);
             self.methods.insert(row.path, Method { row, index, is_implemented, handler: Arc::clone(&handler) });
             known = true;
         }
-        assert!(known, "{} has no row in the method table", S::NAME);
-        self.services.insert(S::NAME);
+        assert!(known, "{name} has no row in the method table");
+        self.services.insert(name);
         self
     }
 
@@ -200,6 +210,9 @@ impl Surface {
             return Ok(method);
         }
         let Some((service, name)) = request_headers::split_path(path) else { return Err(malformed_method(path)) };
+        if let Some(method) = self.methods.get(service).filter(|_| !service.starts_with('/')) {
+            return Ok(method);
+        }
         if !self.services.contains(service) {
             return Err(unknown_service(service));
         }
@@ -239,13 +252,14 @@ impl Surface {
         filter: &dyn MethodFilter,
     ) -> Result<GrpcCall, Box<Response<Body>>> {
         self.counts.requests.increment(1);
-        let received = Instant::now();
+        let received = Instant::now().into_std();
         let timeout = request_headers::read(&parts).map_err(|invalid| Box::new(invalid.into_response()))?;
         let method = self.find(parts.uri.path()).and_then(|method| filter.check(method.row).map(|()| method));
         let method = method.map_err(|status| Box::new(status.into_http()))?;
         let deadline = timeout.and_then(|timeout| received.checked_add(timeout));
         let mut request = Request::from_parts(parts, body);
         request.extensions_mut().insert(Peer { address: peer, deadline });
+        filter.annotate(request.extensions_mut());
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };
         Ok(GrpcCall { info, row: method.row, request, handler: Arc::clone(&method.handler) })
     }

@@ -19,7 +19,6 @@ mod peer_stream; // streams of peered clusters
 mod peering; // stored peerings, and their tokens
 mod peers; // replication with peered clusters
 mod reach; // restriction of peered clusters to one service
-mod reflection; // names and descriptors of the services
 mod registered; // services on their surfaces
 mod resource; // resource service of the v2 API
 mod routing; // choice of the server that answers a call

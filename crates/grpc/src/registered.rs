@@ -36,7 +36,6 @@ use crate::{
     peer_stream::PeerStreams,
     peering::Peerings,
     peers::{PeeringDuty, Peers},
-    reflection,
     resource::{Forwarding, Reaper, Resources, Watches},
     routing::Routing,
     server_discovery::ServerDiscovery,
@@ -188,9 +187,9 @@ impl Surfaces {
         let raft_forwarding =
             new(RaftForwarding).with(FieldLimit(ForwardingServiceServer::new(Forwarding::new(&deps.context))));
         Ok(Self {
-            internal: Arc::new(reflection::with(internal)),
+            internal: Arc::new(with_reflection(internal)),
             // Reflection does not list xDS, because it does not have Envoy's descriptors.
-            external: Arc::new(reflection::with(external).with(xds.clone())),
+            external: Arc::new(with_reflection(external).with(xds.clone())),
             raft_forwarding: Arc::new(raft_forwarding),
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),
@@ -218,6 +217,12 @@ impl Surfaces {
         self.resource_watches.end_all();
         self.read_waiters.end_all();
     }
+}
+
+/// Adds reflection of the services registered so far. Consul has it on the external surface, this server on the internal one too.
+fn with_reflection(surface: Surface) -> Surface {
+    let services = proconsul_grpc_server::reflection(&surface.services(), &[proconsul_proto::FDS]);
+    services.into_iter().fold(surface, |surface, (name, service)| surface.with_named(name, service))
 }
 
 #[cfg(test)]
