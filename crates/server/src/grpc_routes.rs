@@ -1,31 +1,27 @@
 //! gRPC connections of the server port, the gRPC ports and their unix sockets.
 use std::{
-    collections::HashMap,
-    io,
     net::SocketAddr,
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
 
 use http::{Request, Response};
-use parking_lot::Mutex;
 use proconsul_admin::Proxies;
-use proconsul_grpc::{Connection, ConnectionError, Handler, Reach, Surface, Surfaces, XdsRoute};
+use proconsul_grpc::{Connection, Handler, Reach, Surface, Surfaces, XdsRoute};
 use proconsul_mux::{
-    HTTP2_PREFACE, Reason, Route,
+    Reason, Route,
     driver::{Accepted, Entry, Serve},
 };
 use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
+use proconsul_rpc::connections::{OpenConnections, serve_grpc};
 use proconsul_types::RequestSeq;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 use tracing::Instrument;
-
-use crate::GRPC_HANDSHAKE_TIMEOUT;
 
 /// Serves gRPC connections and lists them.
 pub(crate) struct GrpcRoutes {
@@ -38,8 +34,7 @@ pub(crate) struct GrpcRoutes {
     /// Datacenter of the node.
     datacenter: Box<str>,
     /// Connections by their id in the port's registry.
-    connections: Mutex<HashMap<u64, Arc<Connection>>>,
-    stopping: AtomicBool,
+    connections: OpenConnections<Connection>,
     /// The xDS streams, for the admin listeners. The owner of the service keeps it alive.
     proxies: OnceLock<Weak<dyn Proxies>>,
     /// Number of connections on unix sockets and within the process since the start.
@@ -59,8 +54,7 @@ impl GrpcRoutes {
             xds,
             surfaces: None,
             datacenter: datacenter.into(),
-            connections: Mutex::default(),
-            stopping: AtomicBool::new(false),
+            connections: OpenConnections::default(),
             proxies: OnceLock::new(),
             socket_connections: AtomicU64::new(0),
         }
@@ -85,26 +79,23 @@ impl GrpcRoutes {
 
     /// Number of open gRPC connections.
     pub(crate) fn connections(&self) -> usize {
-        self.connections.lock().len()
+        self.connections.count()
     }
 
     /// Open gRPC connections.
     pub(crate) fn list(&self) -> Vec<Arc<Connection>> {
-        self.connections.lock().values().cloned().collect()
+        self.connections.list()
     }
 
     /// Asks every connection to end, including later ones.
     pub(crate) fn stop(&self, how: Stop) {
-        self.stopping.store(true, SeqCst);
         self.surfaces.iter().for_each(Surfaces::end_streams);
-        for connection in self.connections.lock().values() {
-            connection.stop(how);
-        }
+        self.connections.stop(how);
     }
 
     /// Describes the calls of the connection with this id; `None`: it is not a gRPC connection.
     pub(crate) fn describe(&self, id: u64) -> Option<Description> {
-        let connection = self.connections.lock().get(&id).cloned()?;
+        let connection = self.connections.get(id)?;
         let calls = connection.calls();
         let (begun, refused) = connection.counts();
         let stream = |call: &proconsul_grpc::CallDescription| StreamDescription {
@@ -148,37 +139,8 @@ impl GrpcRoutes {
 
     /// Serves a connection until it ends.
     pub(crate) async fn serve_accepted(&self, accepted: Accepted) -> Reason {
-        let Accepted { route, io, peer, entry } = accepted;
-        let Some(surface) = self.surface(route) else { return Reason::NotServed };
-        let guard = self.register(entry.id(), Connection::new(peer, self.reach(route, &entry)));
-        let seen = Arc::clone(&entry);
-        let begun = move || seen.bytes_in() >= HTTP2_PREFACE.len() as u64;
-        // HTTP/2's keepalive begins only after the preface.
-        let no_preface = async {
-            tokio::time::sleep(GRPC_HANDSHAKE_TIMEOUT).await;
-            if begun() {
-                std::future::pending::<()>().await;
-            }
-        };
-        let served = tokio::select! {
-            biased;
-            served = Arc::clone(&guard.connection).run(Arc::clone(surface), io, &begun) => served,
-            () = no_preface, if route == Route::ExternalGrpc => {
-                entry.note(format!("no HTTP/2 preface came on the gRPC port within {GRPC_HANDSHAKE_TIMEOUT:?}"));
-                return Reason::PrefaceTimeout;
-            }
-        };
-        match served {
-            Ok(()) if self.stopping.load(SeqCst) => Reason::Stopped,
-            Ok(()) => Reason::PeerClosed,
-            Err(end) => {
-                let reason = close_reason(&end);
-                if !matches!(reason, Reason::PeerClosed | Reason::Stopped) {
-                    entry.note(end.to_string());
-                }
-                reason
-            }
-        }
+        let Some(surface) = self.surface(accepted.route) else { return Reason::NotServed };
+        serve_grpc(&self.connections, surface, self.reach(accepted.route, &accepted.entry), accepted).await
     }
 
     /// Serves a connection of a unix socket until it ends. `sni` is the server name of its TLS session.
@@ -189,8 +151,8 @@ impl GrpcRoutes {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         let connection = Connection::new(unspecified, Reach::of(sni, &self.datacenter));
         // The port's registry does not list this connection, and numbers its own from the low end.
-        let guard = self.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
-        if let Err(end) = Arc::clone(&guard.connection).run(Arc::clone(&self.external), io, is_begun).await {
+        let guard = self.connections.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
+        if let Err(end) = Arc::clone(&guard).run(Arc::clone(&self.external), io, is_begun).await {
             tracing::debug!(%end, "a gRPC connection of a unix socket ended");
         }
     }
@@ -208,15 +170,6 @@ impl GrpcRoutes {
         };
         surface.call_locally(request, peer, reach).await
     }
-
-    fn register(&self, id: u64, connection: Arc<Connection>) -> ConnectionGuard<'_> {
-        self.connections.lock().insert(id, Arc::clone(&connection));
-        // Read after the insert: a stop that missed this connection has set the flag before.
-        if self.stopping.load(SeqCst) {
-            connection.stop(Stop::Drain);
-        }
-        ConnectionGuard { routes: self, id, connection }
-    }
 }
 
 impl Serve for GrpcRoutes {
@@ -233,29 +186,4 @@ impl Serve for GrpcRoutes {
 /// Local connections have no time limit for their preface.
 fn is_begun() -> bool {
     true
-}
-
-/// Guard of a connection in the list; dropping it removes the connection.
-struct ConnectionGuard<'r> {
-    routes: &'r GrpcRoutes,
-    id: u64,
-    connection: Arc<Connection>,
-}
-
-impl Drop for ConnectionGuard<'_> {
-    fn drop(&mut self) {
-        self.routes.connections.lock().remove(&self.id);
-    }
-}
-
-/// Maps the end of a connection to the reason that the port reports.
-fn close_reason(error: &ConnectionError) -> Reason {
-    match error {
-        ConnectionError::Stopped => Reason::Stopped,
-        ConnectionError::TooManyPings => Reason::Http2Pings,
-        ConnectionError::KeepaliveTimeout => Reason::Http2Keepalive,
-        ConnectionError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => Reason::PeerClosed,
-        ConnectionError::Io(_) => Reason::Reset,
-        _ => Reason::Http2Violation,
-    }
 }

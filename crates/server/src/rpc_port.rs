@@ -1,30 +1,21 @@
 //! Connections of the server port after route detection.
 use std::{
-    collections::HashMap,
-    error::Error as _,
-    fmt,
     future::Future,
-    io::ErrorKind,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::Arc,
     task::{Context, Poll},
 };
 
-use parking_lot::Mutex;
 use proconsul_gossip::Pool;
 use proconsul_mux::{
     Reason, Route,
-    driver::{Accepted, Entry, Serve, Stream},
+    driver::{Accepted, Serve, Stream},
 };
 use proconsul_netrpc::{
     Answer, Fault,
     server::{Connection, End, RpcService, Server, SessionServer, SingleServer, Stop},
 };
-use proconsul_types::metric;
-use proconsul_yamux::SessionError;
+use proconsul_rpc::connections::{OpenConnections, record_end};
 use tracing::Instrument;
 
 use crate::{
@@ -42,12 +33,11 @@ pub(crate) struct RpcPort {
     /// Serves type bytes 8 and 9, and the gRPC ports.
     grpc: Arc<GrpcRoutes>,
     /// net/rpc connections by their id in the port's registry.
-    connections: Mutex<HashMap<u64, Arc<Connection>>>,
+    connections: OpenConnections<Connection>,
     /// Gossip pool between datacenters; `None`: the server has none.
     wan_pool: Option<Pool>,
     /// Serves type byte 1; `None`: the server keeps its data in memory.
     cluster: Option<Arc<Cluster>>,
-    stopping: AtomicBool,
     resets: Arc<StreamResets>,
 }
 
@@ -65,10 +55,9 @@ impl RpcPort {
             insecure,
             snapshots,
             grpc: Arc::new(grpc),
-            connections: Mutex::default(),
+            connections: OpenConnections::default(),
             wan_pool: None,
             cluster: None,
-            stopping: AtomicBool::new(false),
             resets,
         }
     }
@@ -97,22 +86,19 @@ impl RpcPort {
 
     /// Asks every connection to end, including later ones.
     pub(crate) fn stop(&self, how: Stop) {
-        self.stopping.store(true, SeqCst);
+        self.connections.stop(how);
         self.snapshots.stop(how);
         self.grpc.stop(how);
-        for connection in self.connections.lock().values() {
-            connection.stop(how);
-        }
     }
 
     /// Returns true after [`stop`](Self::stop).
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(SeqCst)
+        self.connections.is_stopping()
     }
 
     /// Number of open net/rpc and gRPC connections.
     pub(crate) fn connections(&self) -> usize {
-        self.connections.lock().len() + self.grpc.connections()
+        self.connections.count() + self.grpc.connections()
     }
 
     /// Streams that yamux sessions reset.
@@ -132,7 +118,7 @@ impl RpcPort {
 
     /// The net/rpc connection with this id in the port's registry.
     pub(crate) fn connection(&self, id: u64) -> Option<Arc<Connection>> {
-        self.connections.lock().get(&id).cloned()
+        self.connections.get(id)
     }
 
     /// Serves a connection that does not carry net/rpc.
@@ -159,30 +145,6 @@ impl RpcPort {
             _ => Reason::NotServed,
         }
     }
-
-    fn register(&self, accepted: &Accepted) -> ConnectionGuard<'_> {
-        let id = accepted.entry.id();
-        let connection = Connection::with_id(id, accepted.peer);
-        self.connections.lock().insert(id, Arc::clone(&connection));
-        // Read after the insert: a stop that missed this connection has set the flag before.
-        if self.is_stopping() {
-            connection.stop(Stop::Drain);
-        }
-        ConnectionGuard { port: self, id, connection }
-    }
-}
-
-/// Guard of a connection in the port's list; dropping it removes the connection.
-struct ConnectionGuard<'p> {
-    port: &'p RpcPort,
-    id: u64,
-    connection: Arc<Connection>,
-}
-
-impl Drop for ConnectionGuard<'_> {
-    fn drop(&mut self) {
-        self.port.connections.lock().remove(&self.id);
-    }
 }
 
 impl Serve for RpcPort {
@@ -201,8 +163,9 @@ impl Serve for RpcPort {
         let mut net_rpc = None;
         let mut other: Option<Pin<Box<dyn Future<Output = Reason> + Send + '_>>> = None;
         if is_net_rpc {
-            let guard = self.register(&accepted);
-            let connection = Arc::clone(&guard.connection);
+            let id = accepted.entry.id();
+            let guard = self.connections.register(id, Connection::with_id(id, accepted.peer));
+            let connection = Arc::clone(&guard);
             let Accepted { io, entry, .. } = accepted;
             let serving = match route {
                 Route::RpcMulti => Serving::Session(self.rpc.session(io, connection)),
@@ -216,7 +179,10 @@ impl Serve for RpcPort {
         }
         async move {
             match (&mut net_rpc, &mut other) {
-                (Some((serving, guard, entry)), _) => guard.record_end(serving.await, entry),
+                (Some((serving, guard, entry)), _) => {
+                    let ended = serving.await;
+                    record_end(guard, ended, entry)
+                }
                 (None, Some(other)) => other.await,
                 (None, None) => Reason::NotServed,
             }
@@ -246,62 +212,3 @@ where
         }
     }
 }
-
-impl ConnectionGuard<'_> {
-    /// Records the end of the connection, counts faults, and returns the reason.
-    fn record_end(&self, ended: Result<(), End>, entry: &Entry) -> Reason {
-        match ended {
-            Ok(()) if self.connection.stopping() == Stop::No => Reason::PeerClosed,
-            Ok(()) => Reason::Stopped,
-            Err(end) => {
-                let reason = close_reason(&end);
-                // Consul's count of connections that ended for a fault. A network that failed is nobody's.
-                if !matches!(reason, Reason::Stopped | Reason::Reset | Reason::PeerClosed) {
-                    metrics::counter!(metric::RPC_REQUEST_ERROR.name).increment(1);
-                }
-                entry.note(Chain(&end).to_string());
-                reason
-            }
-        }
-    }
-}
-
-/// Maps the end of a connection to the reason that the port reports.
-fn close_reason(end: &End) -> Reason {
-    use SessionError::{GoAway, KeepaliveTimeout, OpenTimeout, WriteTimeout};
-    match end {
-        End::Stopped => Reason::Stopped,
-        // The end of a TLS session that was not announced: few peers but Go's announce it.
-        End::Io(error) if error.kind() == ErrorKind::UnexpectedEof => Reason::PeerClosed,
-        End::Io(_) => Reason::Reset,
-        End::SlowReader { .. } | End::Session(WriteTimeout) => Reason::SlowReader,
-        End::SlowRequest { .. } => Reason::SlowRequest,
-        End::Malformed => Reason::Malformed,
-        End::Refused => Reason::RequestRefused,
-        End::Session(KeepaliveTimeout | OpenTimeout(_)) => Reason::YamuxKeepalive,
-        End::Session(GoAway(_)) => Reason::YamuxGoAway,
-        End::Session(_) => Reason::YamuxViolation,
-    }
-}
-
-/// Displays an error with its causes as one text.
-struct Chain<'e>(&'e End);
-
-impl fmt::Display for Chain<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)?;
-        // The session's error is in the text of the end already.
-        let mut cause = match self.0 {
-            End::Session(error) => error.source(),
-            other => other.source(),
-        };
-        while let Some(error) = cause {
-            write!(f, ": {error}")?;
-            cause = error.source();
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -28,8 +28,8 @@ fn every_end_has_its_reason() {
 fn a_reason_says_each_cause_once() {
     let end = End::Session(SessionError::Frame(FrameError::Version(9)));
     assert_eq!(
-        Chain(&end).to_string(),
+        with_causes(&end),
         "yamux: the peer sent something that is not yamux: frame of protocol version 9, only 0 is known"
     );
-    assert_eq!(Chain(&End::Io(ErrorKind::TimedOut.into())).to_string(), "timed out");
+    assert_eq!(with_causes(&End::Io(ErrorKind::TimedOut.into())), "timed out");
 }

@@ -1,0 +1,13 @@
+//! The attribute `service` of `proconsul-rpc`, which documents it.
+mod declaration; // reads a trait, and finds its mistakes
+mod expansion; // writes the trait, its server and its client
+
+use proc_macro::TokenStream;
+
+/// This is the procedural macro behind `proconsul_rpc::service`.
+#[proc_macro_attribute]
+pub fn service(options: TokenStream, item: TokenStream) -> TokenStream {
+    declaration::Service::read(options.into(), item.into())
+        .map_or_else(syn::Error::into_compile_error, |service| expansion::expand(&service))
+        .into()
+}

@@ -1,0 +1,211 @@
+//! Collects the servers and the settings of a client, checks them, and builds it.
+use std::{
+    fmt::{self, Display},
+    future::{Future, ready},
+    io,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
+use proconsul_mux::{Route, driver::Tls};
+use proconsul_router::{Directory, Io, Order, Router, RouterOptions, TcpConnect};
+use proconsul_types::Secret;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tower_layer::Layer;
+
+use super::{
+    Client, Outgoing, Servers, Shared,
+    connector::{Connector, Open},
+    discovery::{Discovery, Lists},
+};
+use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
+
+/// Default time limit of a net/rpc call with all its attempts, as in Consul's agents.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Length of the longest token. It has to fit into the header of each request.
+pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
+
+/// The router's name for the servers, unless their certificates have another.
+const DATACENTER: &str = "dc1";
+
+/// The servers and the settings of a client.
+#[must_use = "call `build` to get the client"]
+pub struct ClientBuilder {
+    names: Vec<String>,
+    lists: Option<Lists>,
+    in_memory: Vec<Weak<Port>>,
+    open: Option<Open>,
+    layers: Layers<Outgoing>,
+    token: Option<Arc<Secret>>,
+    timeout: Option<Duration>,
+    options: RouterOptions,
+    #[cfg(feature = "tls")]
+    certificates: Option<crate::Certificates>,
+}
+
+impl Default for ClientBuilder {
+    fn default() -> Self {
+        Self {
+            names: Vec::new(),
+            lists: None,
+            in_memory: Vec::new(),
+            open: None,
+            layers: Layers::default(),
+            token: None,
+            timeout: Some(CALL_TIMEOUT),
+            options: RouterOptions::default(),
+            #[cfg(feature = "tls")]
+            certificates: None,
+        }
+    }
+}
+
+impl ClientBuilder {
+    /// Adds servers as `host:port`. Each address of a DNS name is a server, and names are [looked up again](crate::LOOKUP_INTERVAL).
+    pub fn servers(mut self, servers: impl IntoIterator<Item: Display>) -> Self {
+        self.names.extend(servers.into_iter().map(|server| server.to_string()));
+        self
+    }
+
+    /// Takes servers from a stream, whose each item replaces the item before it. A server that is no longer listed finishes its calls.
+    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item.
+    pub fn discover(self, lists: impl Stream<Item = Vec<SocketAddr>> + Send + 'static) -> Self {
+        Self { lists: Some(lists.boxed()), ..self }
+    }
+
+    /// Adds a server of this process, which is reached without a socket and without TLS. Call it again for a test with several servers.
+    pub fn in_memory(mut self, server: &Server) -> Self {
+        self.in_memory.push(Arc::downgrade(&server.port));
+        self
+    }
+
+    /// Connects with mTLS.
+    #[cfg(feature = "tls")]
+    pub fn tls(self, certificates: crate::Certificates) -> Self {
+        Self { certificates: Some(certificates), ..self }
+    }
+
+    /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
+    /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`].
+    pub fn connect_with<IO, F>(self, open: impl Fn(SocketAddr, Route) -> F + Send + Sync + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        F: Future<Output = io::Result<IO>> + Send + 'static,
+    {
+        let open: Open =
+            Box::new(move |address, route| open(address, route).map_ok(|io| Box::new(io) as Box<dyn Io>).boxed());
+        Self { open: Some(open), ..self }
+    }
+
+    /// Sends a token with every call of both RPC systems, for [`Context::token`](crate::Context::token).
+    pub fn token(self, token: impl Into<Box<str>>) -> Self {
+        Self { token: Some(Arc::new(Secret::new(token))), ..self }
+    }
+
+    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. The server learns it as the call's deadline.
+    pub fn timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
+        Self { timeout: timeout.into(), ..self }
+    }
+
+    /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, no
+    /// call has a second attempt.
+    pub fn hold(mut self, hold: Duration) -> Self {
+        self.options.hold = hold;
+        self
+    }
+
+    /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
+    /// attempts of the router behind it.
+    pub fn layer<L>(mut self, layer: L) -> Self
+    where
+        L: Layer<Next<Outgoing>, Service: Clone + Send + Sync + 'static> + Send + 'static,
+        L::Service: tower_service::Service<
+                Outgoing,
+                Response = Response,
+                Error: Into<BoxError> + 'static,
+                Future: Send + 'static,
+            >,
+    {
+        self.layers.push(layer);
+        self
+    }
+
+    /// Finds the first servers, and returns the client. It does not connect yet.
+    ///
+    /// # Errors
+    /// [`BuildError`]: there is no server, or the certificates or the token cannot be used.
+    pub async fn build(mut self) -> Result<Client, BuildError> {
+        if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
+            return Err(BuildError::Token);
+        }
+        let (datacenter, tls) = self.load_certificates()?;
+        if usize::from(tls.is_some()) + usize::from(self.open.is_some()) + self.in_memory.len().min(1) > 1 {
+            return Err(BuildError::TwoTransports);
+        }
+        self.join_in_memory();
+
+        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..));
+        let router = match self.open {
+            Some(open) => Router::new(directory, Connector { open, token: self.token.clone() }, self.options),
+            None => {
+                let connect = TcpConnect::new(Arc::clone(&datacenter), tls.clone()).with_token(self.token.clone());
+                Router::new(directory, connect, self.options)
+            }
+        };
+        let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names);
+        discovery.start(self.lists.as_mut()).await?;
+
+        let servers = Arc::new(Servers {
+            #[cfg(feature = "grpc")]
+            grpc: super::channel::Transport::new(&router, &datacenter, self.token.as_deref()),
+            router: router.clone(),
+            datacenter,
+            timeout: self.timeout,
+        });
+        let dispatching = Arc::clone(&servers);
+        let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));
+        let maintenance = tokio::spawn(async move {
+            #[cfg(feature = "tls")]
+            let files = crate::certificates::follow_files(tls);
+            #[cfg(not(feature = "tls"))]
+            let files = ready(());
+            tokio::join!(router.run(), discovery.follow(self.lists), files);
+        });
+        Ok(Client(Arc::new(Shared { servers, layers, maintenance })))
+    }
+
+    /// Gives each server in memory an address whose port is its position in the list, from 1.
+    fn join_in_memory(&mut self) {
+        let ports = std::mem::take(&mut self.in_memory);
+        if ports.is_empty() {
+            return;
+        }
+        self.names.extend((1..=ports.len()).map(|position| format!("0.0.0.0:{position}")));
+        self.open = Some(Box::new(move |address, route| {
+            let port = ports.get(usize::from(address.port()).wrapping_sub(1)).and_then(Weak::upgrade);
+            let joined = port.ok_or(io::ErrorKind::ConnectionRefused.into()).and_then(|port| port.join(route));
+            ready(joined.map(|io| Box::new(io) as Box<dyn Io>)).boxed()
+        }));
+    }
+
+    fn load_certificates(&mut self) -> Result<(Arc<str>, Option<Tls>), BuildError> {
+        #[cfg(feature = "tls")]
+        if let Some(certificates) = self.certificates.take() {
+            return Ok((certificates.datacenter().into(), Some(certificates.load(Vec::new())?)));
+        }
+        Ok((DATACENTER.into(), None))
+    }
+}
+
+fn is_sendable(token: &str) -> bool {
+    (1..=TOKEN_BYTES_MAX).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientBuilder").field("servers", &self.names).finish_non_exhaustive()
+    }
+}

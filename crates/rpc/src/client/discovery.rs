@@ -1,0 +1,114 @@
+//! Keeps the router's list of servers current, from names and from the user's stream.
+use std::{collections::BTreeSet, future::pending, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, future::join_all, stream::BoxStream};
+use parking_lot::Mutex;
+use proconsul_router::{Area, DIAL_TIMEOUT, Router, ServerMeta};
+use tokio::{
+    net::lookup_host,
+    time::{sleep, timeout},
+};
+
+use crate::BuildError;
+
+/// Time after which the names of the servers are looked up again.
+pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(super) type Lists = BoxStream<'static, Vec<SocketAddr>>;
+
+/// The addresses of all sources. The router has their union.
+pub(super) struct Discovery {
+    router: Router,
+    datacenter: Arc<str>,
+    names: Vec<String>,
+    /// The addresses of each name, and then those of the stream.
+    found: Mutex<Vec<Vec<SocketAddr>>>,
+}
+
+impl Discovery {
+    pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>) -> Self {
+        Self { found: Mutex::new(vec![Vec::new(); names.len() + 1]), router, datacenter, names }
+    }
+
+    /// Finds the first servers.
+    ///
+    /// # Errors
+    /// A name has no port, or no source has an address. A name that cannot be found now is no error beside others that can.
+    pub(super) async fn start(&self, lists: Option<&mut Lists>) -> Result<(), BuildError> {
+        let mut failures = self.look_up().await;
+        if let Some(malformed) = failures.iter().position(|(_, error)| error.kind() == io::ErrorKind::InvalidInput) {
+            failures.swap(0, malformed);
+        } else if !self.is_empty() {
+            return Ok(());
+        } else if let Some(lists) = lists
+            && let Ok(Some(list)) = timeout(DIAL_TIMEOUT, lists.next()).await
+            && !list.is_empty()
+        {
+            self.replace(self.names.len(), list);
+            return Ok(());
+        }
+        Err(failures
+            .into_iter()
+            .next()
+            .map_or(BuildError::NoServers, |(name, error)| BuildError::Lookup { name, error }))
+    }
+
+    /// Follows the sources for ever. A name that cannot be found, and a stream that has ended, keep their last addresses.
+    pub(super) async fn follow(&self, lists: Option<Lists>) {
+        let names = async {
+            while self.names.iter().any(|name| name.parse::<SocketAddr>().is_err()) {
+                sleep(LOOKUP_INTERVAL).await;
+                for (name, error) in self.look_up().await {
+                    tracing::warn!(name, %error, "the name of a server cannot be looked up");
+                }
+            }
+        };
+        let stream = async {
+            let Some(mut lists) = lists else { return };
+            while let Some(list) = lists.next().await {
+                self.replace(self.names.len(), list);
+            }
+        };
+        tokio::join!(names, stream, pending::<()>());
+    }
+
+    /// Looks up all names at the same time, and returns those that fail.
+    async fn look_up(&self) -> Vec<(String, io::Error)> {
+        let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
+            addresses_of(name)
+                .await
+                .map(|addresses| self.replace(source, addresses))
+                .err()
+                .map(|error| (name.clone(), error))
+        });
+        join_all(lookups).await.into_iter().flatten().collect()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.found.lock().iter().all(Vec::is_empty)
+    }
+
+    /// Replaces the addresses of one source. Servers that stay keep their health and their connections.
+    fn replace(&self, source: usize, addresses: Vec<SocketAddr>) {
+        let mut found = self.found.lock();
+        let before: BTreeSet<_> = found.iter().flatten().copied().collect();
+        found[source] = addresses;
+        let after: BTreeSet<_> = found.iter().flatten().copied().collect();
+        let server = |address: &SocketAddr| ServerMeta::at(&self.datacenter, &address.to_string(), *address);
+        // In a random order, so that the writes of many clients do not all go to the same server.
+        let mut added: Vec<_> = after.difference(&before).map(server).collect();
+        fastrand::shuffle(&mut added);
+        added.into_iter().for_each(|server| self.router.upsert(Area::Lan, server));
+        for gone in before.difference(&after).map(server) {
+            self.router.remove(Area::Lan, &self.datacenter, &gone.name);
+        }
+    }
+}
+
+async fn addresses_of(name: &str) -> io::Result<Vec<SocketAddr>> {
+    let addresses: Vec<_> = timeout(DIAL_TIMEOUT, lookup_host(name)).await??.collect();
+    if addresses.iter().any(|address| address.port() == 0) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no server has port 0"));
+    }
+    Ok(addresses)
+}

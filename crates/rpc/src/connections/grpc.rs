@@ -1,0 +1,59 @@
+//! gRPC connections of a port.
+use std::{io::ErrorKind, sync::Arc, time::Duration};
+
+use proconsul_grpc_server::{Connection, ConnectionError, MethodFilter, Surface};
+use proconsul_mux::{HTTP2_PREFACE, Reason, Route, driver::Accepted};
+use proconsul_types::Stop;
+
+use super::{OpenConnections, Stoppable};
+
+/// Time within which a client of a gRPC port has to send the preface of HTTP/2: Consul's since 2.0.3.
+pub const GRPC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl Stoppable for Connection {
+    fn stop(&self, how: Stop) {
+        self.stop(how);
+    }
+}
+
+/// Serves a gRPC connection of a port until it ends, and returns the reason.
+pub async fn serve_grpc(
+    open: &OpenConnections<Connection>,
+    surface: &Arc<Surface>,
+    filter: impl MethodFilter + 'static,
+    accepted: Accepted,
+) -> Reason {
+    let Accepted { route, io, peer, entry } = accepted;
+    let connection = open.register(entry.id(), Connection::new(peer, filter));
+    let begun = || entry.bytes_in() >= HTTP2_PREFACE.len() as u64;
+    // HTTP/2's keepalive begins only after the preface.
+    let no_preface = async {
+        tokio::time::sleep(GRPC_HANDSHAKE_TIMEOUT).await;
+        if begun() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let served = tokio::select! {
+        biased;
+        served = Arc::clone(&connection).run(Arc::clone(surface), io, &begun) => served,
+        () = no_preface, if route == Route::ExternalGrpc => {
+            entry.note(format!("no HTTP/2 preface came on the gRPC port within {GRPC_HANDSHAKE_TIMEOUT:?}"));
+            return Reason::PrefaceTimeout;
+        }
+    };
+    let error = match served {
+        Ok(()) if open.is_stopping() => return Reason::Stopped,
+        Ok(()) => return Reason::PeerClosed,
+        Err(error) => error,
+    };
+    let reason = match &error {
+        ConnectionError::Stopped => return Reason::Stopped,
+        ConnectionError::Io(error) if error.kind() == ErrorKind::UnexpectedEof => return Reason::PeerClosed,
+        ConnectionError::Io(_) => Reason::Reset,
+        ConnectionError::TooManyPings => Reason::Http2Pings,
+        ConnectionError::KeepaliveTimeout => Reason::Http2Keepalive,
+        _ => Reason::Http2Violation,
+    };
+    entry.note(error.to_string());
+    reason
+}

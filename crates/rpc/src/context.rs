@@ -1,0 +1,81 @@
+//! What a handler or a layer knows about its call.
+use std::{any::Any, borrow::Cow, fmt, net::SocketAddr, sync::Arc};
+
+use proconsul_mux::driver::Entry;
+use proconsul_types::Secret;
+use tokio::time::Instant;
+
+/// The caller and the limits of one call.
+///
+/// A net/rpc handler gets it through a parameter `&Context`, a gRPC handler from `request.extensions().get::<Context>()`, and a layer from
+/// [`Incoming`](crate::Incoming).
+#[derive(Clone)]
+pub struct Context {
+    pub(crate) method: Cow<'static, str>,
+    pub(crate) caller: Caller,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) token: Option<Secret>,
+    pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
+}
+
+/// The connection of a call. A connection in memory has no entry in the port's registry.
+#[derive(Clone)]
+pub(crate) struct Caller(pub(crate) Option<Arc<Entry>>);
+
+impl Caller {
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.0.as_ref().map_or(SocketAddr::from(([127, 0, 0, 1], 0)), |entry| entry.peer())
+    }
+
+    #[cfg(feature = "tls")]
+    pub(crate) fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
+        self.0.as_ref()?.tls()?.certificate.as_ref()
+    }
+}
+
+impl Context {
+    /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
+    pub fn method(&self) -> &str {
+        &self.method
+    }
+
+    /// Returns the remote address of the connection, whatever the request claims. In memory it is `127.0.0.1:0`.
+    pub fn address(&self) -> SocketAddr {
+        self.caller.address()
+    }
+
+    /// Returns the caller's certificate, which the handshake has verified. A connection in clear has none.
+    #[cfg(feature = "tls")]
+    pub fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
+        self.caller.certificate()
+    }
+
+    /// Returns the time at which the caller stops waiting, if it has said so. The handler's future is dropped then.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    /// Returns the [token of the client](crate::ClientBuilder::token). Nothing has checked it.
+    pub fn token(&self) -> Option<&str> {
+        self.token.as_ref().map(Secret::reveal)
+    }
+
+    /// Adds a value for later layers and the handler, such as the user that a token belongs to.
+    pub fn insert<T: Any + Send + Sync>(&mut self, value: T) {
+        self.values.push(Arc::new(value));
+    }
+
+    /// Returns the value of this type that a layer has inserted last.
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        self.values.iter().rev().find_map(|value| value.downcast_ref())
+    }
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("method", &self.method)
+            .field("address", &self.address())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,129 @@
+//! Errors of calls and of builders.
+use std::{error::Error, fmt, io};
+
+use proconsul_router::ErrorChain;
+
+use crate::OwnProtocol;
+
+/// Any error. `?` and `"text".into()` convert to it.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// The result of a handler. Its client gets the text of the error, as [`CallError::Failed`].
+pub type Result<T, E = BoxError> = std::result::Result<T, E>;
+
+/// A call without a reply. The variant says whether its handler may have run.
+///
+/// With the feature `grpc`, the `Status` of a call on a `Channel` converts to this type.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum CallError {
+    /// No handler has run, so it is safe to call again: no server was reached, or a layer, a limit or a wrong argument refused the call.
+    NotRun(BoxError),
+    /// The handler has run, and has returned this error.
+    Failed(String),
+    /// The outcome is unknown: the connection was lost, the time ran out, the handler panicked, or its reply cannot be decoded.
+    MayHaveRun(BoxError),
+}
+
+impl CallError {
+    /// Returns false only if the call is known to have had no effect.
+    pub fn may_have_run(&self) -> bool {
+        !matches!(self, Self::NotRun(_))
+    }
+
+    /// Returns the error of a call that has had an earlier attempt, whose outcome is unknown.
+    pub(crate) fn after_another_attempt(self) -> Self {
+        match self {
+            Self::NotRun(cause) => Self::MayHaveRun(cause),
+            other => other,
+        }
+    }
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotRun(cause) => write!(f, "the call has not run: {}", ErrorChain(&**cause)),
+            Self::Failed(text) => f.write_str(text),
+            Self::MayHaveRun(cause) => write!(f, "the call may have run: {}", ErrorChain(&**cause)),
+        }
+    }
+}
+
+impl Error for CallError {}
+
+/// The error with which a layer refuses a caller. gRPC clients get `PERMISSION_DENIED`.
+#[derive(Debug, thiserror::Error)]
+#[error("permission denied: {0}")]
+pub struct Denied(String);
+
+impl Denied {
+    /// Refuses a caller for this reason, which the caller gets to see.
+    pub fn new(reason: impl Into<String>) -> Self {
+        Self(reason.into())
+    }
+}
+
+/// A server or a client cannot be built. Each text ends with the remedy; `Debug` prints the same text, for a `main` that returns it.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum BuildError {
+    /// Two net/rpc methods have one name.
+    #[error("two methods are named {0}: add each service once, or rename one with `#[service(name = \"…\")]`")]
+    DuplicateMethod(&'static str),
+    /// The name of a net/rpc method has no dot.
+    #[error("{0:?} is not the name of a method: write it as Service.Method")]
+    MethodName(&'static str),
+    /// Two gRPC services of one listener have one name.
+    #[error("two gRPC services of one listener are named {0}: add each service once")]
+    DuplicateService(&'static str),
+    /// The port needs this type byte or ALPN name itself.
+    #[error(
+        "{0:?} is reserved: choose a type byte from 10 on, except 22 (TLS) and 80 (HTTP/2), or an ALPN name of 1 to 255 bytes other than \
+         h2 and Consul's"
+    )]
+    ReservedProtocol(OwnProtocol),
+    /// Two protocols have one type byte or ALPN name.
+    #[error("{0:?} has two handlers: choose another type byte or ALPN name for one")]
+    DuplicateProtocol(OwnProtocol),
+    /// A protocol has an ALPN name, but the server has no certificates.
+    #[error("the ALPN name {0:?} needs TLS: call `tls`, or choose a type byte")]
+    AlpnWithoutTls(&'static str),
+    /// There are external gRPC services, but no listener for them.
+    #[error("the external gRPC services have no listener: call `external_listener`")]
+    NoExternalListener,
+    /// A certificate, a key or a CA cannot be used.
+    #[error("the certificates cannot be used: {0}")]
+    Certificates(BoxError),
+    /// A listener cannot be opened.
+    #[error("cannot listen on {address}: {error}; name a free `host:port` of this machine, or port 0 for any")]
+    Listen {
+        /// The address as it was given.
+        address: String,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// A client has no server.
+    #[error("the client has no server: name one with `servers`, or let the stream of `discover` begin with one")]
+    NoServers,
+    /// A server's name is not `host:port`, or no name has an address.
+    #[error("the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists")]
+    Lookup {
+        /// The name as it was given.
+        name: String,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// A token cannot be put into a header.
+    #[error("the token cannot be sent: use 1 to {} visible ASCII characters", crate::TOKEN_BYTES_MAX)]
+    Token,
+    /// A client has two ways to connect.
+    #[error("`connect_with` and `in_memory` make the connections themselves: use only one of them, and not `tls`")]
+    TwoTransports,
+}
+
+impl fmt::Debug for BuildError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

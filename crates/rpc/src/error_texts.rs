@@ -1,0 +1,48 @@
+//! Errors on net/rpc's wire. An error there is only a text, so its beginning tells who made it.
+use std::fmt::Display;
+
+use proconsul_netrpc::Fault;
+use proconsul_router::ErrorChain;
+use proconsul_types::WireText;
+
+use crate::{BoxError, CallError};
+
+/// Beginning of every error of the RPC system itself, in Go's net/rpc too.
+const OF_THE_SYSTEM: &str = "rpc: ";
+
+const REFUSED: &str = "rpc: refused: ";
+
+/// Beginnings of the errors that a server sends before any handler runs.
+const BEFORE_THE_HANDLER: [&str; 4] =
+    [REFUSED, "rpc: can't find ", "rpc: service/method request ill-formed: ", "rpc: request body "];
+
+/// Returns the error of a call that has not reached its handler.
+pub(crate) fn refused(why: impl Display) -> Fault {
+    Fault::answer(format!("{REFUSED}{why}"))
+}
+
+/// Returns the error of a call that a layer has ended while or after its handler ran.
+pub(crate) fn aborted(why: impl Display) -> Fault {
+    Fault::answer(format!("{OF_THE_SYSTEM}aborted: {why}"))
+}
+
+/// Returns a handler's error for the wire.
+///
+/// A handler may pass on the error of a call that it has made itself. Its own caller must not take that text for a refusal, and call again.
+/// An empty text would even mean success. Such texts get the method's name in front.
+pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
+    let text = ErrorChain(&**error).to_string();
+    let is_misleading = text.is_empty() || text.starts_with("rpc") || text == WireText::NO_LEADER.as_str();
+    Fault::answer(if is_misleading { format!("handler of {method}: {text}") } else { text })
+}
+
+/// Reads the error that a server has responded with.
+pub(crate) fn read(text: &str) -> CallError {
+    if BEFORE_THE_HANDLER.iter().any(|beginning| text.starts_with(beginning)) {
+        CallError::NotRun(text.into())
+    } else if text.starts_with(OF_THE_SYSTEM) {
+        CallError::MayHaveRun(text.into())
+    } else {
+        CallError::Failed(text.to_owned())
+    }
+}

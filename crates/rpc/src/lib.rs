@@ -1,0 +1,65 @@
+#![doc = include_str!("../README.md")]
+#[cfg(feature = "tls")]
+mod certificates; // mTLS from files, from memory, and for tests
+mod client; // the client and its builder
+#[doc(hidden)]
+pub mod connections; // open connections, and the reasons of their ends
+mod context; // what a handler knows about its call
+mod error; // errors of calls and builders
+mod error_texts; // errors on net/rpc's wire
+mod layers; // tower layers on either side
+mod method; // services as lists of methods
+mod server; // the server and its builder
+mod watched; // values that blocking queries wait for
+
+#[cfg(feature = "tls")]
+pub use certificates::{Certificates, TestCa};
+#[cfg(feature = "grpc")]
+pub use client::Channel;
+pub use client::{CALL_TIMEOUT, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, Outgoing, TOKEN_BYTES_MAX};
+pub use context::Context;
+pub use error::{BoxError, BuildError, CallError, Denied, Result};
+pub use layers::{Next, Response};
+pub use method::{Message, Method, Service};
+pub use proconsul_mux::{Route, driver::OwnProtocol};
+pub use proconsul_netrpc::server::Limits;
+/// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
+/// `GreeterClient`, which has the same methods.
+///
+/// ```
+/// use proconsul_rpc::{Context, Result, Watched};
+///
+/// #[proconsul_rpc::service(name = "KV")]
+/// trait Store {
+///     async fn put(&self, context: &Context, key: String, value: u64) -> Result<()>;
+///
+///     #[rpc(repeatable, name = "GetOne")]
+///     async fn get(&self, key: String) -> Result<Option<u64>>;
+///
+///     #[rpc(watch)]
+///     async fn keys(&self) -> Result<Watched<Vec<String>>>;
+/// }
+/// ```
+///
+/// A method is an `async fn` that takes `&self` and returns a `Result`, whose error is anything that converts to [`BoxError`]. Arguments
+/// and replies are serde types ([`Message`]). A parameter `&`[`Context`] is filled in by the server.
+///
+/// | option | effect |
+/// |---|---|
+/// | `repeatable` | The method may run twice, so the client sends it to another server after any failure of the connection. |
+/// | `watch` | The method returns a [`Watched`] value, and the client gets its [`Changes`]. |
+/// | `name = "…"` | The name on the wire. The default is the Rust name in upper camel case, as in `KV.Put`. |
+///
+/// On the wire, one argument is sent as it is, several as a list, and none as an empty map.
+pub use proconsul_rpc_macros::service;
+pub use server::{Incoming, OwnConnection, Server, ServerBuilder};
+pub use watched::Watched;
+
+/// For the code that [`service`] writes; not part of the interface.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::{
+        client::call,
+        method::{NoArgument, boxed_error, is_message},
+    };
+}

@@ -1,0 +1,89 @@
+//! A running server.
+mod builder; // collects services and settings, and checks them
+#[cfg(feature = "grpc")]
+mod grpc; // tonic's services, with health and reflection
+mod incoming; // a call as layers see it
+mod netrpc; // net/rpc calls, from the connection to the handler
+mod own_connection; // a connection of the user's own protocol
+mod port; // connections, once their route is known
+
+use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
+
+use proconsul_mux::driver::Registry;
+use proconsul_types::Stop;
+
+#[cfg(feature = "grpc")]
+pub(crate) use self::grpc::{NOT_RUN_KEY, TOKEN_KEY, status_of};
+pub(crate) use self::port::Port;
+pub use self::{builder::ServerBuilder, incoming::Incoming, own_connection::OwnConnection};
+use crate::{BuildError, Client};
+
+/// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.
+///
+/// The calls of one connection run in that connection's task, without a task of their own. A handler that computes for long, or blocks,
+/// should move that work to `tokio::task::spawn_blocking`.
+#[must_use = "a server stops when it is dropped"]
+pub struct Server {
+    pub(crate) port: Arc<Port>,
+    address: SocketAddr,
+    external_address: Option<SocketAddr>,
+    registry: Arc<Registry>,
+}
+
+impl Server {
+    /// Starts to build a server.
+    pub fn builder() -> ServerBuilder {
+        ServerBuilder::default()
+    }
+
+    /// Returns the address of the port, with the number that the operating system has chosen for port 0. A server in memory has `0.0.0.0:0`.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the address of the external gRPC listener, if there is one.
+    pub fn external_address(&self) -> Option<SocketAddr> {
+        self.external_address
+    }
+
+    /// Returns the open connections of the listeners, and the reasons for which the last ones were closed.
+    pub fn connections(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Returns the state of the gRPC health service. The server and each of its gRPC services start as `SERVING`.
+    #[cfg(feature = "grpc")]
+    pub fn health(&self) -> &tonic_health::server::HealthReporter {
+        &self.port.grpc.health
+    }
+
+    /// Returns a client that is [joined to this server in memory](crate::ClientBuilder::in_memory).
+    ///
+    /// # Errors
+    /// None at present.
+    pub fn client(&self) -> impl Future<Output = Result<Client, BuildError>> + use<> {
+        Client::builder().in_memory(self).build()
+    }
+
+    /// Stops accepting, tells clients to go to other servers, and waits for the calls in progress. Blocking queries and gRPC streams end at
+    /// once. Whatever still runs after `grace` is cancelled.
+    pub async fn stop(self, grace: Duration) {
+        self.port.stop(Stop::Drain);
+        if tokio::time::timeout(grace, self.port.ended()).await.is_err() {
+            self.port.stop(Stop::Now);
+            self.port.ended().await;
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.port.stop(Stop::Now);
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("address", &self.address).finish_non_exhaustive()
+    }
+}

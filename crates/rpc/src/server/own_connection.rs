@@ -1,0 +1,70 @@
+//! A connection of the user's own protocol.
+use std::{
+    fmt,
+    future::Future,
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use proconsul_mux::driver::Stream;
+use proconsul_types::Stop;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::watch,
+};
+
+use crate::context::Caller;
+
+/// A connection of a [protocol of your own](crate::ServerBuilder::protocol), after its type byte and its TLS handshake.
+pub struct OwnConnection {
+    pub(super) io: Stream,
+    pub(super) caller: Caller,
+    pub(super) stop: watch::Receiver<Stop>,
+}
+
+impl OwnConnection {
+    /// Returns the remote address.
+    pub fn address(&self) -> SocketAddr {
+        self.caller.address()
+    }
+
+    /// Returns the client's certificate, which the handshake has verified. A connection in clear has none.
+    #[cfg(feature = "tls")]
+    pub fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
+        self.caller.certificate()
+    }
+
+    /// Returns a future that is ready when the server begins to stop. The handler is cancelled when the grace period ends.
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut stop = self.stop.clone();
+        async move { drop(stop.wait_for(|stop| *stop != Stop::No).await) }
+    }
+}
+
+impl AsyncRead for OwnConnection {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for OwnConnection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}
+
+impl fmt::Debug for OwnConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OwnConnection").field("address", &self.address()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,159 @@
+//! The connections of a server, once their route is known: from a listener, or in memory.
+use std::{
+    future::Future,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Either},
+};
+use proconsul_mux::{
+    Reason, Route,
+    driver::{Accepted, Entry, OwnProtocol, Serve, ServingOwn, Stream},
+};
+use proconsul_netrpc::server::Connection;
+use proconsul_types::Stop;
+use tokio::{io::DuplexStream, sync::watch};
+
+use super::{OwnConnection, netrpc::NetRpc};
+use crate::{
+    connections::{OpenConnections, record_end},
+    context::Caller,
+};
+
+/// Bytes that a connection in memory holds in each direction.
+const PIPE_BYTES: usize = 64 * 1024;
+
+pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
+
+/// Everything that serves connections.
+pub(crate) struct Port {
+    pub(super) netrpc: NetRpc,
+    pub(super) open: OpenConnections<Connection>,
+    #[cfg(feature = "grpc")]
+    pub(super) grpc: super::grpc::Grpc,
+    pub(super) own_protocols: Vec<OwnProtocol>,
+    /// In the order of `own_protocols`.
+    pub(super) own_handlers: Vec<OwnHandler>,
+    pub(super) stop: watch::Sender<Stop>,
+    /// Each task of the server holds a receiver.
+    pub(super) tasks: watch::Sender<()>,
+    /// Number of connections in memory since the start.
+    pub(super) joined: AtomicU64,
+}
+
+impl Port {
+    pub(super) fn stop(&self, how: Stop) {
+        // The connections come first, so that a client hears of the stop before its blocking query returns.
+        self.open.stop(how);
+        #[cfg(feature = "grpc")]
+        self.grpc.open.stop(how);
+        self.stop.send_replace(how);
+    }
+
+    /// Returns a future that is ready once the server is asked to stop at least this urgently.
+    pub(super) fn asked_to_stop(&self, how: Stop) -> impl Future<Output = ()> + Send + use<> {
+        let mut stop = self.stop.subscribe();
+        async move { drop(stop.wait_for(|stop| *stop as u8 >= how as u8).await) }
+    }
+
+    /// Starts a task for which [`ended`](Self::ended) waits.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let running = self.tasks.subscribe();
+        tokio::spawn(task.map(move |()| drop(running)));
+    }
+
+    pub(super) async fn ended(&self) {
+        self.tasks.closed().await;
+    }
+
+    /// Opens a connection in memory, and returns the client's end.
+    pub(crate) fn join(self: &Arc<Self>, route: Route) -> io::Result<DuplexStream> {
+        if self.open.is_stopping() {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        let (near, far) = tokio::io::duplex(PIPE_BYTES);
+        // The registry of the listeners numbers its connections from the low end.
+        let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
+        let caller = Caller(None);
+        let port = Arc::clone(self);
+        match route {
+            Route::RpcMulti => self.spawn(async move {
+                let connection = port.open.register(id, Connection::new(caller.address()));
+                let ended = port.netrpc.server_for(caller).session(far, Arc::clone(&connection)).await;
+                tracing::debug!(?ended, "a connection in memory has ended");
+            }),
+            #[cfg(feature = "grpc")]
+            Route::InternalGrpc => self.spawn(async move {
+                let connection =
+                    port.grpc.open.register(id, proconsul_grpc_server::Connection::new(caller.address(), caller));
+                let ended = Arc::clone(&connection).run(Arc::clone(&port.grpc.internal), far, || true).await;
+                tracing::debug!(?ended, "a connection in memory has ended");
+            }),
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        }
+        Ok(near)
+    }
+
+    /// Serves every route but yamux.
+    async fn serve_rare(&self, accepted: Accepted) -> Reason {
+        let caller = Caller(Some(Arc::clone(&accepted.entry)));
+        #[cfg(feature = "grpc")]
+        if accepted.route != Route::RpcSingle {
+            let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
+            return crate::connections::serve_grpc(&self.grpc.open, surface, caller, accepted).await;
+        }
+        let Accepted { io, peer, entry, .. } = accepted;
+        let connection = self.open.register(entry.id(), Connection::new(peer));
+        let ended = self.netrpc.server_for(caller).single(io, Arc::clone(&connection)).await;
+        record_end(&connection, ended, &entry)
+    }
+}
+
+impl Serve for Port {
+    /// Leaves out [`Route::RpcInsecure`], whose callers have no certificate.
+    fn serves(&self, route: Route) -> bool {
+        match route {
+            Route::RpcSingle | Route::RpcMulti => true,
+            Route::InternalGrpc | Route::ExternalGrpc => cfg!(feature = "grpc"),
+            _ => false,
+        }
+    }
+
+    /// This future is the memory of an idle connection. So it is no `async fn`, which would keep its argument twice, and other routes are
+    /// boxed.
+    fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
+        if accepted.route != Route::RpcMulti {
+            return Either::Left(self.serve_rare(accepted).boxed());
+        }
+        let Accepted { io, peer, entry, .. } = accepted;
+        let connection = self.open.register(entry.id(), Connection::new(peer));
+        let session = self.netrpc.server_for(Caller(Some(Arc::clone(&entry)))).session(io, Arc::clone(&connection));
+        Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
+    }
+
+    fn own_protocols(&self) -> &[OwnProtocol] {
+        &self.own_protocols
+    }
+
+    fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+        Box::pin(async move {
+            let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
+            let connection =
+                OwnConnection { io, caller: Caller(Some(Arc::clone(&entry))), stop: self.stop.subscribe() };
+            let result = tokio::select! {
+                result = handler(connection) => result,
+                () = self.asked_to_stop(Stop::Now) => return Reason::Stopped,
+            };
+            result.map(|()| Reason::PeerClosed).unwrap_or_else(|error| {
+                entry.note(error.to_string());
+                Reason::Reset
+            })
+        })
+    }
+}

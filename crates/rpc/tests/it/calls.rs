@@ -1,0 +1,128 @@
+//! net/rpc calls, and what their errors say.
+use std::time::Duration;
+
+use proconsul_netrpc::{BODY_BYTES_MAX, client::Client as BareClient};
+use proconsul_rpc::{CallError, Client, Method, Server};
+use tokio::{io::AsyncWriteExt, net::TcpStream};
+
+use crate::fixture::*;
+
+#[tokio::test]
+async fn serde_types_travel_both_ways_and_a_handler_knows_its_caller() {
+    let server = Node::new("alpha").builder().bind(ANY_PORT).await.unwrap();
+    let client = Client::builder().servers([server.address()]).token("secret").build().await.unwrap();
+    let lab = LaboratoryClient::new(&client);
+    for shape in
+        [Shape::Point, Shape::Circle { radius: 1.5 }, Shape::Labelled([(-1, None), (7, Some("x".into()))].into())]
+    {
+        assert_eq!(lab.pair(shape.clone(), 3).await.unwrap(), (3, shape));
+    }
+    let seen = lab.seen().await.unwrap();
+    assert_eq!(seen.address, server.connections().entries()[0].peer());
+    assert_eq!((&*seen.method, seen.token.as_deref(), seen.names.len()), ("Lab.Seen", Some("secret"), 0));
+    assert!(seen.seconds_left.is_some_and(|left| left <= 60), "{seen:?}");
+    client.call::<()>("Status.Ping", &()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_request_can_neither_claim_an_address_nor_inherit_a_token() {
+    let server = Node::new("alpha").builder().bind(ANY_PORT).await.unwrap();
+    let mut socket = TcpStream::connect(server.address()).await.unwrap();
+    let own_address = socket.local_addr().unwrap();
+    socket.write_all(&[0]).await.unwrap();
+    let mut bare = BareClient::new(socket).with_token(Some(proconsul_types::Secret::new("secret").into()));
+    assert_eq!(bare.call::<Seen>("Lab.Seen", &()).await.unwrap().token.as_deref(), Some("secret"));
+
+    let reply =
+        bare.with_token(None).pass_on("Lab.Seen", &[0x80], None, Some(([192, 0, 2, 1], 9).into())).await.unwrap();
+    let seen: Seen = proconsul_msgpack::from_slice(&reply).unwrap();
+    assert_eq!((seen.address, seen.token), (own_address, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_call_costs_only_itself_and_its_error_says_whether_it_has_run() {
+    let node = Node::new("alpha");
+    let server = node.builder().in_memory().await.unwrap();
+    let client = server.client().await.unwrap();
+    let lab = LaboratoryClient::new(&client);
+    let bad_calls = async {
+        node.until_sleeping(1).await;
+        assert_unknown(lab.panic().await, "panic");
+        assert_not_run(client.call::<()>("Lab.Sleep", &"a text").await, "the argument of Lab.Sleep cannot be decoded");
+        assert_not_run(client.call::<()>("Lab.Nothing", &()).await, "can't find method Lab.Nothing");
+        assert_not_run(lab.fail("x".repeat(BODY_BYTES_MAX)).await, "send it in parts");
+        assert_not_run(client.call::<()>("Lab.Fail", &u128::MAX).await, "cannot be encoded");
+        assert_unknown(client.call::<u8>("Lab.Name", &()).await, "the reply of Lab.Name cannot be decoded");
+        assert!(matches!(lab.fail("no".into()).await, Err(CallError::Failed(text)) if text == "no"));
+    };
+    let (bystander, ()) = tokio::join!(lab.sleep(Duration::from_secs(30)), bad_calls);
+    assert_eq!(bystander.unwrap(), "alpha");
+}
+
+#[tokio::test]
+async fn an_oversized_request_of_another_client_costs_only_its_call() {
+    let node = Node::new("alpha");
+    let server = node.builder().bind(ANY_PORT).await.unwrap();
+    let mut socket = TcpStream::connect(server.address()).await.unwrap();
+    socket.write_all(&[4]).await.unwrap();
+    let session = proconsul_router::RpcSession::start(socket, &Default::default());
+    let call = |method, body| {
+        session.call(proconsul_router::Call { method, body, timeout: None, repeatable: false, caller: None })
+    };
+    let oversized = proconsul_msgpack::to_vec(&"x".repeat(BODY_BYTES_MAX + (1 << 20))).unwrap();
+    call("Lab.Fail", &oversized).await.unwrap_err();
+    assert_eq!(call("Lab.Name", &[0x80]).await.unwrap(), b"\xa5alpha"[..]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_handler_never_passes_for_a_refusal_or_a_success() {
+    let server = Node::new("alpha").builder().in_memory().await.unwrap();
+    let lab = LaboratoryClient::new(&server.client().await.unwrap());
+    let began = tokio::time::Instant::now();
+    for text in ["", "rpc: refused: by another server", "No cluster leader", "rpc error making call: No cluster leader"]
+    {
+        let error = lab.fail(text.into()).await.unwrap_err();
+        assert!(
+            matches!(&error, CallError::Failed(got) if *got == format!("handler of Lab.Fail: {text}")),
+            "{error:?}"
+        );
+    }
+    assert_eq!(began.elapsed(), Duration::ZERO, "no call was made again after a pause");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_is_dropped_when_its_caller_goes_or_its_deadline_passes() {
+    let node = Node::new("alpha");
+    let server = node.builder().in_memory().await.unwrap();
+    let client = Client::builder().in_memory(&server).timeout(Duration::from_secs(5)).build().await.unwrap();
+    let lab = LaboratoryClient::new(&client);
+    // The virtual clock is far ahead of the real one.
+    tokio::time::sleep(MINUTE * 60).await;
+    assert_eq!(lab.seen().await.unwrap().seconds_left, Some(5));
+
+    let began = tokio::time::Instant::now();
+    tokio::select! {
+        _ = lab.sleep(MINUTE * 10) => unreachable!(),
+        () = node.until_sleeping(1) => {}
+    }
+    node.until_sleeping(0).await;
+    assert_eq!(began.elapsed(), Duration::ZERO);
+
+    assert_unknown(lab.sleep(MINUTE * 10).await, "");
+    node.until_sleeping(0).await;
+    assert_eq!((began.elapsed().as_secs(), node.begun()), (5, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_while_a_reply_is_encoded_costs_only_its_call() {
+    #[derive(serde::Deserialize)]
+    struct Bomb;
+    impl serde::Serialize for Bomb {
+        fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+            panic!("on purpose")
+        }
+    }
+    let server =
+        Server::builder().service(Method::once("A.Bomb", async |_, (): ()| Ok(Bomb))).in_memory().await.unwrap();
+    assert_unknown(server.client().await.unwrap().call::<()>("A.Bomb", &()).await, "rpc: panic serving request");
+}

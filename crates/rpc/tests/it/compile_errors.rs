@@ -1,0 +1,112 @@
+//! A mistake in a declaration is a compile error at the user's own line.
+use std::{
+    env, fs,
+    io::Write,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+/// Each case is a program whose faulty line ends with `//`, and the text of its first error.
+const CASES: &[(&str, &str)] = &[
+    ("#[service]\nstruct A; //", "belongs on a trait"),
+    ("#[service(rename = \"B\")] //\ntrait A {}", "the only option of a service"),
+    ("#[service(name = \"a.b\")] //\ntrait A {}", "letters, digits"),
+    ("#[service]\ntrait A<T> {} //", "a service cannot be generic"),
+    ("#[service]\ntrait A {} //", "a service needs a method"),
+    ("#[service]\ntrait A {\ntype B; //\n}", "a service has only methods"),
+    ("#[service]\ntrait A {\nfn b(&self) -> Result<()>; //\n}", "is `async fn`"),
+    ("#[service]\ntrait A {\nasync fn b<T>(&self) -> Result<()>; //\n}", "a method cannot be generic"),
+    ("#[service]\ntrait A {\nasync fn b(&mut self) -> Result<()>; //\n}", "takes `&self`"),
+    ("#[service]\ntrait A {\nasync fn b() -> Result<()>; //\n}", "takes `&self`"),
+    ("#[service]\ntrait A {\nasync fn new(&self) -> Result<()>; //\n}", "rename the method"),
+    ("#[service]\ntrait A {\nasync fn b(&self); //\n}", "without a reply, `Result<()>`"),
+    ("#[service]\ntrait A {\nasync fn b(&self)\n-> String; //\n}", "returns `Result<Reply>`"),
+    ("#[service]\ntrait A {\nasync fn b(&self,\nc: &str, //\n) -> Result<()>;\n}", "`String` for `&str`"),
+    ("#[service]\ntrait A {\nasync fn b(&self,\n_: u8, //\n) -> Result<()>;\n}", "an argument needs a name"),
+    ("#[service]\ntrait A {\n#[rpc(idempotent)] //\nasync fn b(&self) -> Result<()>;\n}", "`repeatable`, `watch` and"),
+    (
+        "#[service]\ntrait A {\n#[rpc(watch)]\nasync fn b(&self) -> Result<u8>; //\n}",
+        "returns `Result<Watched<Value>>`",
+    ),
+    ("#[service]\ntrait A {\nasync fn b(&self) -> Result<Watched<u8>>; //\n}", "needs `#[rpc(watch)]`"),
+    (
+        "#[service]\ntrait A {\nasync fn b(&self) -> Result<()>;\n#[rpc(name = \"B\")]\nasync fn c(&self) -> Result<()>; //\n}",
+        "two methods are named `A.B`",
+    ),
+    (
+        "struct Plain;\n#[service]\ntrait A {\nasync fn b(&self, c: Plain) -> Result<()>; //\n}",
+        "`Plain` cannot be the argument or the reply of a method",
+    ),
+    (
+        "struct Plain;\n#[service]\ntrait A {\nasync fn b(&self) -> Result<Plain>; //\n}",
+        "`Plain` cannot be the argument or the reply of a method",
+    ),
+    (
+        "#[service]\ntrait A {\nasync fn b(&self)\n-> Result<(), u8>; //\n}",
+        "`std::error::Error` is not implemented for `u8`",
+    ),
+    ("fn a() {\nlet _ = Server::builder().service(1_u8); //\n}", "`u8` is not a net/rpc service"),
+];
+
+/// Returns the newest build of this crate beside the test binary.
+fn library() -> PathBuf {
+    let folder = env::current_exe().unwrap().with_file_name("");
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let is_ours = |path: &PathBuf| {
+        let name = path.file_name().unwrap().to_string_lossy();
+        name.starts_with("libproconsul_rpc-") && name.ends_with(".rlib")
+    };
+    paths
+        .filter(is_ours)
+        .max_by_key(|path| path.metadata().unwrap().modified().unwrap())
+        .expect("cargo has built the library")
+}
+
+/// Type-checks a program, and returns the compiler's errors. The program's first line is line 2.
+fn errors(program: &str) -> Vec<String> {
+    let library = library();
+    let output = tempfile::tempdir().unwrap();
+    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()));
+    rustc.args([
+        "-",
+        "--edition=2024",
+        "--crate-type=lib",
+        "--emit=metadata",
+        "--error-format=short",
+        "--color=never",
+        "--out-dir",
+    ]);
+    rustc
+        .arg(output.path())
+        .arg("-L")
+        .arg(library.with_file_name(""))
+        .arg(format!("--extern=proconsul_rpc={}", library.display()));
+    let mut child = rustc.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    write!(child.stdin.take().unwrap(), "use proconsul_rpc::*;\n{program}").unwrap();
+    let printed = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    printed
+        .lines()
+        .filter(|line| line.contains("error") && !line.starts_with("error: aborting"))
+        .map(String::from)
+        .collect()
+}
+
+#[test]
+fn every_error_points_at_the_mistake_and_the_first_explains_it() {
+    for (program, text) in CASES {
+        let place = format!("<anon>:{}:", program.lines().position(|line| line.ends_with("//")).unwrap() + 2);
+        let errors = errors(program);
+        assert!(errors.first().is_some_and(|first| first.contains(text)), "{program}\n{errors:#?}");
+        assert!(
+            errors.iter().filter(|error| error.starts_with("<anon>")).all(|error| error.starts_with(&place)),
+            "{program}\n{errors:#?}"
+        );
+    }
+}
+
+#[test]
+fn the_names_of_arguments_do_not_clash_with_generated_code() {
+    let program = "#[service]\npub trait A {\nasync fn r#type(&self, service: u8, context: u8, reply: u8, c: &Context) -> Result<()>;\n\
+        #[cfg(false)]\nasync fn absent(&self) -> Result<()>;\n}";
+    assert_eq!(errors(program), [""; 0]);
+}

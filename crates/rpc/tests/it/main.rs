@@ -1,0 +1,12 @@
+//! The crate as its users see it: servers and clients on the loopback, or in memory under a paused clock.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
+
+mod builders; // mistakes that the builders reject
+mod calls; // net/rpc calls, and what their errors say
+mod compile_errors; // mistakes in a service's declaration
+mod failover; // lost, stopped and discovered servers
+mod fixture; // the services under test
+mod grpc; // tonic's services, health and reflection
+mod layers; // tower on both sides
+mod tls; // certificates, and protocols of the user's own
+mod watches; // blocking queries
