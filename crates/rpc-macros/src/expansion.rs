@@ -100,7 +100,9 @@ fn handler(service: &Ident, method: &Method) -> TokenStream {
         Kind::Watch => quote!(watch),
     };
     let handling = quote!(<Implementation as #service>::#function(&#this, #(#passed),*).await);
-    let converted = quote_spanned!(method.output.span()=> ::proconsul_rpc::__private::boxed_error(#handling));
+    // An error type that does not convert is reported at the user's return type.
+    let result = Ident::new("result", method.output.span());
+    let converted = quote_spanned!(method.output.span()=> let #result = #handling; ::proconsul_rpc::__private::boxed_error(#result));
     let check = types
         .iter()
         .copied()
