@@ -56,6 +56,8 @@ const STEPS: &[Step] = &[
         what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
+    // The workspace turns on TLS and gRPC, so only this step compiles the drivers without them.
+    run("plain", "cargo clippy --locked -p proconsul-rpc -- -D warnings"),
     Step {
         name: "docs",
         what: "cargo doc --workspace --no-deps --locked",
@@ -75,7 +77,7 @@ const STEPS: &[Step] = &[
 ];
 
 /// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
-const LINTS: [&str; 4] = ["clippy", "cores", "docs", "macos"];
+const LINTS: [&str; 5] = ["clippy", "cores", "plain", "docs", "macos"];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
     Step { name, what, how: How::Command(&[]) }

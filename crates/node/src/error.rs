@@ -17,6 +17,9 @@ pub enum StartError {
     /// The configuration is invalid together with what `auto_config` has received.
     #[error("the configuration from auto_config cannot be used")]
     ReceivedConfig(#[source] Box<proconsul_config::ConfigError>),
+    /// The configuration of [`Node::start_for_test`](crate::Node::start_for_test) is invalid.
+    #[error(transparent)]
+    TestConfig(Box<proconsul_config::ConfigError>),
     /// The server does not start, or a part that a client agent shares with it: gossip, TLS, a gRPC port or an admin listener.
     #[error(transparent)]
     Server(#[from] proconsul_server::StartError),

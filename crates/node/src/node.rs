@@ -1,5 +1,6 @@
 //! A running node.
 mod anti_entropy_since; // keeps the records of a version without an agent
+mod for_test; // a node on free ports, for the tests of an application
 mod listeners; // opens the listeners of HTTP and DNS
 mod reload; // changes of the configuration at run time
 mod role; // the part that differs between a server and a client agent

@@ -1,5 +1,5 @@
 //! Builds the RPC system by itself, without Consul's methods or state store. Two servers each serve a net/rpc method and a gRPC service
-//! on one port with mTLS. A router calls both, and goes on when one is lost. `docs/develop/own-rpc-system.md` explains each step.
+//! on one port with mTLS. A router calls both, and goes on when one is lost. `proconsul-rpc` does this wiring for you.
 //!
 //! Run it with `cargo run -p proconsul-router --example own_rpc_system`.
 use std::{convert::Infallible, fs, future, net::SocketAddr, path::Path, sync::Arc, time::Duration};

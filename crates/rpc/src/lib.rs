@@ -55,6 +55,11 @@ pub use proconsul_rpc_macros::service;
 pub use server::{Incoming, OwnConnection, Server, ServerBuilder};
 pub use watched::Watched;
 
+/// The code of the guide runs as tests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/develop/own-rpc-system.md")]
+struct Guide;
+
 /// For the code that [`service`] writes; not part of the interface.
 #[doc(hidden)]
 pub mod __private {

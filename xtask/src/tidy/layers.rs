@@ -12,6 +12,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "rpc",
         &[
+            ("proconsul-rpc", Some(6)),
             ("proconsul-client", Some(6)),
             ("proconsul-router", Some(5)),
             ("proconsul-decode", Some(5)),
@@ -30,6 +31,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-members", Some(2)),
             ("proconsul-msgpack", Some(1)),
             ("proconsul-msgpack-derive", Some(1)),
+            ("proconsul-rpc-macros", Some(1)),
             ("proconsul-types", Some(1)),
             ("proconsul-budget", Some(0)),
         ],

@@ -33,16 +33,13 @@ fn the_readmes_key_is_written_a_query_parks_and_wakes() {
 }
 
 #[test]
-fn the_guide_to_your_own_rpc_system_quotes_its_example() {
-    let unindented = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let example = unindented(&markdown::text("crates/router/examples/own_rpc_system.rs"));
-    let guide = markdown::text("docs/develop/own-rpc-system.md");
-    let excerpts: Vec<_> =
-        guide.split("```rust,ignore\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    assert!(!excerpts.is_empty());
-    for excerpt in excerpts {
-        assert!(example.contains(&unindented(excerpt)), "the example no longer has:\n{excerpt}");
-    }
+fn the_readme_quotes_the_greeter_example_and_the_examples_stay_short() {
+    let readme = markdown::text("README.md");
+    let greeter = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    let hello = markdown::text("crates/rpc/examples/hello.rs");
+    assert!(greeter.contains("fn main") && hello.contains(greeter), "the example no longer has:\n{greeter}");
+    assert!(hello.lines().count() <= 30);
+    assert!(markdown::text("crates/rpc/examples/failover.rs").lines().count() <= 60);
 }
 
 /// Returns the commands in the code blocks of a page.
