@@ -292,17 +292,22 @@ impl Drop for Load {
 
 /// Runs the Rust tests that need Go programs, with the paths of these in the environment.
 fn our_side(peers: &Peers) -> Result<()> {
-    heading("proconsul's client and gossip members with peers of HashiCorp's modules");
+    heading("proconsul's client, gossip members and declared services with peers of HashiCorp's modules");
     let started = Instant::now();
-    let status = logged(&mut servers::cargo())
-        // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
-        .args(["test", "--quiet", "--workspace", "--test", "interop", "--", "--nocapture"])
-        .env(servers::GO_SERVER_VAR, &peers.server)
-        .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
-        .current_dir(workspace_root())
-        .status()
-        .context("running cargo")?;
-    ensure!(status.success(), "proconsul's client and members with Go peers failed");
+    for tests in [&["interop"][..], &["it", "go::"]] {
+        let status = logged(&mut servers::cargo())
+            // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
+            .args(["test", "--quiet", "--workspace", "--test"])
+            .args(tests)
+            .args(["--", "--nocapture"])
+            .env(servers::GO_SERVER_VAR, &peers.server)
+            .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
+            .env(servers::GO_GREETER_VAR, &peers.greeter)
+            .current_dir(workspace_root())
+            .status()
+            .context("running cargo")?;
+        ensure!(status.success(), "the Rust tests with Go peers failed: --test {}", tests.join(" "));
+    }
     say(&format!("these tests took {:.1} s", started.elapsed().as_secs_f64()));
     Ok(())
 }

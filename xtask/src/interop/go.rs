@@ -26,6 +26,8 @@ pub(crate) struct Peers {
     pub(crate) structs: PathBuf,
     /// Member of a gossip pool.
     pub(crate) serfpeer: PathBuf,
+    /// Client and server of a service of `proconsul-rpc`.
+    pub(crate) greeter: PathBuf,
     /// Client with a current grpc-go, from a module of its own.
     pub(crate) current: PathBuf,
 }
@@ -49,6 +51,7 @@ impl Go {
         let bin = module.join("bin");
         let programs = [
             "./cmd/client",
+            "./cmd/greeter",
             "./cmd/server",
             "./cmd/load",
             "./cmd/pool",
@@ -67,6 +70,7 @@ impl Go {
             rolling: program("rolling"),
             structs: program("structs"),
             serfpeer: program("serfpeer"),
+            greeter: program("greeter"),
             current: program("current"),
         })
     }

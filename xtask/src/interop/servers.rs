@@ -19,6 +19,9 @@ pub(crate) const GO_SERVER_VAR: &str = "PROCONSUL_GO_SERVER";
 /// Environment variable with the path of the built Go gossip member, for the Rust tests.
 pub(crate) const GO_SERFPEER_VAR: &str = "PROCONSUL_GO_SERFPEER";
 
+/// Environment variable with the path of the built Go greeter, for the Rust tests.
+pub(crate) const GO_GREETER_VAR: &str = "PROCONSUL_GO_GREETER";
+
 /// Longest time for a Consul agent to become leader.
 const CONSUL_START_LIMIT: Duration = Duration::from_secs(30);
 

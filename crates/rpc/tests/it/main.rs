@@ -6,6 +6,7 @@ mod calls; // net/rpc calls, and what their errors say
 mod compile_errors; // mistakes in a service's declaration
 mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test
+mod go; // a Go client and a Go server
 mod grpc; // tonic's services, health and reflection
 mod layers; // tower on both sides
 mod tls; // certificates, and protocols of the user's own
