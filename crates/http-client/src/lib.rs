@@ -37,8 +37,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub struct Connection<B: Body + 'static> {
     sender: SendRequest<B>,
     /// `None`: the connection has closed.
-    driver: Option<Box<http1::Connection<TokioIo<Box<dyn Stream>>, B>>>,
+    driver: Option<Box<Driver<B>>>,
 }
+
+type Driver<B> = http1::Connection<TokioIo<Box<dyn Stream>>, B>;
 
 impl<B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Unpin> Connection<B> {
     /// Begins HTTP/1 on a stream.

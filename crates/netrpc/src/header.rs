@@ -307,11 +307,11 @@ mod tests {
             let mut out = Vec::new();
             write_passed_on_header(&mut out, "KVS.Get", RequestSeq(1), Some(Duration::from_secs(1)), caller);
             let (header, read, used) = read_header_and_additions(&out).expect("a header").expect("all of it");
-            assert_eq!((header.timeout, read, used), (Some(Duration::from_secs(1)), caller, out.len()));
+            assert_eq!((header.timeout, read.unwrap().caller, used), (Some(Duration::from_secs(1)), caller, out.len()));
         }
-        let (.., caller, _) =
+        let (_, additions, _) =
             read_header_and_additions(b"\x83\xa3Seq\x01\xa6Caller\xa1x\xadServiceMethod\xa1x").unwrap().unwrap();
-        assert_eq!(caller, None, "no address");
+        assert!(additions.is_none(), "no address");
     }
 
     #[test]

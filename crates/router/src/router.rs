@@ -18,7 +18,7 @@ use proconsul_mux::Route;
 
 use self::{
     cut_off::{CutOffs, UntilCutOff},
-    exchange::{AtFirst, OpenRoute},
+    exchange::{OpenRoute, Placed},
     metrics::Metrics,
 };
 pub use self::{
@@ -64,7 +64,7 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or the last attempt failed.
     pub async fn call(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        self.0.make(to, &call, Persistence::Hold).await
+        self.0.make(to, &call, Persistence::Hold, &mut 0).await
     }
 
     /// As [`call`](Self::call), for a caller that has something better to do than to wait for a server.
@@ -77,16 +77,25 @@ impl Router {
         call: Outgoing<'_>,
         persistence: Persistence,
     ) -> Result<Bytes, RouteError> {
-        self.0.make(to, &call, persistence).await
+        self.0.make(to, &call, persistence, &mut 0).await
     }
 
-    /// As [`call`](Self::call), but even a repeatable call goes to the server that gets the writes, until that server fails. Successive
-    /// blocking queries then see one server's state.
+    /// As [`call`](Self::call), for a caller that has to know whether a failed call may have run. It adds to `sent` each failed attempt that
+    /// a server may have received.
+    ///
+    /// With `is_sticky`, even a repeatable call goes to the server that gets the writes, until that server fails. Successive blocking
+    /// queries then see one server's state.
     ///
     /// # Errors
     /// As [`call`](Self::call).
-    pub async fn call_sticky(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        self.0.make(to, &AtFirst(call), Persistence::Hold).await
+    pub async fn call_counting(
+        &self,
+        to: Destination<'_>,
+        call: Outgoing<'_>,
+        is_sticky: bool,
+        sent: &mut u32,
+    ) -> Result<Bytes, RouteError> {
+        self.0.make(to, &Placed { call, is_sticky }, Persistence::Hold, sent).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
@@ -111,7 +120,7 @@ impl Router {
         let pings = route != Route::RpcInsecure
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
-        self.0.make(to, &OpenRoute { route, pings }, persistence).await
+        self.0.make(to, &OpenRoute { route, pings }, persistence, &mut 0).await
     }
 
     /// Makes the reads of a connection fail once its server is cut off from its leader while another server has one, so that its

@@ -28,7 +28,7 @@ pub use self::{
     discovery::LOOKUP_INTERVAL,
     outgoing::Outgoing,
 };
-use crate::{BuildError, CallError, Message, Next, error_texts, method::encode};
+use crate::{BoxError, BuildError, CallError, Message, Next, error_texts, method::encode};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
 ///
@@ -131,11 +131,15 @@ impl Servers {
             timeout: self.timeout,
             ..Default::default()
         };
-        self.router.call(self.any(), call).await.map_err(|error| call_error(error, is_repeatable))
+        self.route(call).await
     }
 
-    fn any(&self) -> Destination<'_> {
-        Destination::Datacenter(&self.datacenter)
+    /// Makes a call through the router. A blocking query stays with one server.
+    async fn route(&self, call: proconsul_router::Outgoing<'_>) -> Result<Bytes, CallError> {
+        let mut sent = 0;
+        let result =
+            self.router.call_counting(Destination::Datacenter(&self.datacenter), call, call.waits, &mut sent).await;
+        result.map_err(|error| call_error(error, sent))
     }
 }
 
@@ -165,20 +169,17 @@ fn decode_reply<R: DeserializeOwned>(method: &str, reply: &[u8]) -> Result<R, Ca
         .map_err(|error| CallError::MayHaveRun(format!("the reply of {method} cannot be decoded: {error}").into()))
 }
 
-/// Judges whether a call may have run. The router tells only of the last attempt. It repeats other calls only if they were not sent.
-fn call_error(error: RouteError, is_repeatable: bool) -> CallError {
-    let (last, is_only_attempt) = match &error {
-        RouteError::NoRoute(_) => (CallError::NotRun("no server is known".into()), false),
-        RouteError::Call { cause: Cause::Answered(text), attempts, .. } => {
-            (error_texts::read(text.as_str()), *attempts == 1)
+/// Judges whether a call may have run, by its last error and the number of its attempts that were sent.
+fn call_error(error: RouteError, sent: u32) -> CallError {
+    let cause: BoxError = match error {
+        RouteError::Call { cause: Cause::Answered(text), .. } => {
+            let last = error_texts::read(text.as_str());
+            return if sent > 1 { last.after_another_attempt() } else { last };
         }
-        RouteError::Call { cause, attempts, .. } if cause.is_unsent() => {
-            let is_only_attempt = *attempts == 1;
-            (CallError::NotRun(error.into()), is_only_attempt)
-        }
-        RouteError::Call { .. } => return CallError::MayHaveRun(error.into()),
+        RouteError::Call { cause, .. } => cause.into(),
+        RouteError::NoRoute(_) => "no server is known".into(),
     };
-    if is_repeatable && !is_only_attempt { last.after_another_attempt() } else { last }
+    if sent == 0 { CallError::NotRun(cause) } else { CallError::MayHaveRun(cause) }
 }
 
 impl fmt::Debug for Client {

@@ -14,12 +14,11 @@ pub type Result<T, E = BoxError> = std::result::Result<T, E>;
 /// A call without a reply. The variant says whether its handler may have run.
 ///
 /// With the feature `grpc`, the `Status` of a call on a `Channel` converts to this type.
-#[derive(Debug)]
 #[non_exhaustive]
 pub enum CallError {
     /// No handler has run, so it is safe to call again: no server was reached, or a layer, a limit or a wrong argument refused the call.
     NotRun(BoxError),
-    /// The handler has run, and has returned this error.
+    /// The handler has run, and has returned this error. A Go server reports an argument of the wrong type in this way too.
     Failed(String),
     /// The outcome is unknown: the connection was lost, the time ran out, the handler panicked, or its reply cannot be decoded.
     MayHaveRun(BoxError),
@@ -46,6 +45,17 @@ impl fmt::Display for CallError {
             Self::NotRun(cause) => write!(f, "the call has not run: {}", ErrorChain(&**cause)),
             Self::Failed(text) => f.write_str(text),
             Self::MayHaveRun(cause) => write!(f, "the call may have run: {}", ErrorChain(&**cause)),
+        }
+    }
+}
+
+/// Prints the variant with the text of its cause, for a `main` that returns the error.
+impl fmt::Debug for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotRun(cause) => write!(f, "NotRun({})", ErrorChain(&**cause)),
+            Self::Failed(text) => write!(f, "Failed({text})"),
+            Self::MayHaveRun(cause) => write!(f, "MayHaveRun({})", ErrorChain(&**cause)),
         }
     }
 }

@@ -55,8 +55,10 @@ pub struct Method {
 #[derive(Clone)]
 pub(crate) enum Handler {
     Call(Arc<Start<HandlerFuture>>),
-    Watch(Arc<Start<Result<BoxFuture<'static, Result<Subscription, Fault>>, Fault>>>),
+    Watch(Arc<Start<Result<Subscribing, Fault>>>),
 }
+
+type Subscribing = BoxFuture<'static, Result<Subscription, Fault>>;
 
 type Start<T> = dyn Fn(Context, &[u8]) -> T + Send + Sync;
 
@@ -114,7 +116,7 @@ impl Method {
             Ok(Box::pin(async move {
                 let watched = handling.await.map_err(|error| error_texts::of_handler(name, &error))?;
                 Ok(watched.subscribe(seen, wait))
-            }) as BoxFuture<'static, _>)
+            }) as Subscribing)
         };
         Self { name, is_repeatable: true, handler: Handler::Watch(Arc::new(start)) }
     }

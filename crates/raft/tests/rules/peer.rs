@@ -12,7 +12,7 @@ use proconsul_raft::{
 };
 use tokio::{
     io::{AsyncWriteExt, DuplexStream, duplex},
-    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    sync::mpsc::{Receiver, Sender, channel},
     task::AbortHandle,
     time::{Instant, sleep, sleep_until},
 };
@@ -171,7 +171,7 @@ impl Connect for Peers {
         }
         let (link, requests) = Link::new();
         let (peer_end, replies) = duplex(1 << 20);
-        let (sender, travelling) = unbounded_channel();
+        let (sender, travelling) = channel(TRAVELLING_MAX);
         let answering = serve(Arc::clone(&self.0[address]), Header::new(address, address), link, sender);
         let serving = tokio::spawn(join(answering, deliver(travelling, peer_end)));
         let stream = tokio::io::join(replies, requests);
@@ -183,7 +183,10 @@ impl Connect for Peers {
 /// A reply, and the time at which it reaches the server.
 type Travelling = (Instant, Vec<u8>);
 
-async fn deliver(mut replies: UnboundedReceiver<Travelling>, mut stream: DuplexStream) -> Option<()> {
+/// Number of replies that can be on their way.
+const TRAVELLING_MAX: usize = 1024;
+
+async fn deliver(mut replies: Receiver<Travelling>, mut stream: DuplexStream) -> Option<()> {
     loop {
         let (arrival, reply) = replies.recv().await?;
         sleep_until(arrival).await;
@@ -191,12 +194,7 @@ async fn deliver(mut replies: UnboundedReceiver<Travelling>, mut stream: DuplexS
     }
 }
 
-async fn serve(
-    peer: Arc<Mutex<Peer>>,
-    header: Header,
-    mut link: Link,
-    replies: UnboundedSender<Travelling>,
-) -> Option<()> {
+async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link, replies: Sender<Travelling>) -> Option<()> {
     loop {
         let request = link.read(|decoder| decoder.request().unwrap()).await?;
         let mut missing = if let Request::InstallSnapshot(request) = &request { request.size as usize } else { 0 };
@@ -211,6 +209,6 @@ async fn serve(
         let reply = peer.lock().answer(header.clone(), &request);
         // Never zero, so that an endless exchange moves the clock and meets a deadline.
         let latency = peer.lock().latency.max(Duration::from_millis(1));
-        replies.send((Instant::now() + latency, reply)).ok()?;
+        replies.send((Instant::now() + latency, reply)).await.ok()?;
     }
 }

@@ -15,12 +15,14 @@ use super::{
 use crate::{BreakerChange, Cause, NoRoute, Outcome, Pick, ServerId, TRIAL_PAUSE_MIN};
 
 impl Inner {
-    /// Makes a call or a connection, with as many attempts as it may have.
+    /// Makes a call or a connection, with as many attempts as it may have. Adds to `sent` each failed attempt that a server may have
+    /// received.
     pub(super) async fn make<E: Exchange>(
         &self,
         to: Destination<'_>,
         exchange: &E,
         persistence: Persistence,
+        sent: &mut u32,
     ) -> Result<E::Output, RouteError> {
         let plan = exchange.plan();
         let began = now();
@@ -44,6 +46,7 @@ impl Inner {
                 Ok(output) => return Ok(output),
                 Err(cause) => cause,
             };
+            *sent += u32::from(!cause.is_unsent());
             let Destination::Datacenter(datacenter) = to else {
                 // The caller has chosen this server, and chooses the next one.
                 return Err(RouteError::Call { server, attempts: made, cause });

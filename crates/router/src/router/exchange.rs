@@ -42,8 +42,12 @@ pub struct Outgoing<'a> {
     pub caller: Option<SocketAddr>,
 }
 
-/// A call that goes to the first server of the list, although it is repeatable.
-pub(super) struct AtFirst<'a>(pub(super) Outgoing<'a>);
+/// A call with a choice of its server.
+pub(super) struct Placed<'a> {
+    pub(super) call: Outgoing<'a>,
+    /// It goes to the first server of the list, even if it is repeatable.
+    pub(super) is_sticky: bool,
+}
 
 /// Opens a connection on a route.
 pub(super) struct OpenRoute {
@@ -118,15 +122,15 @@ impl Exchange for Outgoing<'_> {
     }
 }
 
-impl Exchange for AtFirst<'_> {
+impl Exchange for Placed<'_> {
     type Output = Bytes;
 
     fn plan(&self) -> Plan {
-        Plan { any_server: false, ..self.0.plan() }
+        Plan { any_server: self.call.repeatable && !self.is_sticky, ..self.call.plan() }
     }
 
     fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> impl Future<Output = Result<Bytes, Cause>> + Send {
-        self.0.run(pool, to, limits)
+        self.call.run(pool, to, limits)
     }
 }
 

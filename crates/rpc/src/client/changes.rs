@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt, stream::BoxStream};
 use proconsul_router::{CALL_BACKOFF, Outgoing, TimeLimits};
 use tokio::time::sleep;
 
-use super::{Client, call_error, decode_reply, encode_argument};
+use super::{Client, decode_reply, encode_argument};
 use crate::{
     CallError, Message,
     watched::{Current, JITTER_PART, Query, Version},
@@ -83,9 +83,7 @@ impl<A: Message> Follower<A> {
         let body = encode_argument(&self.query)?;
         let timeout = Some(wait + wait / JITTER_PART + hold);
         let call = Outgoing { method: self.method, body: &body, repeatable: true, waits: true, timeout, caller: None };
-        let servers = &self.client.0.servers;
-        let reply = servers.router.call_sticky(servers.any(), call).await.map_err(|error| call_error(error, true))?;
-        decode_reply(self.method, &reply)
+        decode_reply(self.method, &self.client.0.servers.route(call).await?)
     }
 }
 

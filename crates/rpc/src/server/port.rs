@@ -118,11 +118,8 @@ impl Port {
 impl Serve for Port {
     /// Leaves out [`Route::RpcInsecure`], whose callers have no certificate.
     fn serves(&self, route: Route) -> bool {
-        match route {
-            Route::RpcSingle | Route::RpcMulti => true,
-            Route::InternalGrpc | Route::ExternalGrpc => cfg!(feature = "grpc"),
-            _ => false,
-        }
+        matches!(route, Route::RpcSingle | Route::RpcMulti)
+            || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
     }
 
     /// This future is the memory of an idle connection. So it is no `async fn`, which would keep its argument twice, and other routes are

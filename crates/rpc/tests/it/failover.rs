@@ -66,7 +66,24 @@ async fn a_call_that_reaches_no_server_has_not_run() {
     let client = server.client().await.unwrap();
     drop(server);
     assert_not_run(LaboratoryClient::new(&client).sleep(MINUTE).await, "connection refused");
+    assert_not_run(LaboratoryClient::new(&client).name().await, "connection refused");
     assert_not_run(query::<String>(client.channel(), "name").await, "connection refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeatable_call_that_finds_no_second_server_may_have_run_on_the_first() {
+    let node = Node::new("alpha");
+    let server = node.builder().in_memory().await.unwrap();
+    let client = server.client().await.unwrap();
+    let lab = LaboratoryClient::new(&client);
+    let lose = async {
+        node.until_sleeping(2).await;
+        drop(server);
+    };
+    let (netrpc, grpc, ()) =
+        tokio::join!(lab.repeatable_sleep(MINUTE), query::<String>(client.channel().repeatable(), "sleep"), lose);
+    assert_unknown(netrpc, "connection refused");
+    assert_unknown(grpc, "connection refused");
 }
 
 #[tokio::test(start_paused = true)]
