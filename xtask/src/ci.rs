@@ -42,6 +42,7 @@ enum How {
 const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
+    run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
     ours("api", "cargo xtask signatures", || signatures::run(&[])),
     // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.

@@ -1,0 +1,104 @@
+// The Go peers of the echo benchmark: grpc-go and net/rpc. The arguments and commands are those of Role in ../src/main.rs.
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// An echoFunc makes one call on its connection.
+type echoFunc func(payload []byte) ([]byte, error)
+
+type system struct {
+	serve   func(net.Listener) error
+	connect func(address string) (echoFunc, error)
+}
+
+// Go sets TCP_NODELAY on every connection.
+var systems = map[string]system{
+	"grpc-go":   {serveGRPC, connectGRPC},
+	"go-netrpc": {serveNetRPC, connectNetRPC},
+}
+
+func main() {
+	args := os.Args[1:]
+	known := len(args) >= 2 && systems[args[1]].serve != nil
+	switch {
+	case known && args[0] == "server":
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
+		go func() { log.Fatal(systems[args[1]].serve(listener)) }()
+		fmt.Println(listener.Addr())
+		must(io.Copy(io.Discard, os.Stdin))
+	case known && args[0] == "client" && len(args) == 5:
+		followCommands(systems[args[1]], args[2], must(strconv.Atoi(args[3])), must(strconv.Atoi(args[4])))
+	default:
+		log.Fatal("usage: server SYSTEM, or client SYSTEM ADDRESS IN_FLIGHT BYTES")
+	}
+}
+
+func followCommands(system system, address string, inFlight, size int) {
+	payload := make([]byte, size)
+	for position := range payload {
+		payload[position] = byte(position % 251)
+	}
+	var clients []echoFunc
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		command, argument, _ := strings.Cut(lines.Text(), " ")
+		number := must(strconv.Atoi(argument))
+		switch command {
+		case "connect":
+			for range number {
+				echo := must(system.connect(address))
+				if !bytes.Equal(must(echo(payload)), payload) {
+					log.Fatal("the reply differs from the request")
+				}
+				clients = append(clients, echo)
+			}
+			fmt.Println(number)
+		case "run":
+			fmt.Println(run(clients, inFlight, time.Duration(number)*time.Millisecond, payload))
+		default:
+			log.Fatal("unknown command")
+		}
+	}
+}
+
+func run(clients []echoFunc, inFlight int, length time.Duration, payload []byte) int64 {
+	end := time.Now().Add(length)
+	var total atomic.Int64
+	var callers sync.WaitGroup
+	for _, echo := range clients {
+		for range inFlight {
+			callers.Add(1)
+			go func() {
+				defer callers.Done()
+				var calls int64
+				for ; time.Until(end) > 0; calls++ {
+					if len(must(echo(payload))) != len(payload) {
+						log.Fatal("the reply has another length")
+					}
+				}
+				total.Add(calls)
+			}()
+		}
+	}
+	callers.Wait()
+	return total.Load()
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
