@@ -12,9 +12,9 @@ use crate::error::SessionError;
 use crate::stall::Stall;
 pub use control::{Control, Incoming, PingError};
 use shared::{Inner, Shared};
+use std::cell::Cell;
 use std::future::Future;
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -29,12 +29,17 @@ pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Size of the read buffer. It is on the stack: an idle connection owns none.
-const READ_BYTES: usize = 16 * 1024;
-/// Number of reads before other tasks of the thread get their turn.
+/// Size of the read buffer. Most large frames fit, and take one system call.
+const READ_BYTES: usize = 256 * 1024;
+/// Number of reads before other tasks of the thread get their turn. They also get it after [`READ_BYTES`].
 const READS_PER_POLL: usize = 16;
 /// Size above which an empty write buffer is shrunk.
 const OUTPUT_KEPT_BYTES: usize = 4 * 1024;
+
+thread_local! {
+    /// The read buffer belongs to the thread, so an idle connection owns none.
+    static READ_BUFFER: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+}
 
 /// Reason why a connection ended other than by a close of either side.
 #[derive(Debug, thiserror::Error)]
@@ -126,35 +131,42 @@ type End = Option<ConnectionError>;
 impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Reads, writes and handles timeouts until the connection blocks. `Err` ends the session.
     fn run(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+        let mut total = 0;
         for _ in 0..READS_PER_POLL {
-            let is_read = self.poll_input(cx)?.is_ready();
+            let mut space = READ_BUFFER.take().unwrap_or_else(|| vec![0; READ_BYTES].into());
+            let read = self.poll_input(cx, &mut space);
+            READ_BUFFER.set(Some(space));
+            let read = read?;
             self.poll_output(cx).map_err(|error| Some(error.into()))?;
             if self.shared.lock().is_closing() {
                 return Err(None);
             }
-            if !is_read {
-                return self.poll_timers(cx);
+            let Poll::Ready(count) = read else { return self.poll_timers(cx) };
+            total += count;
+            if total >= READ_BYTES {
+                break;
             }
         }
         cx.waker().wake_by_ref();
         self.poll_timers(cx)
     }
 
-    /// Reads once. Ready if there may be more to read. Pending while the output is full.
-    fn poll_input(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, End> {
-        if self.shared.lock().output_waiting() >= OUTPUT_BYTES_MAX {
+    /// Reads once, and returns the number of bytes. Ready if there may be more to read. Pending while the output is full.
+    fn poll_input(&mut self, cx: &mut Context<'_>, space: &mut [u8]) -> Result<Poll<usize>, End> {
+        let room = OUTPUT_BYTES_MAX.saturating_sub(self.shared.lock().output_waiting());
+        if room == 0 {
             // Reading resumes when [`Self::poll_output`] makes room.
             return Ok(Poll::Pending);
         }
-        let mut space = [const { MaybeUninit::<u8>::uninit() }; READ_BYTES];
-        let mut buffer = ReadBuf::uninit(&mut space);
+        // Each ping in the input adds its own length to the output.
+        let mut buffer = ReadBuf::new(&mut space[..room.min(READ_BYTES)]);
         match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
             Poll::Pending => Ok(Poll::Pending),
             Poll::Ready(Err(error)) => Err(Some(error.into())),
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => Err(self.at_end_of_input()),
             Poll::Ready(Ok(())) => {
                 let received = self.shared.lock().receive(buffer.filled(), now());
-                received.map(Poll::Ready).map_err(|error| Some(error.into()))
+                received.map(|()| Poll::Ready(buffer.filled().len())).map_err(|error| Some(error.into()))
             }
         }
     }

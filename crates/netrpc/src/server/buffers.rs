@@ -1,8 +1,8 @@
 //! Read and write buffers, one pair for each thread, borrowed by a connection for its turn. An idle connection holds none.
 use std::cell::{Cell, RefCell};
 
-/// Size of the read buffer.
-pub(super) const READ_BYTES: usize = 64 * 1024;
+/// Size of the read buffer: a stream's window. A request that arrives within one read is decoded in place, without a copy.
+pub(super) const READ_BYTES: usize = 256 * 1024;
 
 /// Capacity up to which a buffer is kept after the turn; a larger one is shrunk or freed. Large answers come again, and
 /// allocating for each answer costs more than keeping the memory.
