@@ -4,7 +4,7 @@ use std::{
     io,
     mem::MaybeUninit,
     net::SocketAddr,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -30,12 +30,19 @@ const READ_BYTES: usize = 16 * 1024;
 /// Room for a request's header, which is shorter for every method of Consul.
 const HEADER_ROOM_BYTES: usize = 160;
 
+/// Size up to which a body is copied behind its header. A larger body is written from where it is.
+const COPY_BYTES_MAX: usize = 4 * 1024;
+
+/// Appends received bytes to a buffer, and returns their number. 0 is the end of the stream.
+type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
+
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
 /// Dropping the future of a call leaves the stream in the middle of that call. Drop the client then, which closes the stream.
 #[derive(Debug)]
 pub struct Client<IO> {
     io: IO,
+    read: Read<IO>,
     seq: u64,
     input: BytesMut,
     /// A call was begun and not ended, so the position in the stream is unknown.
@@ -81,13 +88,20 @@ pub enum CallError {
 impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Creates a client of the server at the other end of `io`. The type byte, if there is one, has been written.
     pub fn new(io: IO) -> Self {
-        Self { io, seq: 0, input: BytesMut::new(), broken: false, token: None }
+        Self { io, read: poll_copy, seq: 0, input: BytesMut::new(), broken: false, token: None }
     }
 
     /// Puts a token into the header of every request, for [`Call::token`](crate::Call::token). Consul's methods do not read it.
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
         Self { token, ..self }
+    }
+
+    /// Reads with `read`, for a stream that can hand over its own buffer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reading_with(self, read: Read<IO>) -> Self {
+        Self { read, ..self }
     }
 
     /// Calls `method` and decodes its reply.
@@ -133,14 +147,20 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         let seq = RequestSeq(self.seq);
         self.broken = true;
         {
-            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + body.len());
+            let is_copied = body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored();
+            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { body.len() } else { 0 });
             let token = self.token.as_ref().map(|token| token.reveal().as_bytes());
             write_header_with_token(&mut request, method, seq, timeout, caller, token);
-            request.extend_from_slice(body);
-            self.io.write_all(&request).await?;
+            if is_copied {
+                request.extend_from_slice(body);
+                self.io.write_all(&request).await?;
+            } else {
+                // Boxed, because this future is the memory of a forwarded blocking query.
+                Box::pin(async { self.io.write_all_buf(&mut Buf::chain(&request[..], body)).await }).await?;
+            }
         }
         self.io.flush().await?;
-        if self.input.is_empty() && poll_fn(|cx| self.poll_first_bytes(cx)).await? == 0 {
+        if self.input.is_empty() && self.read_more().await? == 0 {
             return Err(CallError::Lost(seq));
         }
         let header = match read_usual_response(&self.input) {
@@ -184,28 +204,35 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             if scanned > limit {
                 return Err(CallError::TooLarge(limit));
             }
-            let count = if self.input.is_empty() {
-                poll_fn(|cx| self.poll_first_bytes(cx)).await?
-            } else {
-                if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
-                    self.input.reserve(READ_BYTES);
-                }
-                self.io.read_buf(&mut self.input).await?
-            };
-            if count == 0 {
+            if self.read_more().await? == 0 {
                 return Err(CallError::Lost(seq));
             }
         }
     }
 
-    /// Reads into the stack, and allocates only for what has come: a blocking query waits here for minutes.
-    fn poll_first_bytes(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
-        let mut buffer = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.io).poll_read(cx, &mut buffer))?;
-        self.input.extend_from_slice(buffer.filled());
-        Poll::Ready(Ok(buffer.filled().len()))
+    fn read_more(&mut self) -> impl Future<Output = io::Result<usize>> {
+        poll_fn(|cx| (self.read)(&mut self.io, cx, &mut self.input))
     }
+}
+
+/// The [`Read`] of any byte stream.
+fn poll_copy<IO: AsyncRead + Unpin>(
+    io: &mut IO,
+    cx: &mut Context<'_>,
+    input: &mut BytesMut,
+) -> Poll<io::Result<usize>> {
+    if !input.is_empty() {
+        if input.capacity() - input.len() < READ_BYTES / 4 {
+            input.reserve(READ_BYTES);
+        }
+        return pin!(io.read_buf(input)).poll(cx);
+    }
+    // The first bytes go to the stack, and only what has come is allocated: a blocking query waits here for minutes.
+    let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+    let mut buffer = ReadBuf::uninit(&mut space);
+    ready!(Pin::new(io).poll_read(cx, &mut buffer))?;
+    input.extend_from_slice(buffer.filled());
+    Poll::Ready(Ok(buffer.filled().len()))
 }
 
 #[cfg(test)]

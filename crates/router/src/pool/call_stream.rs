@@ -1,10 +1,11 @@
 //! Stream of a session that carries one call after another.
 use std::{
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll, Waker, ready},
 };
 
+use bytes::BytesMut;
 use proconsul_yamux::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -33,6 +34,10 @@ impl CallStream {
         Pin::new(&mut self.stream).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
     }
 
+    pub(super) fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        self.stream.poll_read_all(cx, into)
+    }
+
     pub(super) fn reset(&mut self) {
         self.stream.reset();
     }
@@ -45,11 +50,23 @@ impl AsyncRead for CallStream {
 }
 
 impl AsyncWrite for CallStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         if !self.begins {
-            return Pin::new(&mut self.stream).poll_write(cx, bytes);
+            return Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
         }
-        let written = ready!(self.stream.poll_begin(cx, bytes))?;
+        let written = ready!(self.stream.poll_begin_vectored(cx, parts))?;
         self.begins = false;
         Poll::Ready(Ok(written))
     }

@@ -132,7 +132,7 @@ impl RpcSession {
             Some(client) => client,
             none => {
                 let stream = CallStream::new(self.control.open().await.map_err(Cause::Open)?);
-                none.insert(Client::new(stream).with_token(self.token.clone()))
+                none.insert(Client::new(stream).reading_with(CallStream::poll_read_all).with_token(self.token.clone()))
             }
         };
         match client.pass_on(call.method, call.body, call.timeout, call.caller).await {

@@ -4,7 +4,8 @@ use super::now;
 use super::shared::{CellId, Shared};
 use crate::error::OpenError;
 use crate::stream::StreamId;
-use std::io;
+use bytes::BytesMut;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -38,11 +39,31 @@ impl Stream {
     /// # Errors
     /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`.
     pub fn poll_begin(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_begin_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    /// As [`poll_begin`](Self::poll_begin), for bytes in several parts.
+    #[doc(hidden)]
+    pub fn poll_begin_vectored(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let mut inner = self.shared.lock();
         if !inner.takes_streams() {
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::NotConnected, OpenError::RemoteGoAway)));
         }
-        inner.poll_write(self.cell, cx, bytes)
+        inner.poll_write(self.cell, cx, parts)
+    }
+
+    /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
+    /// saves a copy. The end of the stream and the errors are those of `poll_read`.
+    #[doc(hidden)]
+    pub fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        let mut received = BytesMut::new();
+        let polled = self.shared.lock().poll_input(self.cell, cx, |input| received = std::mem::take(input));
+        if into.is_empty() {
+            *into = received;
+        } else {
+            into.extend_from_slice(&received);
+        }
+        polled
     }
 
     /// Ends the stream in both directions at once.
@@ -59,7 +80,19 @@ impl AsyncRead for Stream {
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.shared.lock().poll_write(self.cell, cx, bytes)
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.shared.lock().poll_write(self.cell, cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -2,9 +2,10 @@
 
 use super::{Cell, CellId, Inner, over, was_reset};
 use crate::driver::OUTPUT_WRITERS_MAX;
+use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
 use bytes::{Buf, BytesMut};
-use std::io;
+use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::io::ReadBuf;
@@ -20,15 +21,30 @@ impl Inner {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let is_over = !self.is_running();
-        let Some(cell) = self.cells.get_mut(id) else { return Poll::Ready(Err(over())) };
         if into.remaining() == 0 {
             return Poll::Ready(Ok(()));
         }
+        let copy = |input: &mut BytesMut| {
+            let count = input.len().min(into.remaining());
+            into.put_slice(&input[..count]);
+            input.advance(count);
+        };
+        self.poll_input(id, cx, copy).map_ok(drop)
+    }
+
+    /// Lets `take` remove bytes from the stream's input once there are any, and returns their number. 0 is the end of the stream.
+    pub(in crate::driver) fn poll_input(
+        &mut self,
+        id: CellId,
+        cx: &mut Context<'_>,
+        take: impl FnOnce(&mut BytesMut),
+    ) -> Poll<io::Result<usize>> {
+        let is_over = !self.is_running();
+        let Some(cell) = self.cells.get_mut(id) else { return Poll::Ready(Err(over())) };
         if cell.input.is_empty() {
             // A reset after the peer's FIN does not turn the end of the data into an error.
             return match cell {
-                Cell { is_finished: true, .. } => Poll::Ready(Ok(())),
+                Cell { is_finished: true, .. } => Poll::Ready(Ok(0)),
                 Cell { is_reset: true, .. } => Poll::Ready(Err(if is_over { over() } else { was_reset() })),
                 Cell { reader, .. } => {
                     *reader = Some(cx.waker().clone());
@@ -36,9 +52,9 @@ impl Inner {
                 }
             };
         }
-        let count = cell.input.len().min(into.remaining());
-        into.put_slice(&cell.input[..count]);
-        cell.input.advance(count);
+        let available = cell.input.len();
+        take(&mut cell.input);
+        let count = available - cell.input.len();
         if cell.input.is_empty() {
             cell.input = BytesMut::new(); // an idle stream holds no buffer
         }
@@ -48,27 +64,28 @@ impl Inner {
         if self.session.output_len() > before {
             self.wake_driver();
         }
-        Poll::Ready(Ok(()))
+        Poll::Ready(Ok(count))
     }
 
     pub(in crate::driver) fn poll_write(
         &mut self,
         id: CellId,
         cx: &mut Context<'_>,
-        bytes: &[u8],
+        parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let key = match self.writable_key(id) {
             Ok(key) => key,
             Err(error) => return Poll::Ready(Err(error)),
         };
-        if bytes.is_empty() {
+        let length = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
+        if length == 0 {
             return Poll::Ready(Ok(0));
         }
         let room = OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting());
         let window = self.session.send_window(key) as usize;
-        let count = bytes.len().min(room).min(window);
+        let count = length.min(room).min(window);
         if count > 0 {
-            self.session.write(key, &bytes[..count]);
+            self.write_frame(key, parts, count);
             self.wake_driver();
             return Poll::Ready(Ok(count));
         }
@@ -79,6 +96,24 @@ impl Inner {
             self.output_waiters.push(id);
         }
         Poll::Pending
+    }
+
+    /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
+    fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
+        let output = self.session.output_mut();
+        // Each step of growth copies all earlier frames. So an output that is large already grows to its limit at once.
+        let is_large = output.len() >= OUTPUT_WRITERS_MAX / 8;
+        let limit = if is_large { OUTPUT_WRITERS_MAX.saturating_sub(output.len()) } else { 0 };
+        if output.capacity() - output.len() < HEADER_BYTES + count {
+            output.reserve(HEADER_BYTES + count.max(limit));
+        }
+        let frame = self.session.begin_data(key);
+        for part in parts {
+            let part = &part[..part.len().min(count)];
+            self.session.output_mut().extend_from_slice(part);
+            count -= part.len();
+        }
+        self.session.end_data(frame);
     }
 
     fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {

@@ -191,3 +191,41 @@ async fn a_dropped_stream_is_finished_with_all_that_was_written() {
         soon(client.ping()).await.expect("alive");
     }
 }
+
+#[tokio::test]
+async fn a_vectored_write_is_one_frame_that_ends_with_the_window() {
+    let (mut peer, (_server, mut incoming, _task)) = by_hand(1 << 20);
+    send(&mut peer, Kind::WindowUpdate, Flags::SYN, 1, 0).await;
+    let mut stream = soon(incoming.accept()).await.expect("a stream");
+    assert_eq!(next(&mut peer).await.flags, Flags::ACK);
+
+    let body = content(1, INITIAL_WINDOW_BYTES as usize);
+    let parts = [&b"head"[..], &[], &body, b"tail"].map(std::io::IoSlice::new);
+    assert_eq!(soon(stream.write_vectored(&parts)).await.expect("written"), body.len());
+
+    let expected =
+        [&frame(Kind::Data, Flags::NONE, 1, INITIAL_WINDOW_BYTES)[..], b"head", &body[..body.len() - 4]].concat();
+    let mut sent = vec![0; expected.len()];
+    soon(peer.read_exact(&mut sent)).await.expect("the frame");
+    assert!(sent == expected);
+}
+
+#[tokio::test]
+async fn a_reader_that_takes_the_buffer_gets_every_byte_and_opens_the_window() {
+    for capacity in [4096, 1 << 20] {
+        let ((client, _in, _a), (_server, mut incoming, _b)) = pair(capacity);
+        let bytes = content(2, 3 * INITIAL_WINDOW_BYTES as usize);
+        let mut writer = client.open().await.expect("open");
+        let mut reader = soon(incoming.accept()).await.expect("a stream");
+        let write = async {
+            writer.write_all(&bytes).await.expect("written");
+            writer.shutdown().await.expect("finished");
+        };
+        let mut received = bytes::BytesMut::new();
+        let read = async {
+            while std::future::poll_fn(|cx| reader.poll_read_all(cx, &mut received)).await.expect("read") > 0 {}
+        };
+        soon(async { tokio::join!(write, read) }).await;
+        assert!(received == bytes, "{} of {} bytes came", received.len(), bytes.len());
+    }
+}
