@@ -1,7 +1,6 @@
 //! A net/rpc service as a list of methods, each with its handler.
-use std::{fmt, future::Future, sync::Arc};
+use std::{cell::Cell, fmt, future::Future, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_msgpack::{EncodeError, decoding_request, from_slice};
 use proconsul_netrpc::{Answer, Encode, Fault, HandlerFuture, Reply};
@@ -81,9 +80,7 @@ impl Method {
             };
             HandlerFuture::pending(async move {
                 let reply = handling.await.map_err(|error| error_texts::of_handler(name, &error))?;
-                // The reply is encoded here, and not by the connection, so that a panic in the user's `Serialize` costs this call alone.
-                let reply = encode(&reply).map_err(|error| Fault::unencodable(&error))?;
-                Ok(Answer::Now(Reply::Encoded(Bytes::from(reply))))
+                Ok(Answer::Now(Reply::value(Uninterrupted(Cell::new(Some(reply))))))
             })
         };
         Self { name, is_repeatable: false, handler: Handler::Call(Arc::new(start)) }
@@ -125,6 +122,19 @@ impl Method {
 impl fmt::Debug for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Method").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// A reply that the connection encodes straight into its output.
+///
+/// A connection interrupts a long encoding by unwinding, which would poison a lock that the user's `Serialize` holds. So this encoding has
+/// no time limit. It also drops the reply, because the connection catches a panic only while it encodes.
+struct Uninterrupted<R>(Cell<Option<R>>);
+
+impl<R: Serialize> Encode for Uninterrupted<R> {
+    fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        let encoded = self.0.take().and_then(|reply| proconsul_budget::within(Duration::MAX, || reply.encode(out)));
+        encoded.unwrap_or_else(|| Err(serde::ser::Error::custom("the reply was encoded before")))
     }
 }
 

@@ -2,6 +2,7 @@
 use std::{
     borrow::Cow,
     future::Future,
+    panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -11,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use proconsul_budget::{Account, LARGE_REQUEST_BYTES, Scoped, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
-use proconsul_types::{CallInfo, MethodRow, RequestSeq};
+use proconsul_types::{CallInfo, MethodRow, Rejected, RequestSeq};
 
 use super::{
     Connection, RpcService, Server,
@@ -296,15 +297,21 @@ where
                 sink.send(to.stream, |out| {
                     let start = out.len();
                     write_response_header(out, b"", seq, name);
-                    match within(TURN, || value.encode(out)) {
-                        Some(Ok(())) => {}
-                        Some(Err(error)) => {
+                    match catch_unwind(AssertUnwindSafe(|| within(TURN, || value.encode(out)))) {
+                        Ok(Some(Ok(()))) => {}
+                        Err(_panic) => {
+                            self.errors += 1;
+                            out.truncate(start);
+                            tracing::error!(method = to.method.name, "the encoder of a reply panicked");
+                            write_error(out, Fault::from(Rejected::Panicked).text.as_bytes(), seq, name);
+                        }
+                        Ok(Some(Err(error))) => {
                             self.errors += 1;
                             out.truncate(start);
                             tracing::error!(method = to.method.name, %error, "a reply cannot be encoded");
                             write_error(out, Fault::unencodable(&error).text.as_bytes(), seq, name);
                         }
-                        None => {
+                        Ok(None) => {
                             out.truncate(start);
                             is_interrupted = true;
                         }

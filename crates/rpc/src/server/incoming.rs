@@ -91,8 +91,11 @@ impl Incoming {
 
 async fn encoded_reply(handling: HandlerFuture) -> Result<Response, BoxError> {
     match handling.await? {
-        Answer::Now(proconsul_netrpc::Reply::Encoded(reply)) => Ok(Response(Reply::NetRpc(reply))),
-        _ => Err(Fault::answer("rpc: the handler has not encoded its reply").into()),
+        Answer::Now(proconsul_netrpc::Reply::Value(reply)) => {
+            let reply = crate::method::encode(&*reply).map_err(|error| Fault::unencodable(&error))?;
+            Ok(Response(Reply::NetRpc(reply.into())))
+        }
+        _ => Err(Fault::answer("rpc: the handler has not returned a value").into()),
     }
 }
 

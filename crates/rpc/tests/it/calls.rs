@@ -126,3 +126,36 @@ async fn a_panic_while_a_reply_is_encoded_costs_only_its_call() {
         Server::builder().service(Method::once("A.Bomb", async |_, (): ()| Ok(Bomb))).in_memory().await.unwrap();
     assert_unknown(server.client().await.unwrap().call::<()>("A.Bomb", &()).await, "rpc: panic serving request");
 }
+
+#[tokio::test]
+async fn a_long_reply_is_encoded_without_poisoning_a_lock_that_its_encoder_holds() {
+    const ITEMS: usize = 1_000_000;
+    static STATE: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    #[derive(serde::Deserialize)]
+    struct Locking;
+    impl serde::Serialize for Locking {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            let _locked = STATE.lock().unwrap();
+            serializer.collect_seq(0..ITEMS)
+        }
+    }
+    let method = Method::once("A.Long", async |_, (): ()| Ok(Locking));
+    let server = Server::builder().service(method).in_memory().await.unwrap();
+    let reply: Vec<usize> = server.client().await.unwrap().call("A.Long", &()).await.unwrap();
+    assert!(reply.into_iter().eq(0..ITEMS));
+    assert!(!STATE.is_poisoned());
+}
+
+#[tokio::test]
+async fn byte_strings_around_the_size_of_a_window_come_back_whole_on_one_connection() {
+    let echo = Method::once("A.Echo", async |_, payload: bytes::Bytes| Ok(payload));
+    let server = Server::builder().service(echo).bind(ANY_PORT).await.unwrap();
+    let client = &Client::connect(server.address()).await.unwrap();
+    let call = async |length: usize| {
+        let payload: bytes::Bytes = (0..length).map(|position| ((position + length) % 251) as u8).collect();
+        for _ in 0..2 {
+            assert!(client.call::<bytes::Bytes>("A.Echo", &payload).await.unwrap() == payload, "{length} bytes");
+        }
+    };
+    futures_util::future::join_all([1, 4093, 4094, 65_536, 262_100, 262_144, 1_000_000].map(call)).await;
+}
