@@ -18,7 +18,8 @@ pub trait EchoClient: Clone + Send + 'static {
 /// Follows the commands on standard input, with `tasks` callers on each connection. One echo counts as `batch` calls of `bytes` each.
 pub fn follow_commands<C: EchoClient>(address: SocketAddr, tasks: usize, batch: usize, bytes: usize) -> Result<()> {
     let runtime = Runtime::new()?;
-    let payload: Bytes = (0..bytes * batch).map(|position| (position % 251) as u8).collect();
+    // Static, so that all callers share it without a reference count, as they do in Go.
+    let payload = Bytes::from_static(Vec::from_iter((0..bytes * batch).map(|position| (position % 251) as u8)).leak());
     let mut clients: Vec<C> = Vec::new();
     for line in io::stdin().lines() {
         let echoes = match line?.split_once(' ') {
@@ -48,12 +49,12 @@ async fn connect<C: EchoClient>(
     Ok(count)
 }
 
-async fn run<C: EchoClient>(clients: &[C], tasks: usize, length: Duration, payload: &[u8]) -> Result<usize> {
+async fn run<C: EchoClient>(clients: &[C], tasks: usize, length: Duration, payload: &Bytes) -> Result<usize> {
     let end = Instant::now() + length;
     let mut callers = JoinSet::new();
     for client in clients {
         for _ in 0..tasks {
-            callers.spawn(call_until(client.clone(), Bytes::copy_from_slice(payload), end));
+            callers.spawn(call_until(client.clone(), payload.clone(), end));
         }
     }
     callers.join_all().await.into_iter().sum()

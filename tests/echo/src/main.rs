@@ -26,10 +26,10 @@ struct Options {
     #[arg(long, value_delimiter = ',', value_parser = Shape::parse, default_value = "1x1,1x64,64x1")]
     shapes: Vec<Shape>,
     /// Rounds of each system in each cell. With 0, CPU is not measured.
-    #[arg(long, default_value_t = 15)]
+    #[arg(long, default_value_t = 21)]
     rounds: usize,
     /// Length of a round in milliseconds.
-    #[arg(long, default_value_t = 200)]
+    #[arg(long, default_value_t = 150)]
     millis: u64,
     /// Number of idle connections. With 0, memory is not measured.
     #[arg(long, default_value_t = 2000)]

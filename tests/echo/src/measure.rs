@@ -17,6 +17,9 @@ use crate::{Options, Shape, System};
 /// Longest wait for a process's response, on top of the length of a round.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Rounds after which the processes are replaced, so that no figure depends on the memory layout of one process.
+const ROUNDS_PER_PROCESS: usize = 7;
+
 /// Connections that are open before memory is first read, so that the costs of a process's start are not counted.
 const WARM_CONNECTIONS: usize = 100;
 
@@ -70,20 +73,24 @@ pub fn all(options: &Options) -> Result<Results> {
 }
 
 fn cell(options: &Options, bytes: usize, shape: Shape) -> Result<Cell> {
-    let mut pairs = Vec::new();
-    for &system in &options.systems {
+    let start = |&system| -> Result<Pair> {
         let mut pair = Pair::start(system, shape.in_flight, bytes, GOGC_FOR_CPU)?;
         pair.connect(shape.connections)?;
         // The first round warms up, and is not counted.
         pair.round(options.millis)?;
-        pairs.push((system, pair, Vec::new()));
-    }
-    for _ in 0..options.rounds {
-        for (_, pair, rounds) in &mut pairs {
+        Ok(pair)
+    };
+    let mut pairs = Vec::new();
+    let mut rounds = vec![Vec::new(); options.systems.len()];
+    for round in 0..options.rounds {
+        if round % ROUNDS_PER_PROCESS == 0 {
+            pairs = options.systems.iter().map(start).collect::<Result<_>>()?;
+        }
+        for (pair, rounds) in pairs.iter_mut().zip(&mut rounds) {
             rounds.push(pair.round(options.millis)?);
         }
     }
-    Ok(Cell { bytes, shape, micros: pairs.into_iter().map(|(system, _, rounds)| (system, median(rounds))).collect() })
+    Ok(Cell { bytes, shape, micros: options.systems.iter().copied().zip(rounds.into_iter().map(median)).collect() })
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
