@@ -59,6 +59,8 @@ const STEPS: &[Step] = &[
     },
     // The workspace turns on TLS and gRPC, so only this step compiles the drivers without them.
     run("plain", "cargo clippy --locked -p proconsul-rpc -- -D warnings"),
+    run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings"),
+    ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")),
     Step {
         name: "docs",
         what: "cargo doc --workspace --no-deps --locked",
@@ -78,7 +80,7 @@ const STEPS: &[Step] = &[
 ];
 
 /// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
-const LINTS: [&str; 5] = ["clippy", "cores", "plain", "docs", "macos"];
+const LINTS: [&str; 7] = ["clippy", "cores", "plain", "echo", "echo-go", "docs", "macos"];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
     Step { name, what, how: How::Command(&[]) }

@@ -44,15 +44,23 @@ pub(crate) fn check() -> Result<()> {
     succeed(Command::new(&mypy).current_dir(&package))?;
     succeed(python()?.args(["-m", "unittest", "discover", "-s", PACKAGE, "-t", "tests"]).current_dir(&root))?;
 
-    let gofmt = command("gofmt", &["-l", GO_CLIENT]).output().context("gofmt cannot be started: install Go 1.24")?;
+    lint_go(GO_CLIENT)?;
+    succeed(Command::new("go").args(["test", "./..."]).current_dir(&client))
+}
+
+/// Runs gofmt and `go vet` on the Go module in a folder of the workspace.
+///
+/// # Errors
+/// Go is missing, or one of the two has a complaint.
+pub(crate) fn lint_go(module: &str) -> Result<()> {
+    let gofmt = command("gofmt", &["-l", module]).output().context("gofmt cannot be started: install Go 1.24")?;
     ensure!(
         gofmt.status.success() && gofmt.stdout.is_empty(),
-        "not formatted; run `gofmt -w {GO_CLIENT}`:\n{}{}",
+        "not formatted; run `gofmt -w {module}`:\n{}{}",
         String::from_utf8_lossy(&gofmt.stdout),
         String::from_utf8_lossy(&gofmt.stderr)
     );
-    succeed(Command::new("go").args(["vet", "./..."]).current_dir(&client))?;
-    succeed(Command::new("go").args(["test", "./..."]).current_dir(&client))
+    succeed(Command::new("go").args(["vet", "./..."]).current_dir(workspace_root().join(module)))
 }
 
 /// A Python that finds the package `faults`, and writes no bytecode into the checkout.
