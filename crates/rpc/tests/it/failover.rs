@@ -147,12 +147,13 @@ async fn servers_come_from_names_and_from_a_stream_of_lists() {
 }
 
 #[tokio::test]
-async fn a_stopped_server_frees_its_port() {
-    let server = Node::new("alpha").builder().bind(ANY_PORT).await.unwrap();
-    let address = server.address();
-    let client = Client::builder().servers([address]).hold(Duration::ZERO).build().await.unwrap();
-    LaboratoryClient::new(&client).name().await.unwrap();
+async fn a_stop_closes_idle_connections_and_the_listener() {
+    let server = Node::new("stopped").builder().bind(ANY_PORT).await.unwrap();
+    let client = Client::builder().servers([server.address()]).hold(Duration::ZERO).build().await.unwrap();
+    let lab = LaboratoryClient::new(&client);
+    assert_eq!(lab.name().await.unwrap(), "stopped");
     query::<String>(client.channel(), "name").await.unwrap();
-    server.stop(MINUTE).await;
-    tokio::net::TcpStream::connect(address).await.unwrap_err();
+    tokio::time::timeout(MINUTE, server.stop(MINUTE * 10)).await.unwrap();
+    // The server of another test may have got the port by now.
+    assert!(!matches!(lab.name().await.as_deref(), Ok("stopped")));
 }
