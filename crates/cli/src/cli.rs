@@ -101,6 +101,9 @@ pub(crate) enum Command {
     /// Manage peerings, which share services with other proconsul or Consul clusters.
     #[command(subcommand)]
     Peering(Box<crate::peering::Command>),
+    /// Hand the data directory of a stopped server back to Consul.
+    #[command(subcommand)]
+    Migrate(Box<crate::migrate::Command>),
     /// Print the routes of the server port.
     Routes,
     /// Print frames, calls and raft messages of a capture, or of what tcpdump, tshark, Wireshark or a hex dumper print.

@@ -25,6 +25,7 @@ mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
 mod memory; // return of freed memory
+mod migrate; // proconsul migrate
 mod number; // numbers on the command line
 mod operator; // proconsul operator
 mod peering; // proconsul peering
@@ -79,6 +80,7 @@ pub fn run() -> ExitCode {
         cli::Command::Config(command) => config_entry::run(&command, json),
         cli::Command::Intention(command) => intention::run(&command, json),
         cli::Command::Peering(command) => peering::run(&command, json),
+        cli::Command::Migrate(command) => migrate::run(*command, json),
         cli::Command::Routes => {
             routes::run(json);
             Ok(())

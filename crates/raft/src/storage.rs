@@ -2,6 +2,7 @@
 //!
 //! Every call blocks, and belongs inside [`Disk::offload`]. A change is durable when its call returns. `docs/run/data-directory.md`
 //! has the format.
+pub mod consul; // Consul's log stores: import, and the way back
 mod disk; // file operations, real or simulated
 mod document; // small files with a version and a checksum
 pub(crate) mod error; // damage, and its remedy
@@ -18,6 +19,8 @@ pub use disk::{Disk, File, FileSystem, read_file, remove_durably, write_durably}
 pub use error::StorageError;
 pub use log::{Log, Vote};
 pub use recovery::Recovered;
+#[cfg(feature = "engine")]
+pub(crate) use recovery::reconcile;
 pub use segment::LogReader;
 pub use snapshot_meta::SnapshotMeta;
 pub use snapshots::{SnapshotReader, SnapshotWriter, Snapshots};

@@ -19,6 +19,7 @@ mod leader_tasks; // work that only the leader does
 mod local; // access for the agent and the listeners of the same process
 mod mesh_tls; // TLS that follows the mesh's certificate authority
 mod methods; // net/rpc methods behind their middleware layers
+pub mod migrate; // a data directory that changes between Consul and proconsul
 mod peer_network; // connections to peered clusters
 mod rpc_port; // connections of the server port after route detection
 mod secure; // TLS settings, certificate files, generated certificate

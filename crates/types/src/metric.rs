@@ -343,6 +343,12 @@ metrics! {
         "time to apply a batch of committed entries";
     RAFT_FSM_LAST_RESTORE_DURATION = "raft.fsm.lastRestoreDuration", Gauge, Milliseconds, [],
         "time that the last restore of a snapshot into the state store took";
+    RAFT_IMPORT_DURATION = "raft.import.duration", Gauge, Milliseconds, [],
+        "time that the import of Consul's Raft data took at this start";
+    DISCOVER_FAILED = "discover.failed", Counter, Count, ["provider"],
+        "cloud auto-join entries that supplied no addresses because of an error";
+    VAULT_REQUEST = "connect.ca.vault.request", Histogram, Milliseconds, ["errored"],
+        "time of a request to Vault, on the leader";
     RAFT_LAST_INDEX = "raft.last_index", Gauge, Count, [],
         "index of the last entry in the log";
     RAFT_LEADER_LAST_CONTACT = "raft.leader.lastContact", Histogram, Milliseconds, [],

@@ -18,7 +18,9 @@ pub(super) fn read(directory: &Path) -> io::Result<Option<u64>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => set_aside(&path, &error),
     }
-    Ok((!directory.join("raft").try_exists()?).then(|| write(directory, 0)))
+    // Consul's servers have always run anti-entropy.
+    let is_exempt = !directory.join("raft").try_exists()? || proconsul_server::migrate::is_consuls(directory);
+    Ok(is_exempt.then(|| write(directory, 0)))
 }
 
 /// Stores the index durably, and returns it. A failure is logged.

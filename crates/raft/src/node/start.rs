@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{LogIo, Metrics, Node, PANICKED, offload, proposals, snapshots::read_image};
 use crate::{
-    Configuration, Connect, Entry, Options, PROPOSALS_MAX, Position, StateMachine, View, engine,
+    Configuration, Connect, Entry, Options, PROPOSALS_MAX, StateMachine, View, engine,
     latch::Latch,
     peers_file,
     runtime::InlineJobs,
@@ -21,7 +21,7 @@ use crate::{
         Disk, Log, Recovered, Snapshots, StorageError,
         error::REPLACE,
         promises::{self, Floor},
-        read_file, remove_durably,
+        read_file, reconcile, remove_durably,
     },
     tail::Tail,
     timing::{Timing, UNSTATED_LEASE},
@@ -75,21 +75,9 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
     let directory = &options.directory;
     let (mut log, mut recovered) = Log::open(Arc::clone(disk), directory, options.segment_bytes)?;
     let snapshots = Snapshots::open(Arc::clone(disk), directory)?;
-    let tail = Tail::new(recovered.start, recovered.last, recovered.terms.clone());
-    // A leader of a later term has continued the log without such a snapshot, so the snapshot's restore failed.
-    let is_orphan =
-        |saved: Position| saved.index >= tail.start().index && saved.term < tail.last().term && !tail.has(saved);
-    if snapshots.newest().is_some_and(|meta| is_orphan(meta.last)) {
-        snapshots.abandon(is_orphan)?;
-    }
-    let saved = snapshots.newest().map(|meta| meta.last).unwrap_or_default();
+    let saved = reconcile(&mut log, &mut recovered, &snapshots)?;
     if saved.index < recovered.start.index {
         return Err(StartError::SnapshotMissing { directory: directory.clone(), index: recovered.start.index });
-    }
-    // The server stopped between keeping a snapshot and dropping the log that it replaces.
-    if !tail.has(saved) {
-        log.reset(saved)?;
-        recovered = Recovered { start: saved, last: saved, terms: Vec::new(), committed: 0, ..recovered };
     }
     let path = directory.join(peers_file::NAME);
     let peers = read_file(&**disk, &path)?.map(|bytes| match peers_file::parse(&bytes)? {

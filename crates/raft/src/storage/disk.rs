@@ -38,6 +38,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Removes a file, or a directory with its content. Open files stay readable.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
+    /// Gives a file a second name. [`ErrorKind::Unsupported`], or any other error, makes the caller copy the file.
+    fn link(&self, _existing: &Path, _new: &Path) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// Holds the lock of this name until the result is dropped. [`ErrorKind::WouldBlock`] says that it is taken.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send + Sync>>;
 }
@@ -100,6 +105,10 @@ impl Disk for FileSystem {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    }
+
+    fn link(&self, existing: &Path, new: &Path) -> io::Result<()> {
+        fs::hard_link(existing, new)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send + Sync>> {

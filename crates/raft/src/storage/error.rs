@@ -40,12 +40,35 @@ pub enum StorageError {
         /// Number of its format.
         format: u32,
     },
-    /// The directory holds a log of Consul.
-    #[error(
-        "{0} is a log of Consul, which proconsul does not read. Give this server an empty data directory, then join it to the \
-         running datacenter or restore a saved snapshot. See docs/replace-consul.md"
-    )]
+    /// The directory holds a log of Consul that was not [imported](super::consul::import).
+    #[error("{0} is a log of Consul, which must be imported before it is opened. See docs/replace-consul.md")]
     Consul(PathBuf),
+    /// A running Consul has locked this file of its log store.
+    #[error("{0} is locked by a running Consul. Stop Consul first; nothing was changed")]
+    LockedByConsul(PathBuf),
+    /// A file of Consul's log store, or of its newest snapshot, is damaged or missing.
+    #[error(
+        "Consul's file {path} is damaged: {damage}. Nothing was changed. If Consul starts on this directory, let it catch up, run \
+         `consul snapshot save`, stop it and try again. Otherwise replace the server: see docs/run/data-directory.md"
+    )]
+    ConsulDamaged {
+        /// The file.
+        path: PathBuf,
+        /// Place and kind of the damage.
+        damage: String,
+    },
+    /// The directory has a log of each program, and only the operator can know which is current.
+    #[error(
+        "{0} has a log of proconsul and a log of Consul, because Consul was started here without `proconsul migrate to-consul`. \
+         Neither may be complete. {REPLACE}"
+    )]
+    TwoLogs(PathBuf),
+    /// The server's log is shorter than what the server has acknowledged, and only proconsul can vote accordingly.
+    #[error(
+        "the server in {0} has rolled back a restore, and has not received the leader's log again. Start proconsul, and wait until \
+         it has caught up; nothing was changed"
+    )]
+    BelowVoteFloor(PathBuf),
     /// Another server has the directory open.
     #[error("{0} is in use by another server. Stop that server, or give this server a separate data directory")]
     Locked(PathBuf),
@@ -55,13 +78,17 @@ impl StorageError {
     pub(super) fn damaged(path: &Path, damage: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), damage: damage.into() }
     }
+
+    pub(super) fn consul_damaged(path: &Path, damage: impl Into<String>) -> Self {
+        Self::ConsulDamaged { path: path.to_owned(), damage: damage.into() }
+    }
 }
 
 impl From<StorageError> for io::Error {
     fn from(error: StorageError) -> Self {
         let kind = match &error {
             StorageError::Io { error, .. } => error.kind(),
-            StorageError::Locked(_) => ErrorKind::ResourceBusy,
+            StorageError::Locked(_) | StorageError::LockedByConsul(_) => ErrorKind::ResourceBusy,
             _ => ErrorKind::InvalidData,
         };
         Self::new(kind, error)

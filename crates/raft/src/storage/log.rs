@@ -21,7 +21,6 @@ use crate::{Entry, Position};
 
 pub(super) const LOG: &str = "log";
 pub(super) const VOTE: &str = "vote";
-const LOCK: &str = "lock";
 /// Zeros that are written ahead of small frames. A sync of blocks that were written before commits no file system journal.
 const PREALLOCATION_BYTES: u64 = 256 << 10;
 /// Largest frame for which zeros are written ahead. Above it, writing every byte twice costs more than the journal.
@@ -64,10 +63,7 @@ impl Log {
         let raft = raft_dir.to_owned();
         recovery::refuse_consul(&*disk, &raft)?;
         disk::create_directories(&*disk, &raft).at(&raft)?;
-        let _lock = match disk.lock(&raft.join(LOCK)) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(StorageError::Locked(raft)),
-            lock => lock.at(&raft.join(LOCK))?,
-        };
+        let _lock = recovery::lock(&*disk, &raft)?;
         let (segments, recovered) = recovery::recover(&*disk, &raft, segment_bytes)?;
         let newest = segments
             .last()

@@ -1,5 +1,5 @@
 //! The log at a start: created, or verified and made durable.
-use std::{path::Path, sync::Arc};
+use std::{any::Any, io::ErrorKind, path::Path, sync::Arc};
 
 use super::{
     Disk, StorageError, Vote,
@@ -12,6 +12,8 @@ use super::{
     snapshots::SNAPSHOTS,
 };
 use crate::Position;
+
+const LOCK: &str = "lock";
 
 /// Durable state of a log that was just opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,9 +31,41 @@ pub struct Recovered {
     pub committed: u64,
 }
 
-/// Refuses a directory of Consul, before anything in it is changed.
+/// Locks a `raft` directory against other servers until the result is dropped.
+pub(super) fn lock(disk: &dyn Disk, raft: &Path) -> Result<Box<dyn Any + Send + Sync>, StorageError> {
+    match disk.lock(&raft.join(LOCK)) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(StorageError::Locked(raft.to_owned())),
+        lock => lock.at(&raft.join(LOCK)),
+    }
+}
+
+/// Makes log and snapshots agree after a crash between a change of one and the change of the other. Returns the position of the newest
+/// snapshot, which is before the log's start only if a snapshot was lost.
+#[cfg(feature = "engine")]
+pub(crate) fn reconcile(
+    log: &mut super::Log,
+    recovered: &mut Recovered,
+    snapshots: &super::Snapshots,
+) -> std::io::Result<Position> {
+    let tail = crate::tail::Tail::new(recovered.start, recovered.last, recovered.terms.clone());
+    // A leader of a later term has continued the log without such a snapshot, so the snapshot's restore failed.
+    let is_orphan =
+        |saved: Position| saved.index >= tail.start().index && saved.term < tail.last().term && !tail.has(saved);
+    if snapshots.newest().is_some_and(|meta| is_orphan(meta.last)) {
+        snapshots.abandon(is_orphan)?;
+    }
+    let saved = snapshots.newest().map(|meta| meta.last).unwrap_or_default();
+    // The server stopped between keeping a snapshot and dropping the log that it replaces.
+    if saved.index >= recovered.start.index && !tail.has(saved) {
+        log.reset(saved)?;
+        *recovered = Recovered { vote: recovered.vote.clone(), start: saved, last: saved, ..Recovered::default() };
+    }
+    Ok(saved)
+}
+
+/// Refuses a directory that has a log of Consul, or an unfinished switch between the programs, before anything in it is changed.
 pub(super) fn refuse_consul(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
-    match names(disk, raft)?.iter().find(|name| ["raft.db", "wal"].contains(&name.as_str())) {
+    match names(disk, raft)?.iter().find(|name| super::consul::FOREIGN_NAMES.contains(&name.as_str())) {
         Some(name) => Err(StorageError::Consul(raft.join(name))),
         None => Ok(()),
     }
@@ -125,6 +159,7 @@ fn scan(
     Ok(())
 }
 
-fn names(disk: &dyn Disk, directory: &Path) -> Result<Vec<String>, StorageError> {
+/// Lists a directory. One that does not exist is empty.
+pub(super) fn names(disk: &dyn Disk, directory: &Path) -> Result<Vec<String>, StorageError> {
     Ok(disk::found(disk.list(directory)).at(directory)?.unwrap_or_default())
 }

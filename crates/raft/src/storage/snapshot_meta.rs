@@ -37,12 +37,13 @@ struct Json {
     term: u64,
     configuration: JsonConfiguration,
     configuration_index: u64,
+    #[serde(default)]
     configuration_term: u64,
     size: u64,
     #[serde(rename = "CRC")]
     crc: String,
     /// CRC-32 of the compact JSON of these fields, with 0 in this one.
-    #[serde(rename = "MetaCRC")]
+    #[serde(rename = "MetaCRC", default)]
     meta_crc: u32,
 }
 
@@ -87,7 +88,20 @@ impl SnapshotMeta {
         let mut json: Json = serde_json::from_slice(bytes).map_err(damaged)?;
         if std::mem::take(&mut json.meta_crc) != crc32fast::hash(&serde_json::to_vec(&json).map_err(damaged)?) {
             return Err(StorageError::damaged(path, "its checksum does not match"));
-        } else if json.version != VERSION {
+        }
+        Self::of(json, path)
+    }
+
+    /// Decodes a description that Consul wrote. It lacks the term of the configuration's entry, so the snapshot's term stands in for
+    /// it, as for a snapshot that a leader sends.
+    pub(super) fn decode_consuls(bytes: &[u8], path: &Path) -> Result<Self, StorageError> {
+        let json: Json =
+            serde_json::from_slice(bytes).map_err(|error| StorageError::damaged(path, error.to_string()))?;
+        Self::of(Json { configuration_term: json.term, ..json }, path)
+    }
+
+    fn of(json: Json, path: &Path) -> Result<Self, StorageError> {
+        if json.version != VERSION {
             return Err(StorageError::Format { path: path.to_owned(), format: json.version });
         }
         let checksum = STANDARD.decode(&json.crc).ok().and_then(|bytes| bytes.try_into().ok());

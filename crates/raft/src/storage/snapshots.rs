@@ -21,8 +21,8 @@ use super::{
 use crate::{Configuration, Position};
 
 pub(super) const SNAPSHOTS: &str = "snapshots";
-const META: &str = "meta.json";
-const STATE: &str = "state.bin";
+pub(super) const META: &str = "meta.json";
+pub(super) const STATE: &str = "state.bin";
 /// Ending of the snapshot that was set aside last. No start reads it.
 #[cfg(feature = "engine")]
 const ABANDONED: &str = ".abandoned";
@@ -49,13 +49,13 @@ struct Store {
 
 /// Name of a snapshot's directory. The number counts up, so that the order does not depend on a clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Name {
+pub(super) struct Name {
     last: Position,
     number: u64,
 }
 
 impl Name {
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '-').map(|part| part.parse().ok());
         Some(Self { last: Position { term: parts.next()??, index: parts.next()?? }, number: parts.next()?? })
     }
@@ -283,7 +283,7 @@ impl Write for SnapshotWriter {
 pub struct SnapshotReader(BufReader<Verified>);
 
 impl SnapshotReader {
-    fn new(file: Arc<dyn File>, path: PathBuf, meta: &SnapshotMeta) -> Self {
+    pub(super) fn new(file: Arc<dyn File>, path: PathBuf, meta: &SnapshotMeta) -> Self {
         let verified =
             Verified { file, path, offset: 0, size: meta.size, checksum: meta.checksum, digest: Digest::new() };
         Self(BufReader::with_capacity(meta.size.min(BUFFER_BYTES as u64) as usize, verified))

@@ -13,9 +13,9 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 /// A Consul server does not start if its data directory has an entry of this name, which was the log's before Consul 0.6. Without it,
 /// Consul would not see proconsul's log, and would join with this server's id and an empty log.
-const MARKER: &str = "mdb";
+pub(crate) const MARKER: &str = "mdb";
 const MARKER_TEXT: &str = "This is a data directory of proconsul. Consul cannot read its log, and this file keeps Consul from \
-    starting here.\nDo not remove the file: give Consul an empty data directory.\n";
+    starting here.\nDo not remove the file. To go back to Consul, stop the server and run `proconsul migrate to-consul`.\n";
 
 /// File with the time at which the server last ran, in Consul's format.
 const METADATA: &str = "server_metadata.json";
@@ -75,12 +75,16 @@ pub(crate) async fn mark(data_dir: PathBuf) {
         // The time comes first, since the marker makes an older time count.
         let last_seen = json!({LAST_SEEN: unix_seconds()}).to_string();
         write_durably(&FileSystem, &data_dir.join(METADATA), last_seen.as_bytes())?;
-        let marker = data_dir.join(MARKER);
-        if marker.exists() { Ok(()) } else { write_durably(&FileSystem, &marker, MARKER_TEXT.as_bytes()) }
+        if data_dir.join(MARKER).exists() { Ok(()) } else { write_marker(&data_dir) }
     });
     if let Ok(Err(error)) = written.await {
         tracing::warn!(%error, "the data directory is not marked as in use; trying again in an hour");
     }
+}
+
+/// Keeps Consul from starting on the directory, durably.
+pub(crate) fn write_marker(data_dir: &Path) -> io::Result<()> {
+    write_durably(&FileSystem, &data_dir.join(MARKER), MARKER_TEXT.as_bytes())
 }
 
 /// Repeats [`mark`] until the future is dropped.

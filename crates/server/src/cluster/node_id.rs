@@ -19,8 +19,8 @@ use uuid::Uuid;
 
 use super::data_dir::read_side_file;
 
-/// Names in `raft/` that show a log: proconsul's, and the two kinds of Consul's.
-const LOG_NAMES: [&str; 3] = ["log", "raft.db", "wal"];
+/// Names in `raft/` that show a log: proconsul's, the two kinds of Consul's, and an unfinished switch between them.
+const LOG_NAMES: [&str; 4] = ["log", "raft.db", "wal", "switch"];
 
 /// Identity of a server with a data directory.
 #[derive(Clone, Debug)]

@@ -87,6 +87,11 @@ impl Replica {
         identity: NodeIdentity,
         store: &Arc<Store>,
     ) -> Result<Self, StartError> {
+        let directory = cluster.data_dir.clone();
+        let importing = tokio::task::spawn_blocking(move || crate::migrate::import(&directory)).await;
+        importing
+            .map_err(|panic| unusable(panic.into()))?
+            .map_err(|error| StartError::Raft { source: error.into() })?;
         let own =
             proconsul_raft::Server { id: identity.id.clone(), address: basis.advertised.to_string(), voter: true };
         let replicated =

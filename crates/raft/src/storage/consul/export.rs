@@ -1,0 +1,113 @@
+//! From proconsul's files to Consul's.
+//!
+//! The result is always a BoltDB store. Consul opens an existing `raft.db` under every `raft_logstore.backend`, whereas with `boltdb` it
+//! would ignore a raft-wal store, and start with an empty log.
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use super::{
+    CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, Summary,
+    bolt_writer::BoltWriter,
+    boltdb,
+    snapshot::{self, storage_error},
+    source::Change,
+    switch::{self, Program, staged},
+};
+use crate::storage::{
+    Disk, Log, LogReader, Snapshots, StorageError, disk, error::At, promises, reconcile, recovery, snapshots::SNAPSHOTS,
+};
+
+/// Bytes of entries that are in memory at a time.
+const BATCH_BYTES: usize = 4 << 20;
+/// Length of a segment that opening the log may have to create. It is set aside empty.
+const SEGMENT_BYTES: u64 = 4096;
+
+/// Consul deletes a `peers.json` unread if this file is missing.
+const PEERS_INFO: &str = "peers.info";
+const PEERS_INFO_TEXT: &str = "With this file in place, Consul recovers a lost quorum from a peers.json beside it.\n";
+
+/// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens, and sets
+/// proconsul's aside as `NAME.proconsul`. It finishes a switch that a crash has interrupted. `None`: the directory has no log of
+/// proconsul, or no longer. It blocks.
+///
+/// `wait` is called with the lease that the server may have granted to a leader. It must not return earlier, as Consul would not honour
+/// that lease.
+///
+/// # Errors
+/// The server runs, its files are damaged, it is below its vote floor, or the disk failed. Nothing is lost, and the call may be repeated.
+pub fn export(
+    disk: &Arc<dyn Disk>,
+    raft: &Path,
+    wait: &mut dyn FnMut(Duration),
+) -> Result<Option<Summary>, StorageError> {
+    if switch::is_unfinished(&**disk, raft)? {
+        let _lock = recovery::lock(&**disk, raft)?;
+        switch::finish(&**disk, raft)?;
+    }
+    if switch::owner(&**disk, raft)? != Some(Program::Proconsul) {
+        return Ok(None);
+    }
+    let (mut log, mut recovered) = Log::open(Arc::clone(disk), raft, SEGMENT_BYTES)?;
+    let snapshots = Snapshots::open(Arc::clone(disk), raft)?;
+    let disk = &**disk;
+    let saved = reconcile(&mut log, &mut recovered, &snapshots).map_err(|error| storage_error(error, raft))?;
+    if saved.index < recovered.start.index {
+        return Err(StorageError::Missing(raft.join(SNAPSHOTS)));
+    }
+    if recovered.last < promises::load_floor(disk, raft)?.position() {
+        return Err(StorageError::BelowVoteFloor(raft.to_owned()));
+    }
+    let meta = snapshots.newest();
+    let mut summary = Summary {
+        store: LogStore::BoltDb,
+        vote: recovered.vote,
+        start: recovered.start,
+        last: recovered.start,
+        snapshot: saved,
+        configuration: meta.as_ref().map(|meta| meta.configuration.clone()).unwrap_or_default(),
+        log_bytes: 0,
+        snapshot_bytes: meta.as_ref().map_or(0, |meta| meta.size),
+        is_locked: false,
+    };
+    switch::stage(disk, raft, || {
+        snapshot::stage(disk, raft, meta.as_ref(), &mut |_| ())?;
+        let path = staged(raft, boltdb::FILE);
+        let writer = BoltWriter::new(disk.create(&path).at(&path)?);
+        write_store(writer, &log.reader(), &mut summary).map_err(|error| storage_error(error, &path))?;
+        let path = raft.join(PEERS_INFO);
+        match disk::found(disk.open(&path)).at(&path)? {
+            Some(_) => Ok(()),
+            None => disk::replace(disk, &path, PEERS_INFO_TEXT.as_bytes()).at(&path),
+        }
+    })?;
+    let has_other_voters = summary.configuration.voters().nth(1).is_some();
+    if let Some(lease) = promises::load_lease(disk, raft)?.filter(|_| has_other_voters) {
+        wait(lease * 11 / 10);
+    }
+    switch::commit(disk, raft, Program::Consul)?;
+    Ok(Some(summary))
+}
+
+fn write_store(mut writer: BoltWriter, log: &LogReader, summary: &mut Summary) -> io::Result<()> {
+    loop {
+        let batch = log.read(summary.last.index + 1..u64::MAX, BATCH_BYTES)?;
+        if batch.is_empty() {
+            break;
+        }
+        for entry in batch {
+            writer.put(&entry.index.to_be_bytes(), proconsul_msgpack::to_vec(&entry).map_err(io::Error::other)?)?;
+            summary.note(&Change::Append(entry));
+        }
+    }
+    writer.finish_bucket(boltdb::LOG_BUCKET)?;
+
+    let vote = &summary.vote;
+    writer.put(CURRENT_TERM, vote.term.to_be_bytes().into())?;
+    if !vote.candidate.is_empty() {
+        // An ID that the configuration lacks matches no address, so Consul gives no second vote in that term.
+        let candidate = summary.configuration.server(&vote.candidate).map_or(&vote.candidate, |server| &server.address);
+        writer.put(LAST_VOTE_CANDIDATE, candidate.as_bytes().into())?;
+        writer.put(LAST_VOTE_TERM, vote.term.to_be_bytes().into())?;
+    }
+    writer.finish_bucket(boltdb::STABLE_BUCKET)?;
+    writer.finish()
+}

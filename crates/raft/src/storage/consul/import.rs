@@ -1,0 +1,194 @@
+//! From Consul's files to proconsul's.
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Summary, snapshot,
+    source::{self, Change, Source},
+    switch::{self, Program, staged},
+};
+use crate::{
+    Entry, Position,
+    storage::{
+        Disk, StorageError, disk, document,
+        error::At,
+        frame::{self, SALT_BYTES},
+        log::{LOG, VOTE},
+        recovery,
+        segment::{Descriptor, MANIFEST, Manifest, Segment},
+    },
+};
+
+/// Reads of a running Consul's files before damage is believed. Consul may replace what is being read.
+const LIVE_ATTEMPTS: usize = 3;
+/// Size of Consul's files from which on the progress is logged.
+const PROGRESS_BYTES_MIN: u64 = 128 << 20;
+
+/// Returns true if the directory has a log of Consul, or will have one when an interrupted switch is finished.
+///
+/// # Errors
+/// It has a log of each program, or the disk failed.
+pub fn is_consuls(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
+    Ok(switch::owner(disk, raft)? == Some(Program::Consul))
+}
+
+/// Verifies all that [`import`] would read, and changes nothing. Consul may be running. `None`: the directory has no log of Consul, or
+/// a switch is unfinished.
+///
+/// # Errors
+/// The same as for [`import`], except for the lock.
+pub fn inspect(disk: &dyn Disk, raft: &Path) -> Result<Option<Summary>, StorageError> {
+    if !is_consuls(disk, raft)? || switch::is_unfinished(disk, raft)? {
+        return Ok(None);
+    }
+    let is_locked = match source::lock(disk, raft) {
+        Err(StorageError::LockedByConsul(_)) => true,
+        locks => locks.map(|_| false)?,
+    };
+    let read = || {
+        let source = Source::open(disk, raft)?;
+        let verify = |meta| snapshot::read(disk, raft, meta, &mut |_| Ok(()));
+        source.snapshot.iter().try_for_each(verify).map_err(snapshot::as_consuls)?;
+        source.read_log(disk, &mut |_| Ok(()))
+    };
+    let retries = if is_locked { LIVE_ATTEMPTS - 1 } else { 0 };
+    let summary = (0..retries).fold(read(), |summary, _| summary.or_else(|_| read()))?;
+    Ok(Some(Summary { is_locked, ..summary }))
+}
+
+/// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as `NAME.consul`. It
+/// finishes a switch that a crash has interrupted. `None`: there was nothing to import. It blocks.
+///
+/// `before_switch` runs when the new files are durable and Consul's are still in place. It must durably keep Consul from starting, as
+/// Consul would afterwards find no log here, and would vote as if it never had one.
+///
+/// # Errors
+/// A running server has the directory locked, Consul's files are damaged, or the disk failed. Nothing is lost, and the call may be
+/// repeated.
+pub fn import(
+    disk: &dyn Disk,
+    raft: &Path,
+    segment_bytes: u64,
+    before_switch: &mut dyn FnMut() -> io::Result<()>,
+) -> Result<Option<Summary>, StorageError> {
+    if switch::is_unfinished(disk, raft)? {
+        let _lock = recovery::lock(disk, raft)?;
+        switch::finish(disk, raft)?;
+    }
+    if !is_consuls(disk, raft)? {
+        return Ok(None);
+    }
+    let _consuls_locks = source::lock(disk, raft)?;
+    let source = Source::open(disk, raft)?;
+    let mut progress = Progress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
+    tracing::info!(directory = %raft.display(), mib = progress.total_bytes >> 20, "importing Consul's Raft data");
+    let (summary, _lock) = switch::stage(disk, raft, || {
+        let staging = snapshot::stage(disk, raft, source.snapshot.as_ref(), &mut |bytes| progress.advance(bytes));
+        staging.map_err(snapshot::as_consuls)?;
+        let mut log = LogBuilder::create(disk, staged(raft, LOG), segment_bytes)?;
+        let summary = source.read_log(disk, &mut |change| match change {
+            Change::Restart(start) => log.restart(start),
+            Change::Append(entry) => {
+                progress.advance(entry.size() as u64);
+                log.append(entry)
+            }
+        })?;
+        // Consul stores no commit index. As after its restart, entries beyond the snapshot wait for a leader.
+        log.finish(summary.snapshot.index)?;
+        document::save(disk, &staged(raft, VOTE), &summary.vote)?;
+        let lock = recovery::lock(disk, raft)?;
+        before_switch().at(raft)?;
+        Ok((summary, lock))
+    })?;
+    switch::commit(disk, raft, Program::Proconsul)?;
+    Ok(Some(summary))
+}
+
+/// Logs each tenth of a long import.
+struct Progress {
+    total_bytes: u64,
+    done_bytes: u64,
+    logged_tenths: u64,
+}
+
+impl Progress {
+    fn advance(&mut self, bytes: u64) {
+        self.done_bytes += bytes;
+        let tenths = (self.done_bytes * 10 / self.total_bytes.max(1)).min(9);
+        if self.total_bytes >= PROGRESS_BYTES_MIN && tenths > self.logged_tenths {
+            self.logged_tenths = tenths;
+            tracing::info!(percent = tenths * 10, "importing Consul's Raft data");
+        }
+    }
+}
+
+/// Writer of a whole log in a new directory. Each segment is one frame, so it takes one sync.
+struct LogBuilder<'a> {
+    disk: &'a dyn Disk,
+    directory: PathBuf,
+    segment_bytes: u64,
+    segments: Vec<Descriptor>,
+    /// The entry before `pending`.
+    written: Position,
+    pending: Vec<Entry>,
+    pending_bytes: u64,
+}
+
+impl<'a> LogBuilder<'a> {
+    fn create(disk: &'a dyn Disk, directory: PathBuf, segment_bytes: u64) -> Result<Self, StorageError> {
+        disk::create_directories(disk, &directory).at(&directory)?;
+        let written = Position::default();
+        Ok(Self {
+            disk,
+            directory,
+            segment_bytes,
+            segments: Vec::new(),
+            written,
+            pending: Vec::new(),
+            pending_bytes: 0,
+        })
+    }
+
+    fn restart(&mut self, start: Position) -> Result<(), StorageError> {
+        for path in self.segments.drain(..).map(|segment| self.directory.join(segment.name())) {
+            self.disk.remove(&path).at(&path)?;
+        }
+        self.pending.clear();
+        (self.written, self.pending_bytes) = (start, 0);
+        Ok(())
+    }
+
+    fn append(&mut self, entry: Entry) -> Result<(), StorageError> {
+        self.pending_bytes += entry.size() as u64;
+        self.pending.push(entry);
+        if self.pending_bytes >= self.segment_bytes { self.write_pending() } else { Ok(()) }
+    }
+
+    fn write_pending(&mut self) -> Result<(), StorageError> {
+        let Some(last) = self.pending.last().map(Entry::position) else { return Ok(()) };
+        let mut frame = frame::encode(&self.pending, 0).at(&self.directory)?;
+        let descriptor = self.next_segment(frame.len() as u64);
+        frame[..SALT_BYTES].copy_from_slice(&descriptor.salt());
+        let path = self.directory.join(descriptor.name());
+        disk::write_synced(self.disk, &path, &frame).at(&path)?;
+        self.pending.clear();
+        (self.written, self.pending_bytes) = (last, 0);
+        Ok(())
+    }
+
+    fn next_segment(&mut self, size: u64) -> Descriptor {
+        let descriptor = Descriptor::new(self.segments.len() as u64 + 1, self.written, size);
+        self.segments.push(descriptor);
+        descriptor
+    }
+
+    /// Ends the log with an empty segment. So no later start takes damage of an imported entry for a torn append.
+    fn finish(mut self, committed: u64) -> Result<(), StorageError> {
+        self.write_pending()?;
+        let newest = self.next_segment(self.segment_bytes);
+        Segment::create(self.disk, &self.directory, newest)?;
+        document::save(self.disk, &self.directory.join(MANIFEST), &Manifest { committed, segments: self.segments })
+    }
+}
