@@ -44,7 +44,7 @@ pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
 pub use peering::peering;
-pub use raft::{raft_log, raft_seeds, raft_wire};
+pub use raft::{consul_boltdb, consul_wal, raft_log, raft_seeds, raft_wire};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
 pub use yamux::yamux;
@@ -89,6 +89,8 @@ pub const TARGETS: &[Target] = &[
     target!(peering),
     target!(raft_wire),
     target!(raft_log),
+    target!(consul_wal),
+    target!(consul_boltdb),
     #[cfg(feature = "agent")]
     target!(http_head),
     #[cfg(feature = "agent")]

@@ -1,4 +1,5 @@
 //! Log, vote and snapshots by themselves.
+mod consul; // the import of Consul's log stores, and the way back
 mod crashes; // a fault at every disk operation, against a model
 mod damage; // files that changed or went
 mod files; // the real file system, and the format's fixture

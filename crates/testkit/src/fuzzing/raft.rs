@@ -1,4 +1,5 @@
 //! Raft's messages, and the files of its log.
+mod consul; // Consul's log stores
 mod disk; // a log's directory in memory
 mod log; // segments
 mod wire; // requests and replies
@@ -7,13 +8,23 @@ use bytes::Bytes;
 use proconsul_msgpack::Time;
 use proconsul_raft::{Configuration, Entry, Server};
 
-pub use self::{log::raft_log, wire::raft_wire};
+pub use self::{
+    consul::{consul_boltdb, consul_wal},
+    log::raft_log,
+    wire::raft_wire,
+};
 use super::Seed;
 
-/// Seeds of both targets of Raft.
+/// Seeds of the targets of Raft.
 pub fn raft_seeds() -> Vec<Seed> {
     let of = |target| move |(name, input): (&str, Vec<u8>)| Seed { target, name: name.to_owned(), input };
-    wire::seeds().into_iter().map(of("raft_wire")).chain(log::seeds().into_iter().map(of("raft_log"))).collect()
+    let targets = [
+        ("raft_wire", wire::seeds()),
+        ("raft_log", log::seeds()),
+        ("consul_wal", consul::wal_seeds()),
+        ("consul_boltdb", consul::boltdb_seeds()),
+    ];
+    targets.into_iter().flat_map(|(target, seeds)| seeds.into_iter().map(of(target))).collect()
 }
 
 /// A log with an entry of each kind.

@@ -2,6 +2,9 @@
 //! in keys and in `conf` are big-endian.
 use std::path::Path;
 
+use bytes::{Buf, Bytes};
+use proconsul_msgpack::{Time, Wire};
+
 use super::{
     bolt::Bolt,
     source::{StableStore, Visit},
@@ -31,8 +34,39 @@ impl BoltDb {
         bolt.for_each(LOG_BUCKET, &mut |key, value| {
             let index = key[..].try_into().map(u64::from_be_bytes);
             let index = index.map_err(|_| bolt.damaged("a key of its log is no index"))?;
-            let entry = proconsul_msgpack::from_bytes::<Entry>(&value).ok().filter(|entry| entry.index == index);
+            let entry = decode(&value).filter(|entry| entry.index == index);
             visit(entry.ok_or_else(|| bolt.damaged(format!("entry {index} cannot be decoded")))?, &bolt.path)
         })
     }
+}
+
+/// An [`Entry`] whose time is not decoded yet.
+#[derive(Clone, Debug, Default, Wire)]
+struct StoredEntry {
+    index: u64,
+    term: u64,
+    #[wire("Type")]
+    kind: u8,
+    data: Bytes,
+    extensions: Bytes,
+    appended_at: Bytes,
+}
+
+fn decode(bytes: &Bytes) -> Option<Entry> {
+    let StoredEntry { index, term, kind, data, extensions, appended_at } = proconsul_msgpack::from_bytes(bytes).ok()?;
+    Some(Entry { index, term, kind, data, extensions, appended_at: time(&appended_at)? })
+}
+
+/// Decodes Go's binary time. Entries of old versions have none, and builds with go-msgpack 1.1 wrote the content of a msgpack timestamp.
+fn time(mut bytes: &[u8]) -> Option<Time> {
+    let (nanos, seconds) = match bytes.len() {
+        0 => return Some(Time::default()),
+        4 => (0, bytes.get_u32().into()),
+        8 => {
+            let packed = bytes.get_u64();
+            ((packed >> 34) as u32, (packed & ((1 << 34) - 1)) as i64)
+        }
+        _ => return Time::from_binary(bytes).ok(),
+    };
+    Some(Time::from_unix(seconds, nanos))
 }

@@ -4,13 +4,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bytes::Bytes;
+
 use super::{
     Summary, snapshot,
     source::{self, Change, Source},
     switch::{self, Program, staged},
 };
 use crate::{
-    Entry, Position,
+    Entry, Position, StateMachine,
     storage::{
         Disk, StorageError, disk, document,
         error::At,
@@ -21,8 +23,6 @@ use crate::{
     },
 };
 
-/// Reads of a running Consul's files before damage is believed. Consul may replace what is being read.
-const LIVE_ATTEMPTS: usize = 3;
 /// Size of Consul's files from which on the progress is logged.
 const PROGRESS_BYTES_MIN: u64 = 128 << 20;
 
@@ -34,12 +34,18 @@ pub fn is_consuls(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
     Ok(switch::owner(disk, raft)? == Some(Program::Consul))
 }
 
-/// Verifies all that [`import`] would read, and changes nothing. Consul may be running. `None`: the directory has no log of Consul, or
-/// a switch is unfinished.
+/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later entries, committed or
+/// not. `None`: the directory has no log of Consul, or a switch is unfinished. It blocks.
+///
+/// Consul may be running. It may then replace what is being read, so an error is certain only if it comes again.
 ///
 /// # Errors
-/// The same as for [`import`], except for the lock.
-pub fn inspect(disk: &dyn Disk, raft: &Path) -> Result<Option<Summary>, StorageError> {
+/// The same as for [`import`], except for the locks; or the state machine rejects the snapshot or an entry.
+pub fn inspect(
+    disk: &dyn Disk,
+    raft: &Path,
+    machine: Option<&dyn StateMachine>,
+) -> Result<Option<Summary>, StorageError> {
     if !is_consuls(disk, raft)? || switch::is_unfinished(disk, raft)? {
         return Ok(None);
     }
@@ -47,14 +53,25 @@ pub fn inspect(disk: &dyn Disk, raft: &Path) -> Result<Option<Summary>, StorageE
         Err(StorageError::LockedByConsul(_)) => true,
         locks => locks.map(|_| false)?,
     };
-    let read = || {
-        let source = Source::open(disk, raft)?;
-        let verify = |meta| snapshot::read(disk, raft, meta, &mut |_| Ok(()));
-        source.snapshot.iter().try_for_each(verify).map_err(snapshot::as_consuls)?;
-        source.read_log(disk, &mut |_| Ok(()))
-    };
-    let retries = if is_locked { LIVE_ATTEMPTS - 1 } else { 0 };
-    let summary = (0..retries).fold(read(), |summary, _| summary.or_else(|_| read()))?;
+    let source = Source::open(disk, raft)?;
+    let mut restored_index = 0;
+    if let Some(meta) = &source.snapshot {
+        let (reader, path) = snapshot::open(disk, raft, meta).map_err(snapshot::as_consuls)?;
+        let restored = reader.parse(|state| machine.map(|machine| machine.read(state)).transpose());
+        let image = restored.map_err(|error| snapshot::as_consuls(snapshot::storage_error(error, &path)))?;
+        restored_index = meta.last.index;
+        if let Some((machine, image)) = machine.zip(image) {
+            machine.replace(restored_index, image);
+        }
+    }
+    let summary = source.read_log(disk, &mut |change| match (change, machine) {
+        (Change::Append(entry), Some(machine)) if entry.index > restored_index => {
+            // A copy, so that the state does not pin the buffer of a whole segment.
+            let entry = Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
+            machine.apply(&[entry]).map(drop).map_err(io::Error::other).at(raft)
+        }
+        _ => Ok(()),
+    })?;
     Ok(Some(Summary { is_locked, ..summary }))
 }
 

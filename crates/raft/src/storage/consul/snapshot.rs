@@ -41,26 +41,17 @@ pub(super) fn as_consuls(error: StorageError) -> StorageError {
     }
 }
 
-/// Reads the state piece by piece, and verifies its length and checksum.
-pub(super) fn read(
+/// Returns a reader of the state, which verifies the checksum at its end, and the file's path.
+pub(super) fn open(
     disk: &dyn Disk,
     raft: &Path,
     meta: &SnapshotMeta,
-    visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
-) -> Result<(), StorageError> {
-    let path = state_path(raft, meta);
+) -> Result<(SnapshotReader, PathBuf), StorageError> {
+    let path = raft.join(SNAPSHOTS).join(&meta.id).join(STATE);
     let file = disk::found(disk.open(&path)).at(&path)?.ok_or_else(|| StorageError::Missing(path.clone()))?;
-    let size = file.size().at(&path)?;
-    if size != meta.size {
-        return Err(StorageError::damaged(&path, format!("it has {size} bytes instead of {}", meta.size)));
-    }
-    let mut reader = SnapshotReader::new(file.into(), path.clone(), meta);
-    let mut piece = vec![0; PIECE_BYTES.min(size as usize + 1)];
-    loop {
-        match reader.read(&mut piece).map_err(|error| storage_error(error, &path))? {
-            0 => return Ok(()),
-            length => visit(&piece[..length])?,
-        }
+    match file.size().at(&path)? {
+        size if size == meta.size => Ok((SnapshotReader::new(file.into(), path.clone(), meta), path)),
+        size => Err(StorageError::damaged(&path, format!("it has {size} bytes instead of {}", meta.size))),
     }
 }
 
@@ -77,14 +68,15 @@ pub(super) fn stage(
     let directory = directory.join(&meta.id);
     disk::create_directories(disk, &directory).at(&directory)?;
     let path = directory.join(STATE);
-    let copy = disk.link(&state_path(raft, meta), &path).is_err().then(|| disk.create(&path)).transpose().at(&path)?;
+    let (mut reader, original) = open(disk, raft, meta)?;
+    let copy = disk.link(&original, &path).is_err().then(|| disk.create(&path)).transpose().at(&path)?;
+    let mut piece = vec![0; PIECE_BYTES.min(meta.size as usize + 1)];
     let mut offset = 0;
-    read(disk, raft, meta, &mut |piece| {
-        copy.iter().try_for_each(|file| file.write_at(offset, piece)).at(&path)?;
-        offset += piece.len() as u64;
-        advance(piece.len() as u64);
-        Ok(())
-    })?;
+    while let length @ 1.. = reader.read(&mut piece).map_err(|error| storage_error(error, &original))? {
+        copy.iter().try_for_each(|file| file.write_at(offset, &piece[..length])).at(&path)?;
+        offset += length as u64;
+        advance(length as u64);
+    }
     copy.iter().try_for_each(|file| file.sync()).at(&path)?;
     let path = directory.join(META);
     meta.encode().and_then(|bytes| disk::write_synced(disk, &path, &bytes)).at(&path)?;
@@ -97,8 +89,4 @@ pub(super) fn storage_error(error: io::Error, path: &Path) -> StorageError {
         ErrorKind::InvalidData => StorageError::damaged(path, error.to_string()),
         _ => StorageError::Io { path: path.to_owned(), error },
     })
-}
-
-fn state_path(raft: &Path, meta: &SnapshotMeta) -> PathBuf {
-    raft.join(SNAPSHOTS).join(&meta.id).join(STATE)
 }

@@ -10,7 +10,7 @@ fn directory() -> (Arc<dyn Disk>, TempDir) {
     (Arc::new(FileSystem), tempfile::tempdir().unwrap())
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     if from.is_dir() {
         fs::create_dir_all(to).unwrap();
         FileSystem.list(from).unwrap().iter().for_each(|name| copy(&from.join(name), &to.join(name)));
