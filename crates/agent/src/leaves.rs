@@ -4,6 +4,7 @@
 //! for it: by one that finds it due, or by a blocking query that waits until it is due. While the CA is unreachable, they get the
 //! leaf that is held, until it expires.
 mod cache; // leaves by token, datacenter and service
+mod expiry; // metrics of expiry and failed renewals
 mod key; // the PEM form of a private key
 #[doc(hidden)]
 pub mod renewal; // decides when a leaf is replaced
@@ -218,7 +219,7 @@ impl LeafRequest<'_> {
             return Ok(());
         };
         let patience = if due.is_overdue { Duration::ZERO } else { PATIENCE };
-        match timeout(patience, self.renew_in_task(slot)).await {
+        match timeout(patience, self.renew_in_task(cache, slot)).await {
             Ok(Err(LeafError::Call(error))) if error.kind().is_acl_error() => return Err(error.into()),
             Ok(Ok(())) => cache.enforce_limits(),
             _ => {}
@@ -232,7 +233,7 @@ impl LeafRequest<'_> {
     }
 
     /// Renews a leaf that is due in a task that outlives the request. The lock allows one such task for each leaf.
-    async fn renew_in_task(&self, slot: &Arc<Slot>) -> Result<(), LeafError> {
+    async fn renew_in_task(&self, cache: &LeafCache, slot: &Arc<Slot>) -> Result<(), LeafError> {
         let signing = Arc::clone(&slot.signing).lock_owned().await;
         if slot.held.borrow().as_ref().is_some_and(|held| Instant::now() < held.renew_at) {
             return Ok(());
@@ -242,6 +243,7 @@ impl LeafRequest<'_> {
         let origin = Origin::client(self.origin.peer);
         let key = self.key.clone();
         let token = self.token.clone();
+        let metrics = Arc::clone(&cache.metrics);
         let task = tokio::spawn(async move {
             let _signing = signing;
             let service = &key.service;
@@ -249,10 +251,12 @@ impl LeafRequest<'_> {
                 Ok(leaf) => drop(slot.held.send_replace(Some(leaf))),
                 Err(LeafError::Call(error)) if error.kind() == ErrorKind::SigningRateLimited => {
                     tracing::debug!(?service, "postponed the renewal of a leaf certificate, as the CA is rate limited");
+                    metrics.count_failure(&key, "rate_limited");
                     slot.update(|held| held.postpone(Instant::now()));
                 }
                 Err(error) => {
                     tracing::warn!(?service, %error, "a leaf certificate was not renewed, and stays in use until it expires");
+                    metrics.count_failure(&key, "error");
                     return Err(error);
                 }
             }

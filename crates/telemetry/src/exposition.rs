@@ -30,9 +30,13 @@ impl MemoryRecorder {
     fn format_families(&self, names: &dyn Fn(&str, bool) -> Vec<String>) -> String {
         let mut families: BTreeMap<String, (String, Family)> = BTreeMap::new();
         for (key, read) in self.read(Instant::now()).series {
-            for name in names(key.name(), matches!(read, SeriesValue::Gauge(_))) {
-                let family = families.entry(exposed(&name)).or_insert_with(|| (key.name().to_owned(), Family::new()));
-                family.1.insert(labels(&key), read.clone());
+            let names = names(key.name(), matches!(read, SeriesValue::Gauge(_)));
+            // Dashboards count the leaders by adding up all names that end like this one. As in Consul, only the first has the value.
+            let is_summed = key.name() == metric::SERVER_IS_LEADER.name;
+            for name in &names {
+                let read = if is_summed && *name != names[0] { SeriesValue::Gauge(0.0) } else { read.clone() };
+                let family = families.entry(exposed(name)).or_insert_with(|| (key.name().to_owned(), Family::new()));
+                family.1.insert(labels(&key), read);
             }
         }
         let mut text = String::new();

@@ -46,6 +46,7 @@ impl Baseline {
         let mut interval = Interval { start: self.start, series: Vec::new() };
         for (key, series) in recorder.all() {
             let (totals, measured): (_, fn(Aggregate) -> Measured) = match series {
+                Series::Gauge(level) if level.value().is_nan() => continue,
                 Series::Gauge(level) => {
                     interval.series.push((key, Measured::Gauge(level.value())));
                     continue;

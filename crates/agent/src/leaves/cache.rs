@@ -5,15 +5,24 @@ use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Token;
 use proconsul_types::metric;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep},
+};
 
-use super::{LeafSubject, renewal::HeldLeaf};
+use super::{LeafSubject, expiry::LeafMetrics, renewal::HeldLeaf};
 
 /// Leaves that are cached beyond those with a request in flight. The token with the most leaves loses its least recently used.
 pub(super) const LEAVES_MAX: usize = 4096;
 
 /// Time after which a leaf that nobody has requested is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(72 * 60 * 60);
+
+/// Time after its last request for which a leaf counts as in use. Only requests renew a leaf, so an older one may expire harmlessly.
+const IN_USE_FOR: Duration = Duration::from_secs(60 * 60);
+
+/// Time between two updates of the leaves' expiry metric.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Identity of a cached leaf. The token is part of the key, so that a private key goes only to the token for which it was signed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,7 +64,11 @@ struct Entry {
 
 /// The leaves of an agent.
 #[derive(Debug, Default)]
-pub(crate) struct LeafCache(Mutex<HashMap<Key, Entry>>);
+pub(crate) struct LeafCache {
+    entries: Mutex<HashMap<Key, Entry>>,
+    pub(super) metrics: Arc<LeafMetrics>,
+    has_signed: Notify,
+}
 
 /// A request's hold on a slot. A slot that has no leaf is removed with its last lease, so a refused request leaves nothing behind.
 pub(super) struct Lease<'a> {
@@ -67,7 +80,7 @@ pub(super) struct Lease<'a> {
 
 impl LeafCache {
     pub(super) fn lease<'a>(&'a self, key: &'a Key) -> Lease<'a> {
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
             slot: Arc::default(),
             requests: 0,
@@ -79,7 +92,7 @@ impl LeafCache {
 
     /// Drops idle leaves, and those beyond [`LEAVES_MAX`]. It runs after each signature, as only a signature adds a leaf.
     pub(super) fn enforce_limits(&self) {
-        let (mut entries, now) = (self.0.lock(), Instant::now());
+        let (mut entries, now) = (self.entries.lock(), Instant::now());
         let before = entries.len();
         entries.retain(|_, entry| entry.requests > 0 || now.duration_since(entry.last_used) < IDLE_MAX);
         metrics::counter!(metric::LEAF_CERTS_EVICT_EXPIRED.name).increment((before - entries.len()) as u64);
@@ -93,6 +106,31 @@ impl LeafCache {
             entries.remove(&key);
         }
         metrics::gauge!(metric::LEAF_CERTS_ENTRIES_COUNT.name).set(entries.len() as f64);
+        drop(entries);
+        self.has_signed.notify_one();
+    }
+
+    /// Keeps the expiry metric up to date, until the future is dropped. An agent without leaves is not woken.
+    pub(crate) async fn report_expiry(&self) {
+        loop {
+            let now = Instant::now();
+            let seconds_left = |entry: &Entry| {
+                let expires_at = entry.slot.held.borrow().as_ref()?.expires_at;
+                let is_in_use = entry.requests > 0 || now.duration_since(entry.last_used) < IN_USE_FOR;
+                is_in_use.then(|| (expires_at - now).as_secs_f64() - (now - expires_at).as_secs_f64())
+            };
+            let is_empty = {
+                let entries = self.entries.lock();
+                self.metrics.set_expiries(entries.iter().filter_map(|(key, entry)| Some((key, seconds_left(entry)?))));
+                entries.is_empty()
+            };
+            // Signatures come in bursts, and each update reads all leaves.
+            sleep(Duration::from_secs(1)).await;
+            tokio::select! {
+                () = self.has_signed.notified() => {}
+                () = sleep(EXPIRY_INTERVAL), if !is_empty => {}
+            }
+        }
     }
 }
 
@@ -109,7 +147,7 @@ impl Lease<'_> {
 
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        let mut entries = self.cache.0.lock();
+        let mut entries = self.cache.entries.lock();
         let Some(entry) = entries.get_mut(self.key) else { return };
         entry.requests -= 1;
         entry.last_used = Instant::now();

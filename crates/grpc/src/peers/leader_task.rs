@@ -134,9 +134,10 @@ impl Gauges {
     }
 }
 
+/// A gauge without a value is not published. So an alert on 0 ends with its peering, and with this server's leadership.
 impl Drop for Gauges {
     fn drop(&mut self) {
-        self.healthy.set(0);
-        self.exported.set(0);
+        self.healthy.set(f64::NAN);
+        self.exported.set(f64::NAN);
     }
 }

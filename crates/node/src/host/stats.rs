@@ -109,6 +109,11 @@ impl NodeHost {
         set(&metric::STATE_NODES, usage.nodes as f64);
         set(&metric::STATE_SERVICES, usage.services as f64);
         set(&metric::STATE_SERVICE_INSTANCES, usage.service_instances as f64);
+        set(&metric::STATE_BILLABLE_SERVICE_INSTANCES, usage.billable_service_instances as f64);
+        for (kind, instances) in usage.connect_service_instances.iter().flatten() {
+            let labels = [("datacenter", datacenter.clone()), ("kind", kind.to_string())];
+            metrics::gauge!(metric::STATE_CONNECT_INSTANCES.name, &labels).set(*instances as f64);
+        }
         if server.raft().is_none() {
             // A server in memory has neither elections nor autopilot. It is the healthy leader of a cluster of one.
             metrics::gauge!(metric::SERVER_IS_LEADER.name).set(1);

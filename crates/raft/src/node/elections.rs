@@ -123,6 +123,9 @@ impl Node {
             return Due::Nothing { until: state.campaign_at };
         }
         // The leader has been silent for too long. Schedule the next attempt now, in case this campaign fails or is skipped.
+        if state.leader.is_some() {
+            self.metrics.leaders_lost.increment(1);
+        }
         state.forget_leader();
         state.campaign_in(timing.step / 2, timing.step * 2);
         // A reluctant server leaves the election to the others, unless they have failed to elect a leader for a long time.
@@ -138,12 +141,24 @@ impl Node {
     async fn campaign(self: &Arc<Self>) {
         let term = self.state().vote.term;
         if self.options.pre_vote && !self.pre_vote(term + 1).await {
+            self.count_failed_pre_vote();
             return;
         }
         let _ballot = self.ballot.lock().await;
         // If the term has changed during the pre-vote, its result no longer applies.
         if self.state().vote.term == term {
             self.elect(false).await;
+        }
+    }
+
+    /// Counts one election for each timeout without a leader, as Consul does, so that alerts see a cluster without a quorum. Pre-votes
+    /// are more frequent than that, and the first one after a start fails in a healthy cluster too.
+    fn count_failed_pre_vote(&self) {
+        let (now, contact) = self.update(|state| (state.now, state.contact));
+        let mut counted = self.metrics.pre_vote_counted.lock();
+        if now >= contact.max(*counted).unwrap_or(self.started) + self.timing.timeout {
+            *counted = Some(now);
+            self.metrics.elections.increment(1);
         }
     }
 

@@ -103,13 +103,14 @@ impl Node {
                 continue;
             };
             let inline = self.inline_jobs.as_ref().filter(|_| operation.is_small_append());
+            let began = tokio::time::Instant::now();
             let job = move || (operation.run(&mut log), operation, log);
             let written = dispatch(inline, job, |job| self.disk.offload(job)).await;
             let (result, operation, returned) = written.map_err(|_| io::Error::other(UNFINISHED))?;
             log = returned;
             match result {
                 Ok(()) => {
-                    self.written(&operation);
+                    self.written(&operation, super::metrics::elapsed_ms(began));
                     waiting.into_iter().for_each(|done| done());
                 }
                 Err(error) => {
@@ -122,7 +123,7 @@ impl Node {
         Ok(())
     }
 
-    fn written(&self, operation: &Operation) {
+    fn written(&self, operation: &Operation, took_ms: f64) {
         if self.state().disk_error.is_some() {
             tracing::info!("the log is written again");
             self.update(|state| (state.disk_error, state.view_changed) = (None, true));
@@ -132,8 +133,11 @@ impl Node {
             let settled = state.settled_index().min(durable);
             state.tail.evict(settled, SETTLED_CACHE_BYTES);
             state.tail.evict(durable, self.options.cache_bytes);
-            self.metrics.groups_written.increment(1);
-            self.metrics.entries_written.increment(entries.len() as u64);
+            self.metrics.group_written(entries.len(), took_ms);
+            if state.tenure.is_some() {
+                self.metrics.dispatch_time.record(took_ms);
+                self.metrics.dispatched_entries.set(entries.len() as f64);
+            }
         }
     }
 

@@ -5,7 +5,11 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::{Node, strangers::UNRECOGNIZED};
+use super::{
+    Node,
+    metrics::{ReplicationMetrics, elapsed_ms},
+    strangers::UNRECOGNIZED,
+};
 use crate::{
     Entry, Error, Position,
     connection::{Connection, invalid},
@@ -28,6 +32,8 @@ pub(crate) struct Peer {
     pub(super) address: String,
     /// In a mutex, because openraft wants its links to be `Sync`.
     connection: Mutex<Option<Connection>>,
+    /// Registered at the first response to a leader, so that a candidate creates no series.
+    metrics: Option<ReplicationMetrics>,
 }
 
 /// A follower's answer to entries.
@@ -42,7 +48,8 @@ pub(super) enum Appended {
 
 impl Peer {
     pub(crate) fn new(node: Arc<Node>, id: &str) -> Self {
-        let mut peer = Self { node, id: id.to_owned(), address: String::new(), connection: Mutex::default() };
+        let mut peer =
+            Self { node, id: id.to_owned(), address: String::new(), connection: Mutex::default(), metrics: None };
         peer.look_up();
         peer
     }
@@ -156,6 +163,10 @@ impl Peer {
     ) -> io::Result<Appended> {
         let covered = previous.index + count;
         self.check(term, &response.header, response.term).await?;
+        let metrics = self.metrics.get_or_insert_with(|| ReplicationMetrics::new(&self.id));
+        let timer = if covered == 0 { &metrics.heartbeat_time } else { &metrics.append_time };
+        timer.record(elapsed_ms(stamp.at));
+        metrics.entries.increment(count);
         if response.term == UNRECOGNIZED && !response.success {
             return Ok(Appended::Unrecognized { last_index: response.last_log });
         }

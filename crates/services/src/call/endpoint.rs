@@ -115,7 +115,10 @@ fn timed_and_checked(
     }
     let Some((timer, started)) = timer else { return attempt };
     attempt.map(move |response| {
-        timer.record(started.elapsed().as_secs_f64() * 1000.0);
+        // The server that handles a forwarded call records it.
+        if !matches!(response, Err(Failure::Forward(_))) {
+            timer.record(started.elapsed().as_secs_f64() * 1000.0);
+        }
         response
     })
 }

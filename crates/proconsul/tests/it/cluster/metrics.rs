@@ -24,13 +24,29 @@ fn a_leader_and_a_server_that_joins_by_a_snapshot_emit_every_metric_of_clusters(
     assert_has(&follower, Read::Consistent, "0");
 
     let rows = METRICS.iter().filter(|row| PREFIXES.iter().any(|prefix| row.name.starts_with(prefix)));
-    // The test of a full disk sees this one.
-    let rows = rows.filter(|row| row.name != metric::RAFT_WAL_WRITE_ERRORS.name);
+    // The tests of a full disk and of an import see these.
+    let rows = rows.filter(|row| ![metric::RAFT_WAL_WRITE_ERRORS, metric::RAFT_IMPORT_DURATION].contains(row));
     let missing = || {
         let text = leader.metrics() + &follower.metrics();
         rows.clone().map(|row| row.name).filter(|name| !text.contains(&name.replace('.', "_"))).collect()
     };
     until("no metric is missing", missing, Vec::is_empty);
+
+    let value = |node: &Node, name: &str| -> f64 {
+        node.metrics().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_default()
+    };
+    let applied = || value(&leader, "consul_kvs_apply_count") + value(&follower, "consul_kvs_apply_count");
+    until(
+        "a forwarded write is counted once",
+        || (applied(), write(&follower, "once"), applied()),
+        |seen| seen.2 == seen.0 + 1.0,
+    );
+
+    until("two voters", || follower.raft(), |raft| raft.peers.iter().filter(|peer| peer.is_voter).count() == 2);
+    let elections = || value(&follower, "consul_raft_state_candidate");
+    let before = elections();
+    leader.kill();
+    until("elections without a quorum are counted", elections, |elections| *elections >= before + 2.0);
 }
 
 #[test]
@@ -56,4 +72,8 @@ fn a_secondary_datacenter_with_a_peer_emits_the_metrics_of_both() {
         names.clone().filter(|name| !text.contains(&name.replace(['.', '-'], "_"))).collect()
     };
     until("no metric is missing", missing, Vec::is_empty);
+
+    node.says("peering delete --name peer");
+    let health = || node.metrics().lines().find(|line| line.starts_with("consul_peering_healthy")).map(str::to_owned);
+    until("a deleted peering has no health", health, |line| line.as_ref().is_some_and(|line| line.ends_with("NaN")));
 }
