@@ -39,6 +39,7 @@ mod commit; // saves and applies a change, and runs its checks
 mod precheck; // authorizes the names of a registration
 pub(crate) mod report; // how far the services have reached the catalog
 mod requests; // the changes that clients request
+mod restart; // keeps the status of checks over a restart
 #[cfg(test)]
 mod tests;
 mod tokens; // restarts the queries whose token has been replaced
@@ -64,6 +65,9 @@ struct Inner {
     stopping: CancellationToken,
     received_events: ReceivedEvents,
     leaf_cache: LeafCache,
+    awaited_checks: restart::AwaitedChecks,
+    /// Locked while the statuses of checks are written. True if the file may have any.
+    has_saved_statuses: Arc<tokio::sync::Mutex<bool>>,
 }
 
 struct State {
@@ -107,6 +111,8 @@ impl Agent {
             stopping: CancellationToken::new(),
             received_events: ReceivedEvents::default(),
             leaf_cache: LeafCache::default(),
+            awaited_checks: restart::AwaitedChecks::default(),
+            has_saved_statuses: Arc::default(),
             settings,
             backend,
             host,
@@ -118,6 +124,11 @@ impl Agent {
         agent.spawn(follow_tokens);
         agent.spawn(agent.clone().wake_aliases());
         agent.spawn(agent.clone().run_anti_entropy());
+        if agent.keeps_statuses() {
+            agent.spawn(agent.clone().keep_statuses_saved());
+        }
+        let reporter = agent.clone();
+        agent.spawn(async move { reporter.leaf_cache().report_expiry().await });
         agent.spawn(agent.clone().reap_critical_services());
         agent.spawn(agent.clone().receive_events(agent.host().user_events()));
         Ok(agent)
@@ -126,7 +137,7 @@ impl Agent {
     /// Returns the receipt for the removal of obsolete files.
     fn load(&self, registrations: &mut Registrations) -> Result<Receipt, LoadError> {
         let storage = self.0.storage.as_ref();
-        let Stored { saved, ttl_states, files, damaged_checks } =
+        let Stored { saved, mut ttl_states, files, damaged_checks } =
             storage.map(Storage::load).transpose()?.unwrap_or_default();
         let (mut loaded, problems) = registrations.loaded(self.settings(), saved);
         for error in problems {
@@ -138,12 +149,14 @@ impl Agent {
             storage.restore_maintenance(&damaged_checks, &mut loaded);
             cleanup = storage.remove_obsolete(files, &loaded).map_err(|error| LoadError(error.to_string()))?;
         }
-        self.apply(&loaded.changes_since(registrations), &loaded);
-        let is_ttl = |id: &GoStr| loaded.checks.get(id).is_some_and(|entry| entry.is_ttl());
-        for saved in ttl_states.into_iter().filter(|saved| is_ttl(&saved.check_id) && unix_time() < saved.expires) {
-            self.0.state.lock().local.update_check(&saved.check_id, &saved.status, saved.output, now());
-        }
-        self.0.changes.send_replace(());
+        ttl_states.retain(|saved| loaded.checks.get(&saved.check_id).is_some_and(|entry| entry.is_ttl()));
+        let load_statuses = |storage: &Storage| storage.load_statuses(unix_time(), self.settings().check_state_max_age);
+        let statuses = storage.filter(|_| self.keeps_statuses()).map(load_statuses);
+        self.apply_with(
+            &loaded.changes_since(registrations),
+            &loaded,
+            Some(restart::Restored { ttl_states, statuses }),
+        );
         *registrations = loaded;
         Ok(cleanup)
     }
@@ -180,7 +193,11 @@ impl Agent {
         let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
         tasks.shutdown().await;
         self.0.runners.stopped().await;
-        let _logged = self.flush().wait(LAST_ATTEMPT_WAIT_MAX).await;
+        let save_statuses = async { self.keeps_statuses() && self.save_statuses().await };
+        let _logged = tokio::join!(
+            self.flush().wait(LAST_ATTEMPT_WAIT_MAX),
+            tokio::time::timeout(LAST_ATTEMPT_WAIT_MAX, save_statuses),
+        );
     }
 
     /// Runs a task until the agent stops.

@@ -7,6 +7,7 @@ mod docker; // runs a command in a container
 mod grpc; // gRPC's health protocol
 mod periodic; // repeats a probe at its interval
 mod probe; // one run of an HTTP, TCP, UDP, HTTP/2 or script check
+mod rehearsal; // one run of the network checks, without an agent
 mod remote_nodes; // the health of other nodes, shared by their alias checks
 mod runner; // starts and stops the task of a check
 mod spec; // definition of a check, and its kind
@@ -16,5 +17,7 @@ mod tests;
 mod thresholds; // successes and failures in a row
 mod ttl; // expiry of a TTL check
 
+#[doc(hidden)]
+pub use rehearsal::{Rehearsal, Rehearsed, rehearse};
 pub use runner::{CheckSink, LocalHealth, Report, Runner, Runners, StartError};
 pub use spec::{CheckKind, CheckSpec, INTERVAL_MIN, OUTPUT_BYTES_DEFAULT, Status};

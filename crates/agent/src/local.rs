@@ -127,6 +127,12 @@ impl LocalState {
         std::mem::take(&mut self.changed_health)
     }
 
+    /// Returns the checks whose status the agent finds out itself, with their definitions.
+    pub(crate) fn run_checks(&self) -> impl Iterator<Item = (&HealthCheck, &CheckType)> {
+        let run = self.checks.values().filter(|local| !local.entry.is_ttl());
+        run.filter_map(|local| Some((&*local.check, local.entry.definition.as_ref()?)))
+    }
+
     pub(crate) fn exposed_checks(&self, service_id: &GoStr) -> impl Iterator<Item = CheckType> {
         self.checks.values().filter(move |local| local.check.service_id == *service_id).filter_map(|local| {
             let (exposure, mut definition) = (local.entry.exposure.as_ref()?, local.entry.definition.clone()?);

@@ -30,6 +30,9 @@ pub struct Settings {
     pub check_output_max_size: usize,
     /// `check_update_interval`: how long a change of a check's output alone is deferred. Zero syncs it at once.
     pub check_update_interval: Duration,
+    /// `check_state_max_age`: age up to which the saved status of a check is restored at a start. Zero: none is saved, and checks start
+    /// as in Consul.
+    pub check_state_max_age: Duration,
     /// `discard_check_output`.
     pub discard_check_output: bool,
     /// `check_deregister_interval_min`: the lower limit of `deregister_critical_service_after`.
@@ -69,6 +72,7 @@ impl Default for Settings {
             enable_local_script_checks: false,
             check_output_max_size: 4096,
             check_update_interval: Duration::from_secs(5 * 60),
+            check_state_max_age: Duration::from_secs(5 * 60),
             discard_check_output: false,
             check_deregister_interval_min: Duration::from_secs(60),
             check_reap_interval: Duration::from_secs(30),

@@ -6,6 +6,7 @@
 //! | `services/configs/` | the last known central settings of a proxy or gateway |
 //! | `checks/` | a check that was registered through the API, with its token |
 //! | `checks/state/` | the last status of a TTL check, and when it expires |
+//! | `check-statuses.json` | proconsul's addition: the recent status of the other checks |
 //!
 //! A file's name is the SHA-256 of the ID in hexadecimal, so no ID can name a path.
 
@@ -31,6 +32,7 @@ use crate::{
 mod backlog; // changes that wait for the disk
 mod batch; // writes the files of one change in a safe order
 mod format; // the JSON of the files
+pub(crate) mod statuses; // the recent status of checks, for the next start
 #[cfg(test)]
 mod tests;
 
@@ -120,6 +122,36 @@ impl Storage {
         ttl_states
             .extend(self.read_all(TTL_STATES, &mut files, format::decode_ttl_state)?.0.into_iter().map(|it| it.1));
         Ok(Stored { saved, ttl_states, files, damaged_checks })
+    }
+
+    /// Reads the saved services and checks as [`load`](Self::load) does, but changes no file. The texts describe the damaged files.
+    pub(crate) fn peek(&self) -> Result<(Saved, Vec<String>), LoadError> {
+        let mut damaged = Vec::new();
+        let services = self.peek_all(SERVICES, format::decode_service, &mut damaged)?;
+        let has_damaged_service = !damaged.is_empty();
+        let checks = self.peek_all(CHECKS, format::decode_check, &mut damaged)?;
+        Ok((Saved { services, checks, has_damaged_service, ..Saved::default() }, damaged))
+    }
+
+    fn peek_all<T>(
+        &self,
+        directory: &str,
+        decode: fn(&[u8]) -> format::Decoded<T>,
+        damaged: &mut Vec<String>,
+    ) -> Result<Vec<T>, LoadError> {
+        let directory = self.data_dir.join(directory);
+        let paths = match paths_in(&directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
+            listed => listed.map_err(|error| LoadError(format!("failed to read {}: {error}", directory.display())))?,
+        };
+        let mut records = Vec::new();
+        for path in paths.iter().filter(|path| !is_temporary(path) && path.is_file()) {
+            match read(path).map_err(|error| error.to_string()).and_then(|bytes| decode(&bytes)) {
+                Ok((_, record)) => records.push(record),
+                Err(error) => damaged.push(format!("{} cannot be used: {error}", path.display())),
+            }
+        }
+        Ok(records)
     }
 
     /// Returns the records of a directory by their IDs, and the damaged files.
@@ -232,8 +264,7 @@ fn encode(directory: &str, id: &GoStr, all: &Registrations) -> Option<io::Result
 
 /// Lists the regular files of a directory, and removes the temporary files that a crash has left.
 fn list(directory: &Path) -> Result<BTreeSet<PathBuf>, LoadError> {
-    let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    let mut paths: BTreeSet<PathBuf> = match paths {
+    let mut paths = match paths_in(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
             set_aside(directory, &error);
@@ -242,13 +273,20 @@ fn list(directory: &Path) -> Result<BTreeSet<PathBuf>, LoadError> {
         listed => listed.map_err(|error| LoadError(format!("failed to read {}: {error}", directory.display())))?,
     };
     paths.retain(|path| {
-        let is_temporary = path.extension().is_some_and(|extension| extension == TEMPORARY);
-        if is_temporary {
+        if is_temporary(path) {
             drop(fs::remove_file(path));
         }
-        !is_temporary && path.is_file()
+        !is_temporary(path) && path.is_file()
     });
     Ok(paths)
+}
+
+fn paths_in(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+fn is_temporary(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == TEMPORARY)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

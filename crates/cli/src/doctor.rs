@@ -11,6 +11,7 @@ mod dial; // the connections
 mod facts; // outcomes of the connections, without judgement
 mod finding; // a problem and its remedy
 mod gossip; // questions to the gossip ports
+mod migrate; // doctor migrate
 mod names; // server.<dc>.<domain>
 mod plan; // list of connections to make
 mod reading; // an outcome's meaning for one route
@@ -120,6 +121,8 @@ enum Subject {
     Cluster(Box<cluster::Arguments>),
     /// Examine the agent on this machine: why one of its services is not in the catalog.
     Agent(Box<agent::Arguments>),
+    /// Examine whether this host can switch from Consul: give the agent's flags. It changes nothing.
+    Migrate(Box<migrate::Arguments>),
 }
 
 /// Outcome with problems. The findings are printed before it is returned.
@@ -137,8 +140,9 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let server = match (&arguments.subject, &arguments.server) {
         (Some(Subject::Cluster(arguments)), None) => return cluster::run(arguments, json),
         (Some(Subject::Agent(arguments)), None) => return agent::run(arguments, json),
+        (Some(Subject::Migrate(arguments)), None) => return migrate::run(arguments, json),
         (None, Some(server)) => server.clone(),
-        _ => bail!("use `doctor HOST:PORT`, or `doctor cluster --server HOST:PORT`, or `doctor agent`"),
+        _ => bail!("use `doctor HOST:PORT`, `doctor cluster --server HOST:PORT`, `doctor agent` or `doctor migrate`"),
     };
     if arguments.timeout.is_zero() {
         bail!("--timeout is 0s, which leaves no time for a response: give a longer timeout");

@@ -22,7 +22,6 @@ use proconsul_structs::{
     Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,
 };
 use proconsul_telemetry::{Level, Log, Telemetry};
-use proconsul_tls::Outgoing;
 use serde_json::Value;
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
@@ -266,19 +265,8 @@ impl Host for NodeHost {
     }
 
     fn check_tls(&self) -> Option<AgentTls> {
-        let (settings, tls, node) = (self.settings(), self.local.tls(), self.node());
-        if !settings.enable_agent_tls_for_checks {
-            return None;
-        }
-        // Every configuration for a dial has the node's certificate. Only the second exists without `verify_outgoing`.
-        let dc = &*node.datacenter.to_str_lossy();
-        let dials = [Outgoing::TypeByte { dc }, Outgoing::Alpn { name: "h2", dc, node: "any" }];
-        let dial = dials.into_iter().find_map(|to| tls.outgoing(to).ok().flatten());
-        let mut agent = AgentTls::default();
-        agent.ca_pems = tls.manual_ca_pems();
-        agent.certificate =
-            dial.map(|dial| Arc::clone(&dial.config.client_auth_cert_resolver)).filter(|it| it.has_certs());
-        Some(agent)
+        let is_enabled = self.settings().enable_agent_tls_for_checks;
+        is_enabled.then(|| AgentTls::of(self.local.tls(), &self.node().datacenter.to_str_lossy()))
     }
 
     fn describe(&self) -> Description {

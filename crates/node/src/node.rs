@@ -118,6 +118,13 @@ impl Node {
         self.role.leave().await;
     }
 
+    /// Announces that the node will be back within `grace`, which is cut to [`RESTART_GRACE_MAX`](proconsul_server::RESTART_GRACE_MAX).
+    /// Until then a proconsul leader keeps the node's services healthy and its sessions valid. Call it before [`stop`](Self::stop), in place
+    /// of [`leave`](Self::leave).
+    pub async fn announce_restart(&self, grace: Duration) {
+        self.role.local().announce_restart(&self.started.server.node_name, grace).await;
+    }
+
     /// Stops the node. Calls on the server port and the gRPC ports that are in flight have `grace` to finish.
     pub async fn stop(self, grace: Duration) {
         let Self { role, host, agent, http, dns, watches, reload_requests, .. } = self;

@@ -42,12 +42,13 @@ use self::{
     membership::{Membership, Parts},
 };
 pub(crate) use self::{
+    machine::StoreMachine,
     node_id::{NodeIdentity, canonical_id},
     replicated::Replicated,
 };
 use crate::{gossip::Pools, leader_tasks::LeaderTasks};
 
-/// Gossip tag of proconsul's servers; its value is their version.
+/// Gossip tag of proconsul's servers and client agents; its value is their version.
 pub(crate) const VERSION_TAG: &str = "proconsul";
 
 /// Time limit of this server's own calls to others.

@@ -5,6 +5,7 @@ pub(crate) mod discover; // addresses from a command
 mod federation; // gossip to other datacenters through mesh gateways
 mod flood; // servers of this datacenter into the pool of all
 pub(crate) mod gateway; // gossip that comes through mesh gateways
+pub(crate) mod grace; // planned restarts
 mod join; // joins at the start
 mod keyring_file; // gossip keys on disk
 mod leader; // members as catalog entries

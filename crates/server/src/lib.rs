@@ -37,6 +37,7 @@ pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};
 pub use advertise::Advertise;
 pub use cluster::{Bootstrap, ClusterConfig, MixedRole, RESERVED_DESCRIPTORS};
 pub use config::{AdminAt, Config, GRPC_PORT_DEFAULT, GRPC_TLS_PORT_DEFAULT, ListenAt, NodeId, PortAt};
+pub use gossip::grace::RESTART_GRACE_MAX;
 pub use gossip::{
     EncryptionKey, GATEWAY_IDLE_MAX, GATEWAY_MEMBERS_MAX, GATEWAY_PACKET_BYTES_MAX, GATEWAY_PACKETS_MAX, GossipConfig,
     MeshGateways, Network, PoolConfig, RECONNECT_TIMEOUT_DEFAULT, RECONNECT_TIMEOUT_MIN, RETRY_INTERVAL_DEFAULT,

@@ -16,27 +16,59 @@ use proconsul_raft::{
     Options,
     storage::{Disk, FileSystem, StorageError, consul, remove_durably},
 };
+use proconsul_state::{Snapshot, Store};
 use proconsul_types::metric;
 
 use crate::{
     ClusterConfig,
-    cluster::{canonical_id, data_dir},
+    cluster::{NodeIdentity, StoreMachine, canonical_id, data_dir},
 };
 
 const RAFT: &str = "raft";
+/// Reads before an error is believed. A running Consul may replace what is being read.
+const INSPECTIONS_MAX: usize = 3;
 
 /// Returns true if a data directory has the Raft data of a Consul server.
 pub fn is_consuls(data_dir: &Path) -> bool {
     consul::is_consuls(&FileSystem, &data_dir.join(RAFT)).unwrap_or(false)
 }
 
-/// Verifies the Raft data of a Consul server, which may be running, as a start would. Nothing is changed. `None`: there is none.
+/// Consul's Raft data, and the state that it holds.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Inspected {
+    /// Term, vote, and the extent of log and snapshot.
+    pub summary: Summary,
+    /// The state after the last entry, committed or not.
+    pub state: Arc<Snapshot>,
+    /// Why the server would not be the voter that it was, with the remedy; `None`: its node ID is in the Raft configuration.
+    pub identity_problem: Option<String>,
+}
+
+/// Reads and applies the Raft data of a Consul server in memory, as a start with `node_id` would. No file is changed, and Consul may be
+/// running. `None`: the directory has no Raft data of Consul. It blocks.
 ///
 /// # Errors
-/// The server would not start: it was offline for too long, or a file is damaged or unreadable. The text has the remedy.
-pub fn inspect(config: &ClusterConfig) -> io::Result<Option<Summary>> {
-    data_dir::check_rejoin_age(&config.data_dir, config.rejoin_age_max)?;
-    Ok(consul::inspect(&FileSystem, &config.data_dir.join(RAFT))?)
+/// The server would not start: it was offline for too long, a file is damaged or unreadable, or an entry cannot be applied. The text
+/// has the remedy.
+pub fn inspect(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<Option<Inspected>> {
+    let data_dir = &config.data_dir;
+    data_dir::check_rejoin_age(data_dir, config.rejoin_age_max)?;
+    let read = || {
+        let store = Arc::new(Store::new());
+        let summary = consul::inspect(&FileSystem, &data_dir.join(RAFT), Some(&StoreMachine::new(Arc::clone(&store))))?;
+        Ok::<_, StorageError>(summary.map(|summary| (summary, store.snapshot())))
+    };
+    let Some((summary, state)) = (1..INSPECTIONS_MAX).fold(read(), |read_before, _| read_before.or_else(|_| read()))?
+    else {
+        return Ok(None);
+    };
+    // Beside a log, loading the identity writes nothing.
+    let id = NodeIdentity::load(&FileSystem, data_dir, node_id, String::new())?.id;
+    let identity_problem = summary.configuration.server(&id).is_none().then(|| {
+        format!("the node ID {id} is not part of the Raft configuration, so the server waits until a leader adds it")
+    });
+    Ok(Some(Inspected { summary, state, identity_problem }))
 }
 
 /// Imports the Raft data of Consul, if the directory has that. It blocks.

@@ -73,6 +73,7 @@ impl Agent {
         let signals = &self.0.sync;
         let mut pacing = Pacing::new(self.settings().anti_entropy_interval, now(), fastrand::Rng::new());
         let mut token_changes = self.host().token_changes();
+        self.await_first_results().await;
         loop {
             let deferred = self.0.state.lock().local.next_deferred();
             let due = pacing.next_full_sync().into_iter().chain(deferred).min().unwrap_or_else(now);

@@ -9,7 +9,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{Token, check::CRITICAL};
 use tokio::sync::{OwnedMutexGuard, watch};
 
-use super::{Agent, Inner, State, now};
+use super::{Agent, Inner, State, now, restart::Restored};
 use crate::{
     RegistrationError::{self, Failed},
     checks::{CheckSink, CheckSpec, LocalHealth, Report},
@@ -162,9 +162,15 @@ impl Agent {
 
     /// Publishes a change, and restarts the checks and the watches of central settings that it affects.
     pub(super) fn apply(&self, changes: &Changes, next: &Registrations) {
+        self.apply_with(changes, next, None);
+    }
+
+    /// Does the same as [`apply`](Self::apply). At the start, checks begin with the `restored` statuses.
+    pub(super) fn apply_with(&self, changes: &Changes, next: &Registrations, restored: Option<Restored>) {
         let mut state = self.0.state.lock();
         state.revision += 1;
         state.local.apply(changes);
+        let first_run_within = restored.and_then(|restored| self.restore(&mut state, restored));
         state.alias_targets.prune();
         for change in changes.services.iter().filter(|change| change.is_redefined()) {
             state.central_watches.remove(&change.id);
@@ -179,7 +185,10 @@ impl Agent {
         }
         for change in &changes.checks {
             state.runners.remove(&change.id);
-            change.new.iter().for_each(|entry| self.start_check(&mut state, entry));
+            match &change.new {
+                Some(entry) => self.start_check(&mut state, entry, first_run_within),
+                None => self.stop_awaiting(&change.id),
+            }
         }
         drop(state);
         tracing::debug!(
@@ -191,7 +200,7 @@ impl Agent {
         self.0.sync.wake();
     }
 
-    pub(super) fn start_check(&self, state: &mut State, entry: &CheckEntry) {
+    pub(super) fn start_check(&self, state: &mut State, entry: &CheckEntry, first_run_within: Option<Duration>) {
         let Some(mut definition) = entry.definition.clone() else { return };
         let id = &entry.check.check_id;
         if is_leaders_check(id) {
@@ -208,6 +217,10 @@ impl Agent {
         spec.output_bytes_max = self.settings().check_output_max_size;
         let token =
             if entry.token.is_anonymous() { self.host().token(TokenKind::Default) } else { entry.token.clone() };
+        // A check with an initial status keeps that for a random part of its interval, as in Consul.
+        let has_initial_status =
+            entry.check.status != CRITICAL && state.local.check(id).is_some_and(|it| it.output.is_empty());
+        spec.first_run_within = first_run_within.filter(|_| !has_initial_status);
         spec.token = token.reveal().clone();
         let client = (entry.source == Source::Api).then(|| entry.token.clone());
         let sink = Sink { agent: Arc::downgrade(&self.0), changes, client };
@@ -292,6 +305,7 @@ impl CheckSink for Sink {
         let status = GoStr::from_static(report.status.as_str());
         let update = state.local.update_check(report.check_id, &status, report.output, now());
         drop(state);
+        agent.stop_awaiting(report.check_id);
         agent.announce(update);
     }
 

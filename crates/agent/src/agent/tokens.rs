@@ -27,7 +27,7 @@ impl Agent {
         let mut state = self.0.state.lock();
         for (id, entry) in current.checks.iter().filter(|(_, entry)| entry.token.is_anonymous()) {
             if state.runners.get(id).is_some_and(|runner| runner.kind() == CheckKind::Alias) {
-                self.start_check(&mut state, entry);
+                self.start_check(&mut state, entry, None);
             }
         }
         for (id, entry) in current.services.iter().filter(|(_, entry)| entry.token.is_anonymous()) {

@@ -25,8 +25,9 @@ pub(super) fn task(
     }
     let interval = interval.max(INTERVAL_MIN);
     let mut thresholds = Thresholds::new(&spec.definition);
+    let first_run_within = spec.first_run_within.map_or(interval, |within| within.min(interval));
     async move {
-        let mut pause = interval.mul_f64(fastrand::f64());
+        let mut pause = first_run_within.mul_f64(fastrand::f64());
         loop {
             sleep_until(epoch + nearest_tick(epoch.elapsed() + pause)).await;
             pause = interval;

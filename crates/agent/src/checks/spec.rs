@@ -102,12 +102,14 @@ pub struct CheckSpec {
     pub output_bytes_max: usize,
     /// Token with which an alias check reads another node: the token of the registration or, without one, the agent's default token.
     pub token: GoStr,
+    /// Time within which a periodic check runs for the first time, if that is shorter than its interval.
+    pub first_run_within: Option<Duration>,
 }
 
 impl CheckSpec {
     /// Returns a check with the default output limit and no token.
     pub fn new(id: GoStr, definition: CheckType) -> Self {
-        Self { id, definition, output_bytes_max: OUTPUT_BYTES_DEFAULT, token: GoStr::default() }
+        Self { id, definition, output_bytes_max: OUTPUT_BYTES_DEFAULT, token: GoStr::default(), first_run_within: None }
     }
 
     /// Returns the output limit in effect.

@@ -105,3 +105,17 @@ pub struct AgentTls {
     /// Client certificate, for `ClientConfig::client_auth_cert_resolver`; `None`: the agent has none.
     pub certificate: Option<Arc<dyn ResolvesClientCert>>,
 }
+
+impl AgentTls {
+    /// Returns the certificates of a node's server port, as its checks use them.
+    #[doc(hidden)]
+    pub fn of(tls: &proconsul_tls::Tls, dc: &str) -> Self {
+        use proconsul_tls::Outgoing;
+
+        // Every configuration for a dial has the node's certificate. Only the second exists without `verify_outgoing`.
+        let dials = [Outgoing::TypeByte { dc }, Outgoing::Alpn { name: "h2", dc, node: "any" }];
+        let dial = dials.into_iter().find_map(|to| tls.outgoing(to).ok().flatten());
+        let certificate = dial.map(|dial| Arc::clone(&dial.config.client_auth_cert_resolver));
+        Self { ca_pems: tls.manual_ca_pems(), certificate: certificate.filter(|it| it.has_certs()) }
+    }
+}

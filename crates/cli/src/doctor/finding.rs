@@ -180,6 +180,20 @@ causes! {
     NewerFeature = "newer-feature",
     /// Instances or config entries spell one service name in different letter case.
     TwoSpellings = "two-spellings",
+    /// proconsul would not start with these files and flags.
+    Configuration = "configuration",
+    /// A key of the configuration would have no effect.
+    NotInEffect = "not-in-effect",
+    /// A certificate of the host has expired, or soon will.
+    OwnCertificate = "own-certificate",
+    /// The data directory cannot be imported or used.
+    DataDirectory = "data-directory",
+    /// The disk lacks the space for the import.
+    DiskSpace = "disk-space",
+    /// proconsul's TLS handshake with a server of the cluster fails.
+    ServerHandshake = "server-handshake",
+    /// A check would have another status than it has now.
+    CheckDiffers = "check-differs",
 }
 
 impl Cause {

@@ -13,8 +13,10 @@ mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum
 mod identity; // ids, and starts that must not happen
 mod metrics; // metrics of clusters
+mod migrate; // Consul's data directory, and the way back
 mod operator; // operator commands and doctor
 mod peering; // peering commands
+mod restarts; // checks and sessions over a restart of an agent
 mod rights; // explanations, the dry run, and the log
 pub(crate) mod servers; // servers that are started, stopped and started again
 mod start; // a cluster of one, and refusals to start

@@ -22,7 +22,7 @@ use super::{chunks::Chunks, store_check::Checkpoints};
 const READ_BYTES: usize = 256 << 10;
 
 /// The store, with the chunks that are on their way into it. The output of a whole command is its [`Outcome`].
-pub(super) struct StoreMachine {
+pub(crate) struct StoreMachine {
     store: Arc<Store>,
     chunks: Mutex<Chunks>,
     pub(super) checkpoints: Checkpoints,
@@ -32,7 +32,7 @@ pub(super) struct StoreMachine {
 pub(super) struct StoreImage(pub(super) Snapshot);
 
 impl StoreMachine {
-    pub(super) fn new(store: Arc<Store>) -> Self {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
         Self { store, chunks: Mutex::default(), checkpoints: Checkpoints::default() }
     }
 

@@ -14,7 +14,11 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
-use super::{point::point, rumours::Rumours};
+use super::{
+    grace::{self, Graces},
+    point::point,
+    rumours::Rumours,
+};
 use crate::cluster::canonical_id;
 
 /// Interval at which all members are compared with the catalog.
@@ -57,23 +61,24 @@ impl Leader {
         }
         let mut reaps = self.catalog_origin == CatalogOrigin::Own;
         let mut rumours = Rumours::default();
+        let graces = &mut Graces::default();
         loop {
-            let due = rumours.next_due();
+            let due = rumours.next_due().into_iter().chain(graces.next_due()).min();
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(Event::Member(change, member)) => self.follow(change, &member, &mut rumours).await,
+                    Some(Event::Member(change, member)) => self.follow(change, &member, &mut rumours, graces).await,
                     Some(_) => {}
                     None => return,
                 },
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                    for name in rumours.take_due(Instant::now()) {
+                    for name in [rumours.take_due(Instant::now()), graces.take_due(Instant::now())].concat() {
                         if let Some(member) = self.pool.member(&name) {
-                            self.reconcile(&member, status(member.status)).await;
+                            self.reconcile(&member, status(member.status), graces).await;
                         }
                     }
                 }
                 _ = compare.tick() => {
-                    self.compare_all(reaps, &rumours).await;
+                    self.compare_all(reaps, &rumours, graces).await;
                     reaps = self.catalog_origin != CatalogOrigin::Restored;
                 }
                 _ = coordinate.tick() => self.write_coordinate().await,
@@ -81,7 +86,7 @@ impl Leader {
         }
     }
 
-    async fn follow(&self, change: MemberChange, member: &Member, rumours: &mut Rumours) {
+    async fn follow(&self, change: MemberChange, member: &Member, rumours: &mut Rumours, graces: &mut Graces) {
         if change == MemberChange::Joined && member.tag("role") == "consul" && *member.name != *self.here.node {
             rumours.server_joined(Instant::now());
         }
@@ -93,14 +98,14 @@ impl Leader {
             }
         }
         let reaped = change == MemberChange::Reaped;
-        self.reconcile(member, if reaped { members::Status::Reaped } else { status(member.status) }).await;
+        self.reconcile(member, if reaped { members::Status::Reaped } else { status(member.status) }, graces).await;
     }
 
-    async fn compare_all(&self, reaps: bool, rumours: &Rumours) {
+    async fn compare_all(&self, reaps: bool, rumours: &Rumours, graces: &mut Graces) {
         let began = Instant::now();
         let members = self.pool.members();
         for member in members.iter().filter(|member| !rumours.is_deferred(&member.name)) {
-            self.reconcile(member, status(member.status)).await;
+            self.reconcile(member, status(member.status), graces).await;
         }
         if reaps {
             let known: BTreeSet<String> = members.iter().map(|member| member.name.to_string()).collect();
@@ -111,7 +116,12 @@ impl Leader {
         metrics::histogram!(metric::LEADER_RECONCILE.name).record(began.elapsed().as_secs_f64() * 1000.0);
     }
 
-    async fn reconcile(&self, member: &Member, status: members::Status) {
+    async fn reconcile(&self, member: &Member, status: members::Status, graces: &mut Graces) {
+        if status != members::Status::Failed {
+            graces.release(&member.name, status == members::Status::Alive);
+        } else if graces.holds(&member.name, member.tag(grace::TAG), Instant::now(), grace::unix_time()) {
+            return;
+        }
         if self.catalog_origin == CatalogOrigin::Restored && *member.name == *self.here.node {
             return;
         }

@@ -105,6 +105,7 @@ impl<'s> Profile<'s> {
         for (name, version) in [("vsn", "2"), ("vsn_min", "2"), ("vsn_max", "3")] {
             set(name, version);
         }
+        set(VERSION_TAG, env!("CARGO_PKG_VERSION"));
         if !reconnect_timeout.is_zero() {
             set(RECONNECT_TIMEOUT_TAG, &GoDuration::from(reconnect_timeout).to_string());
         }

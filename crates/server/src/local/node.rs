@@ -85,6 +85,13 @@ impl LocalNode {
         }
     }
 
+    /// Tells the servers that the node of this name, which is this one, stops and will be back within `grace`.
+    pub async fn announce_restart(&self, name: &str, grace: std::time::Duration) {
+        if let Some(pool) = self.lan() {
+            crate::gossip::grace::announce(pool, name, grace).await;
+        }
+    }
+
     /// Leaves the cluster and the pools, then makes `must_stop` of the server or the client agent return. The leave continues if the
     /// future is dropped.
     pub async fn leave_and_stop(&self) {

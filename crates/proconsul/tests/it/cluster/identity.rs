@@ -85,7 +85,7 @@ fn a_data_directory_refuses_consul_and_a_server_that_was_offline_for_too_long() 
 }
 
 #[test]
-fn a_data_directory_of_consul_is_left_usable_for_consul() {
+fn a_damaged_data_directory_of_consul_is_left_usable_for_consul() {
     let mut node = Node::new(1);
     fs::create_dir_all(node.data().join("raft/wal")).expect("a folder");
     fs::write(node.data().join("node-id"), ID).expect("written");
