@@ -40,6 +40,7 @@ NFT = _program("nft", "nftables")
 STRACE = _program("strace", "strace")
 MKFS = _program("mkfs.ext4", "e2fsprogs")
 FSFREEZE = _program("fsfreeze", "util-linux")
+VAULT = Need("vault", lambda: shutil.which("vault") is not None, "install it (micromamba install -c conda-forge vault)")
 ROOT = Need(
     "root",
     lambda: os.geteuid() == 0 and _succeeds("unshare", "--net", "--mount", "true"),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
 
-from faults.needs import FSFREEZE, GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, TUN, Need
+from faults.needs import FSFREEZE, GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, TUN, VAULT, Need
 from faults.options import Options
 
 
@@ -86,6 +86,14 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "the file node-id holds a machine id"),
         Scenario("acl-on-one-by-one", "operations.acl_rollout", "30 s",
                  "the first server with ACLs enabled becomes the leader"),
+    ],
+    "A host changes its program, or restarts": [
+        Scenario("switch", "switching.in_place", "4 min",
+                 "three Consul servers and two agents switch in place under load, and back", (VAULT,), _PEER),
+        Scenario("import-time", "switching.import_time", "3 min",
+                 "the import of 1 GB, beside Consul's own start on it", consul=_PEER),
+        Scenario("rolling-restart", "switching.rolling_restart", "4 min",
+                 "20 agents restart in turn; no instance goes, and no lock is lost", consul=_NONE),
     ],
     "No permission is bypassed": [
         Scenario("rights", "permissions.writes", "10 s",
