@@ -23,6 +23,8 @@ pub struct Certificate {
     pub(crate) is_ca: bool,
     key: PublicKey,
     issuer: Vec<u8>,
+    /// Serial number without leading zeros.
+    serial: Vec<u8>,
     signed: Signed,
     der: Vec<u8>,
 }
@@ -59,6 +61,7 @@ impl Certificate {
             is_ca: parsed.is_ca() && may_sign,
             key: PublicKey::new(&parsed.subject_pki)?,
             issuer: parsed.issuer.as_raw().to_vec(),
+            serial: parsed.raw_serial().iter().copied().skip_while(|byte| *byte == 0).collect(),
             signed: Signed::new(
                 parsed.tbs_certificate.as_ref(),
                 &parsed.signature_algorithm,
@@ -76,6 +79,11 @@ impl Certificate {
     /// Returns the SHA-1 fingerprint, which is Consul's `ID` of a root.
     pub fn fingerprint(&self) -> String {
         text::hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, &self.der).as_ref())
+    }
+
+    /// Returns the whole serial number, in the form of [`serial_text`](crate::serial_text).
+    pub fn serial_text(&self) -> String {
+        text::hex(&self.serial)
     }
 
     /// Returns the subject key identifier, which is Consul's `SigningKeyID`; empty if it has none.

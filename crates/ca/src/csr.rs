@@ -21,6 +21,7 @@ pub struct Csr {
     pub(crate) subject: Vec<u8>,
     pub(crate) key: PublicKey,
     signed: Signed,
+    der: Vec<u8>,
 }
 
 /// Request that is signed by its own key, which is of a supported kind.
@@ -47,6 +48,7 @@ impl Csr {
             subject: text::whole(info.subject.as_raw())?,
             key: PublicKey::new(&info.subject_pki)?,
             signed: Signed::new(info.raw, &request.signature_algorithm, &request.signature_value.data),
+            der: der.clone(),
         })
     }
 
@@ -56,6 +58,18 @@ impl Csr {
     /// Key or algorithm are not supported, or another key has signed.
     pub fn verify(self) -> Result<VerifiedCsr, Error> {
         self.key.verify(&self.signed).map(|()| VerifiedCsr(self))
+    }
+}
+
+impl VerifiedCsr {
+    /// Returns the names that the certificate is to have.
+    pub fn names(&self) -> &Names {
+        &self.0.names
+    }
+
+    /// Returns the request as PEM, for another authority. It has the names that its sender signed, whatever [`Csr::names`] is now.
+    pub fn to_pem(&self) -> String {
+        text::encode(text::REQUEST, self.0.der.clone())
     }
 }
 

@@ -36,6 +36,8 @@ fn every_kind_of_key_is_stored_read_and_signs() {
         assert_eq!((leaf.key_kind(), leaf.terms, &leaf.names), (Ok(kind), TERMS, &names));
         assert!(leaf.is_signed_by(signer.certificate().to_pem().as_bytes()));
         assert!(!leaf.is_signed_by(OPERATOR));
+        assert_eq!(leaf.serial_text(), serial_text(TERMS.serial));
+        assert_eq!(verified(csr.to_pem()).unwrap().names(), &names);
     }
 }
 
