@@ -1,0 +1,242 @@
+//! HTTP requests to Vault, bounded in time, size and number.
+use std::{
+    error::Error as StdError,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proconsul_http_client::Proxies;
+use proconsul_types::metric;
+use reqwest::{
+    Client, Method, Proxy, StatusCode,
+    dns::{Addrs, Name, Resolve, Resolving},
+    header::{CONTENT_TYPE, HOST, HeaderValue, LOCATION},
+    redirect::Policy,
+};
+use serde_json::Value;
+use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
+use tracing::{Instrument, field::Empty};
+use url::{Host, Position, Url};
+
+use crate::{Config, Error, config::invalid, tls::Environment};
+
+/// Longest time for a request, from the wait for its turn to the end of the response.
+pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Most requests in flight to one Vault.
+pub const IN_FLIGHT_MAX: usize = 32;
+
+/// Most requests that are in flight or wait for their turn. Further requests fail at once.
+pub(crate) const ADMITTED_MAX: usize = 1024;
+
+/// Longest body of a response. The leaf of an ingress gateway names all its hosts.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+/// Most characters of Vault's error messages that an error repeats.
+const ERROR_CHARS_MAX: usize = 1024;
+
+type Cause = Box<dyn StdError + Send + Sync>;
+
+/// `Address` of the configuration.
+pub(crate) struct Address {
+    /// Without a user or password, as errors show it.
+    url: Url,
+    /// Socket of a Vault Agent or Vault Proxy.
+    unix_socket: Option<PathBuf>,
+}
+
+impl Address {
+    pub(crate) fn parse(address: &str) -> Result<Self, Error> {
+        let unix_socket = address.strip_prefix("unix://").map(PathBuf::from);
+        let url = Url::parse(if unix_socket.is_some() { "http://localhost" } else { address });
+        let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let mut url = url.ok_or_else(|| invalid("Address must be Vault's URL, such as https://vault.example:8200"))?;
+        let _has_host = (url.set_username(""), url.set_password(None));
+        Ok(Self { url, unix_socket })
+    }
+}
+
+/// Request to Vault.
+pub(crate) struct Request<'a> {
+    pub(crate) method: Method,
+    /// Empty: none.
+    pub(crate) namespace: &'a str,
+    /// Path below `/v1`.
+    pub(crate) path: String,
+    pub(crate) body: Option<Value>,
+    pub(crate) time_max: Duration,
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn new(method: Method, namespace: &'a str, path: impl Into<String>, body: Option<Value>) -> Self {
+        Self { method, namespace, path: path.into(), body, time_max: REQUEST_TIME_MAX }
+    }
+}
+
+/// Limits of the requests to one Vault. They outlive a [`Transport`].
+pub(crate) struct Limits {
+    admitted: Semaphore,
+    in_flight: Semaphore,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { admitted: Semaphore::new(ADMITTED_MAX), in_flight: Semaphore::new(IN_FLIGHT_MAX) }
+    }
+}
+
+/// Connections to one Vault.
+pub(crate) struct Transport {
+    client: Client,
+    address: Url,
+    /// Host that is dialled in place of the address's host, so that TLS sends it as SNI. It resolves to the address's host.
+    server_name: Option<String>,
+    limits: Arc<Limits>,
+    created: Instant,
+}
+
+impl Transport {
+    /// Reads the TLS files. It blocks.
+    pub(crate) fn new(config: &Config, variable: Environment<'_>, limits: Arc<Limits>) -> Result<Self, Error> {
+        let Address { url, unix_socket } = Address::parse(&config.address)?;
+        let tls = config.tls.clone().or_environment(variable);
+        let is_tls = url.scheme() == "https";
+        let proxies = Proxies::read(|name| Some(variable(name)));
+        let own_proxy =
+            ["VAULT_PROXY_ADDR", "VAULT_HTTP_PROXY"].iter().find_map(|name| Url::parse(&variable(name)).ok());
+        let proxy = own_proxy.or_else(|| proxies.for_url(&url).cloned());
+        let mut builder =
+            Client::builder().use_preconfigured_tls(tls.load(is_tls)?).redirect(Policy::none()).no_proxy();
+        let mut server_name = None;
+        if let Some(path) = unix_socket {
+            builder = builder.unix_socket(path);
+        } else if let Some(proxy) = proxy {
+            builder = builder.proxy(Proxy::custom(move |_| Some(proxy.clone())));
+        } else if is_tls && let Ok(Host::Domain(name)) = Host::parse(&tls.server_name) {
+            let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+            builder = builder.dns_resolver(Arc::new(Alias { name: name.clone(), host }));
+            server_name = Some(name);
+        }
+        let client = builder.user_agent("proconsul").build().map_err(|cause| invalid(root_cause(&cause)))?;
+        Ok(Self { client, address: url, server_name, limits, created: Instant::now() })
+    }
+
+    /// Returns the time since the TLS files were read.
+    pub(crate) fn age(&self) -> Duration {
+        self.created.elapsed()
+    }
+
+    /// Sends a request, and returns the body of a success. No error contains `token` or one of `secrets`.
+    pub(crate) async fn send(&self, request: &Request<'_>, token: &str, secrets: &[&str]) -> Result<Vec<u8>, Error> {
+        let _admitted = self.limits.admitted.try_acquire().map_err(|_| Error::Busy)?;
+        let mut url = self.address.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().push("v1").extend(request.path.split('/').filter(|segment| !segment.is_empty()));
+        }
+        let shown = format!("{} {url}", request.method);
+        let span = tracing::debug_span!("vault", method = %request.method, path = request.path, status = Empty);
+        let began = Instant::now();
+        let outcome = timeout(request.time_max, self.exchange(request, url, token)).instrument(span.clone()).await;
+        if let Ok(Ok((status, _))) = &outcome {
+            span.record("status", status.as_u16());
+        }
+        let result = match outcome {
+            Ok(Ok((status, body))) if status.is_success() => Ok(body),
+            Ok(Ok((status, body))) => {
+                let text = error_text(&body, &[secrets, &[token]].concat());
+                Err(Error::Status { request: shown, status: status.as_u16(), text })
+            }
+            Ok(Err(cause)) => Err(Error::Unreachable { request: shown, cause: root_cause(&*cause) }),
+            Err(_) => {
+                Err(Error::Unreachable { request: shown, cause: format!("no response within {:?}", request.time_max) })
+            }
+        };
+        let elapsed = began.elapsed();
+        let errored = if result.is_ok() { "false" } else { "true" };
+        metrics::histogram!(metric::VAULT_REQUEST.name, "errored" => errored).record(elapsed.as_secs_f64() * 1e3);
+        tracing::debug!(parent: &span, ?elapsed, errored, "request to Vault");
+        result
+    }
+
+    /// Follows one redirect, by which a standby node names the active node.
+    async fn exchange(&self, request: &Request<'_>, url: Url, token: &str) -> Result<(StatusCode, Vec<u8>), Cause> {
+        let _turn = self.limits.in_flight.acquire().await?;
+        let mut response = self.attempt(request, url.clone(), token).await?;
+        if matches!(response.status().as_u16(), 301 | 302 | 307 | 308)
+            && let Some(location) = response.headers().get(LOCATION)
+        {
+            let next = url.join(location.to_str()?)?;
+            if url.scheme() == "https" && next.scheme() != "https" {
+                return Err("a redirect leads from HTTPS to HTTP: correct api_addr in Vault's configuration".into());
+            }
+            response = self.attempt(request, next, token).await?;
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(format!("the response is longer than {RESPONSE_BYTES_MAX} bytes").into());
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok((response.status(), body))
+    }
+
+    async fn attempt(&self, request: &Request<'_>, mut url: Url, token: &str) -> Result<reqwest::Response, Cause> {
+        let host = url[Position::BeforeHost..Position::AfterPort].to_owned();
+        if let Some(name) = &self.server_name
+            && url.host() == self.address.host()
+        {
+            url.set_host(Some(name))?;
+        }
+        let mut call = self.client.request(request.method.clone(), url).header(HOST, host);
+        call = call.header("X-Vault-Request", "true");
+        if !token.is_empty() {
+            let mut value = HeaderValue::from_str(token).map_err(|_| "the token contains a control character")?;
+            value.set_sensitive(true);
+            call = call.header("X-Vault-Token", value);
+        }
+        if !request.namespace.is_empty() {
+            call = call.header("X-Vault-Namespace", request.namespace);
+        }
+        if let Some(body) = &request.body {
+            call = call.header(CONTENT_TYPE, "application/json").body(body.to_string());
+        }
+        Ok(call.send().await?)
+    }
+}
+
+/// Resolver that gives `name` the addresses of `host`.
+struct Alias {
+    name: String,
+    host: String,
+}
+
+impl Resolve for Alias {
+    fn resolve(&self, name: Name) -> Resolving {
+        let host = if name.as_str() == self.name { self.host.clone() } else { name.as_str().to_owned() };
+        Box::pin(async move { Ok(Box::new(lookup_host((host, 0)).await?) as Addrs) })
+    }
+}
+
+/// Returns the messages of an error response as one line without `secrets`, which a proxy's error page may echo.
+pub(crate) fn error_text(body: &[u8], secrets: &[&str]) -> String {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let mut text = match json["errors"].as_array() {
+        Some(messages) => messages.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("; "),
+        None => String::from_utf8_lossy(body).into_owned(),
+    };
+    for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
+        text = text.replace(secret, "<hidden>");
+    }
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+    let line: String = words.flat_map(|word| word.chars().chain([' '])).take(ERROR_CHARS_MAX).collect();
+    if line.is_empty() { "no message".to_owned() } else { line.trim_end().to_owned() }
+}
+
+fn root_cause(mut error: &(dyn StdError + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
