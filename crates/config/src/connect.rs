@@ -1,10 +1,12 @@
 //! Setters for the certificate authority of the service mesh.
+use std::collections::BTreeMap;
+
 use proconsul_msgpack::Value as Stored;
 
 use super::{
     error::{Place, PlacedProblem, Warning},
     settings::{Settings, text},
-    tree::Value,
+    tree::{Node, Value},
 };
 
 pub(super) fn enabled(to: &mut Settings, value: &Value) -> Result<(), String> {
@@ -26,7 +28,11 @@ pub(super) fn ca_provider(to: &mut Settings, value: &Value) -> Result<(), String
 pub(super) fn ca_config(to: &mut Settings, value: &Value) -> Result<(), String> {
     match value {
         Value::Map(entries) => {
-            let pairs = entries.iter().map(|entry| (entry.name.as_str().into(), stored(&entry.node.value)));
+            let pairs = entries.iter().map(|entry| {
+                let is_nested = ["auth_method", "AuthMethod"].iter().any(|name| entry.name.eq_ignore_ascii_case(name));
+                let convert = if is_nested { nested } else { scalar };
+                (entry.name.as_str().into(), convert(&entry.node.value))
+            });
             to.features.connect.ca_config.reveal_mut().extend(pairs);
             Ok(())
         }
@@ -35,8 +41,25 @@ pub(super) fn ca_config(to: &mut Settings, value: &Value) -> Result<(), String> 
     }
 }
 
-/// Converts a scalar. The built-in provider takes nothing else, and its refusal must not repeat a key that stands in a list.
-fn stored(value: &Value) -> Stored {
+/// Converts Vault's auth method. Blocks of one name become one map.
+fn nested(value: &Value) -> Stored {
+    match value {
+        Value::Map(entries) => {
+            Stored::Map(entries.iter().map(|entry| (entry.name.as_str().into(), nested(&entry.node.value))).collect())
+        }
+        Value::Blocks(parts) | Value::List(parts) if parts.iter().any(|part| matches!(part.value, Value::Map(_))) => {
+            let pairs = |part: &Node| if let Stored::Map(pairs) = nested(&part.value) { pairs } else { Vec::new() };
+            Stored::Map(parts.iter().flat_map(pairs).collect::<BTreeMap<_, _>>().into_iter().collect())
+        }
+        Value::Blocks(items) | Value::List(items) => {
+            Stored::List(items.iter().map(|item| nested(&item.value)).collect())
+        }
+        other => scalar(other),
+    }
+}
+
+/// Converts a scalar. No other key takes anything else, and a refusal must not repeat a private key that stands in a list.
+fn scalar(value: &Value) -> Stored {
     match value {
         Value::Null => Stored::Nil,
         Value::Bool(yes) => Stored::Bool(*yes),
@@ -61,11 +84,15 @@ pub(super) fn finish(settings: &mut Settings, problems: &mut Vec<PlacedProblem>,
         });
     };
     if let Some(set @ (place, key)) = settings.last_set("connect.ca_") {
-        if let Err(fault) = connect.check() {
+        let is_primary = ["", &settings.server.datacenter].contains(&settings.features.primary_datacenter.as_str());
+        if let Err(fault) = connect.check().and_then(|()| if is_primary { connect.check_in_primary() } else { Ok(()) })
+        {
             problems.push(PlacedProblem::new(place, key, format!("is refused: {fault}")));
         } else if let Err(fault) = connect.first_configuration() {
             // The server may still follow a leader that has such an authority.
             warn(set, format!("is NOT IN EFFECT, and this server initialises no certificate authority: {fault}"));
+        } else if let Err(fault) = connect.check_credential_files() {
+            warn(set, format!("gives this server no login to Vault: {fault}"));
         }
     }
     if connect.auto_encrypt

@@ -20,6 +20,8 @@ const BACKOFF_WARNED: Duration = Duration::from_secs(4);
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
 /// Longest time between two looks at the leaf, which ages by the wall clock.
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// Longest time for which the start of a server without a cluster waits for Vault.
+const VAULT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the task that keeps TLS up to date. A server without a cluster has its authority and its leaf by then, so that its first
 /// client finds them. `has_port`: there is a gRPC port with TLS, the only one that presents the leaf.
@@ -35,13 +37,23 @@ pub(crate) async fn start(
     let mut own_leaf = OwnLeaf::new(services, tls, serial).filter(|_| has_port);
     // After a failure the leader task tries again, and warns.
     if is_alone
-        && connect::initialize(services).await.is_ok()
+        && initialize(services).await
         && let Some(own_leaf) = &mut own_leaf
     {
         own_leaf.renew_if_due().await;
     }
     let roots = serve_agents(Arc::clone(services), tls.clone());
     join(roots, OptionFuture::from(own_leaf.map(OwnLeaf::run))).map(drop)
+}
+
+/// Founds the authority, and returns whether it is ready. A slow Vault finishes in the background, so that the server starts.
+async fn initialize(services: &Arc<Services>) -> bool {
+    if !connect::uses_vault(services) {
+        return connect::initialize(services).await.is_ok();
+    }
+    let services = Arc::clone(services);
+    let founding = tokio::spawn(async move { connect::initialize(&services).await });
+    matches!(timeout(VAULT_WAIT_MAX, founding).await, Ok(Ok(Ok(()))))
 }
 
 /// Keeps the mesh's roots among the CAs for clients, if agents get their certificates from the mesh's authority. Also tells the

@@ -35,6 +35,7 @@ mod stop; // signals and shutdown
 mod support; // starts the binary and reads its output
 mod tls; // TLS commands and options
 mod validate; // proconsul validate
+mod vault; // Vault as the CA
 mod visibility; // metrics and traces
 mod watches; // watches of the configuration
 mod xds; // Envoy's configuration service

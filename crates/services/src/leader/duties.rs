@@ -21,12 +21,14 @@ pub static LACKING: &[Duty] = &[
     Duty {
         name: "external certificate authority",
         consequence: "no certificate is signed, and the provider's token and intermediate certificate are not renewed",
-        is_used: |tables| has_authority(tables, |config| config.provider != "consul"),
+        is_used: |tables| has_authority(tables, |config| !connect::has_provider(config)),
     },
     Duty {
         name: "certificate authority with unsupported keys",
         consequence: "no certificate is signed",
-        is_used: |tables| has_authority(tables, |config| config.provider == "consul" && !connect::is_supported(config)),
+        is_used: |tables| {
+            has_authority(tables, |config| connect::has_provider(config) && !connect::is_supported(config))
+        },
     },
     Duty {
         name: "cluster-wide rate limits",
@@ -74,8 +76,18 @@ mod tests {
 
     #[test]
     fn each_duty_is_found_by_its_own_sign() {
-        for (provider, bits, expected) in [("consul", 256, None), ("vault", 256, Some(0)), ("consul", 224, Some(1))] {
-            let config = json!({"Provider": provider, "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": bits}});
+        for (provider, bits, login, expected) in [
+            ("consul", 256, "aws", None),
+            ("vault", 256, "cert", None),
+            ("vault", 256, "aws", Some(0)),
+            ("aws-pca", 256, "cert", Some(0)),
+            ("consul", 224, "cert", Some(1)),
+            ("vault", 224, "cert", Some(1)),
+        ] {
+            let config = json!({"Provider": provider, "Config": {
+                "PrivateKeyType": "ec", "PrivateKeyBits": bits,
+                "Address": "https://vault.example", "IntermediatePKIPath": "pki", "AuthMethod": {"Type": login},
+            }});
             let request = to_vec(&json!({"Op": "set-config", "Config": config})).unwrap();
             let (tables, _) = Tables::default().apply(1, &Entry::ConnectCa(from_slice(&request).unwrap()));
             let names: Vec<_> = missing(&tables, false).iter().map(|duty| duty.name).collect();

@@ -1,7 +1,8 @@
-//! ConnectCA: the certificate authority of the service mesh, with Consul's built-in provider.
+//! ConnectCA: the certificate authority of the service mesh, with Consul's built-in provider or with Vault.
 //!
-//! The store holds all of the authority: configuration, roots, keys and the last serial number. A new leader, or one with a restored
-//! snapshot, has nothing to take over. Records and their ids are the same as in Consul 1.21.4, so that either server can lead.
+//! The state store holds the configuration and the roots, and for the built-in provider also the keys and the last serial number. A new
+//! leader, or one with a restored snapshot, has nothing to take over. Records and their ids are the same as in Consul 1.21.4, so that
+//! either server can lead.
 mod authority; // the store's authority, parsed for signing
 mod expiry; // gauges and warnings about expiry
 mod leader_tasks; // the leader's upkeep
@@ -15,6 +16,7 @@ mod server_leaf; // the server's own certificate
 mod settings; // the `connect` block
 mod sign; // leaves and intermediates for callers
 mod stored; // the authority's records
+mod vault; // Vault as the provider
 mod writes; // log entries
 
 use std::{
@@ -27,17 +29,18 @@ use arc_swap::ArcSwapOption;
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 
+pub(crate) use self::{
+    leader_tasks::leader_tasks,
+    methods::{register, register_insecure},
+    provider::has_provider,
+};
 pub use self::{
-    leader_tasks::initialize,
+    leader_tasks::{initialize, uses_vault},
     provider::is_supported,
     server_leaf::{Serial, ServerLeaf, peering_server_name},
     settings::ConnectSettings,
     sign::{SignError, sign, sign_unchecked},
     stored::{StoredCa, roots, trust_domain},
-};
-pub(crate) use self::{
-    leader_tasks::leader_tasks,
-    methods::{register, register_insecure},
 };
 
 /// Refusal of a server with `connect.enabled = false`.
@@ -51,6 +54,7 @@ pub struct Connect {
     /// Held during a change of configuration, roots or keys, which takes several log entries.
     changing: Arc<tokio::sync::Mutex<()>>,
     limiter: limit::Limiter,
+    vaults: vault::Clients,
     agent_tls: OnceLock<Box<dyn Fn() -> AgentTls + Send + Sync>>,
 }
 

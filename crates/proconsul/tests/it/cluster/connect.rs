@@ -14,6 +14,6 @@ fn the_printed_configuration_can_be_edited_and_set_once() {
     assert_eq!(out(&set(&printed.replace("72h", "12h"))).trim(), "Configuration updated!");
     assert!(out(&ca(&["get-config"])).contains("\"LeafCertTTL\": \"12h\""));
     assert!(err(&set(&printed)).contains("ModifyIndex did not match existing"));
-    assert!(err(&set(r#"{"provider": "vault"}"#)).contains("only the built-in provider"));
+    assert!(err(&set(r#"{"provider": "aws-pca"}"#)).contains("is not supported"));
     assert_eq!(code(&set("{")), Some(1));
 }

@@ -98,18 +98,18 @@ async fn add_consul_of(cluster: &Cluster, build: &str) -> Raft {
 }
 
 /// Stores what a Consul leader would: this server refuses the provider.
-async fn use_vault(cluster: &Cluster) {
+async fn use_aws_provider(cluster: &Cluster) {
     let server = cluster.server(0);
     let has_root = |roots: serde_json::Value| roots["ActiveRootID"] != "";
     until("the first authority", async || call(server, "ConnectCA.Roots", json!({})).await.is_ok_and(has_root)).await;
-    let request = to_vec(&json!({"Op": "set-config", "Config": {"Provider": "vault"}})).unwrap();
+    let request = to_vec(&json!({"Op": "set-config", "Config": {"Provider": "aws-pca"}})).unwrap();
     server.services().apply(proconsul_state::Entry::ConnectCa(from_slice(&request).unwrap())).await.unwrap();
 }
 
 #[tokio::test]
 async fn beside_a_consul_voter_each_server_takes_the_role_that_it_is_given() {
     let mut cluster = Cluster::start(1, |setup| setup.cluster.mixed_role = MixedRole::Leader).await;
-    use_vault(&cluster).await;
+    use_aws_provider(&cluster).await;
     let consul = add_consul(&cluster).await;
     cluster.add(|setup| setup.cluster.mixed_role = MixedRole::NonVoter).await;
     until_peers(cluster.server(0), "s0 consul [s1]").await;
@@ -126,7 +126,7 @@ async fn beside_a_consul_voter_each_server_takes_the_role_that_it_is_given() {
 async fn a_leader_hands_over_to_consul_once_the_cluster_uses_a_leader_task_that_it_lacks() {
     let cluster = Cluster::start(1, |_| {}).await;
     let consul = add_consul(&cluster).await;
-    use_vault(&cluster).await;
+    use_aws_provider(&cluster).await;
     until("Consul to lead", async || consul.leads()).await;
 }
 

@@ -5,7 +5,7 @@ use proconsul_ca::{Certificate, Terms};
 use proconsul_types::metric::{self, Metric};
 use tokio::time::timeout;
 
-use super::{StoredCa, now};
+use super::{StoredCa, now, uses_vault};
 use crate::Services;
 
 /// Time between two reports while nothing changes.
@@ -24,7 +24,8 @@ pub(super) async fn report(services: Arc<Services>) {
             if let Some(seconds_left) = of_root.set(&root.root_cert) {
                 tracing::warn!(seconds_left, "the mesh's root expires soon: rotate it in the primary datacenter");
             }
-            let intermediate = root.intermediate_certs.iter().flatten().next_back().filter(|_| !services.is_primary());
+            let has_intermediate = !services.is_primary() || uses_vault(&services);
+            let intermediate = root.intermediate_certs.iter().flatten().next_back().filter(|_| has_intermediate);
             if let (Some(seconds_left), Some(_)) =
                 (of_signer.set(intermediate.unwrap_or(&root.root_cert)), intermediate)
             {

@@ -12,13 +12,17 @@ use super::{
     StoredCa,
     authority::Authority,
     expiry, now, primary,
-    provider::{Provider, SECOND},
-    secondary, writes,
+    provider::{Provider, SECOND, VAULT},
+    secondary,
+    vault::{self, Client},
+    writes,
 };
 use crate::{Failure, Services, Task, leader::replication::Pace};
 
 /// Time between two looks for roots to remove.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+/// Time for which failed signatures start no further round.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after a first failure. It doubles with each further one.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 /// Longest pause after a failure.
@@ -30,12 +34,21 @@ pub(crate) fn leader_tasks(services: &Arc<Services>) -> Vec<Task> {
     }
     vec![
         ("certificate authority", maintain(Arc::clone(services)).boxed()),
+        ("Vault token", vault::renew_token(Arc::clone(services)).boxed()),
         ("old roots", prune_at_intervals(Arc::clone(services)).boxed()),
         ("expiry of the certificate authority", expiry::report(Arc::clone(services)).boxed()),
     ]
 }
 
-/// Founds the authority, as far as that needs no other datacenter. It writes nothing to a store that has one, or with Connect off.
+/// True if the provider is Vault, so that [`initialize`] depends on another program.
+#[doc(hidden)]
+pub fn uses_vault(services: &Services) -> bool {
+    let is_configured = services.features.connect.ca_provider == VAULT;
+    StoredCa::current(services).config().map_or(is_configured, |config| config.provider == VAULT)
+}
+
+/// Founds the authority, as far as that needs no other datacenter. It writes nothing with Connect off, nor to a store that has
+/// an authority, unless Vault's root or intermediate has to replace the stored one.
 ///
 /// # Errors
 /// The settings are refused, the log takes no entries, or the stored authority cannot sign.
@@ -47,6 +60,9 @@ pub async fn initialize(services: &Services) -> Result<(), Fault> {
     let stored = configured(services).await?;
     if !services.is_primary() {
         return Ok(());
+    }
+    if let Some(client) = Client::of_stored(services, &stored) {
+        return Ok(Box::pin(vault::maintain_root(services, &stored, &client)).await?);
     }
     if stored.active().is_some() {
         return Authority::of(services, &stored).map(drop);
@@ -75,15 +91,19 @@ pub(super) async fn configured(services: &Services) -> Result<StoredCa, Failure>
 /// Runs a round after each change of the records, a restore among them, and after each answer of the primary datacenter.
 async fn maintain(services: Arc<Services>) {
     let (mut pace, mut backoff) = (Pace::of_rounds(), RetryBackoff::new(BACKOFF_FIRST, BACKOFF_MAX));
+    services.connect.vaults.forget_preparation();
     loop {
         pace.wait().await;
         let before = StoredCa::current(&services);
-        match Box::pin(round(&services)).await {
+        let outcome = Box::pin(round(&services)).await;
+        services.connect.vaults.note_round(outcome.as_ref().err());
+        match outcome {
             Ok(primary_index) => {
                 backoff.reset();
                 tokio::select! {
                     () = before.outdated(&services) => {}
                     () = primary_answers(&services, primary_index) => {}
+                    () = vault_is_due(&services, &before) => {}
                 }
             }
             Err(fault) => {
@@ -103,7 +123,21 @@ async fn round(services: &Services) -> Result<Option<u64>, Failure> {
     }
     let (root, index) = secondary::primary_root(services, 0).await?;
     let _changing = services.connect.changing.lock().await;
-    secondary::follow(services, &StoredCa::current(services), root).await.map(|()| Some(index))
+    let stored = StoredCa::current(services);
+    match Client::of_stored(services, &stored) {
+        Some(client) => Box::pin(vault::follow(services, &stored, &client, root)).await?,
+        None => secondary::follow(services, &stored, root).await?,
+    }
+    Ok(Some(index))
+}
+
+/// Waits until Vault's intermediate is due for a check, or a signature has failed.
+async fn vault_is_due(services: &Services, stored: &StoredCa) {
+    if !stored.config().is_ok_and(|config| config.provider == VAULT) {
+        return pending().await;
+    }
+    sleep(RECHECK_PAUSE).await;
+    let _is_due = timeout(vault::next_check(stored), services.connect.vaults.failed.notified()).await;
 }
 
 /// Waits for the end of a blocking query. That comes within minutes, which also times the renewal of the intermediate.

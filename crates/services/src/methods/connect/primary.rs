@@ -8,24 +8,21 @@ use proconsul_ca::{Certificate, PrivateKey, Signer};
 use proconsul_msgpack::{GoStr, Time};
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
-    GoDuration, Secret,
+    Secret,
     connect_ca::{CaConfiguration, CaConsulProviderState, CaRoot},
 };
 
 use super::{
     StoredCa,
-    authority::Authority,
+    authority::{Authority, cannot_cross_sign},
     fault, now, off_runtime,
-    provider::{self, HOUR, Provider, terms},
+    provider::{self, Provider, VAULT, terms},
     stored::with_line_end,
     writes,
 };
 use crate::{Failure, Services};
 
-/// Time in which peers that know only the old root accept leaves of the new one.
-const CROSS_SIGNED_TTL: GoDuration = GoDuration(7 * 24 * HOUR);
-
-/// Stores a configuration, and makes its provider's root the active one.
+/// Stores a configuration of the built-in provider, and makes its root the active one.
 pub(super) async fn adopt(
     services: &Services,
     stored: &StoredCa,
@@ -42,6 +39,11 @@ pub(super) async fn adopt(
         None => store_root(services, provider, stored.trust_domain()?).await?,
     };
     if is_active {
+        // Under Vault an intermediate of the same root has signed, and agents compare their leaves with the signing key.
+        if stored.config()?.provider == VAULT {
+            let root = root_record(&Certificate::parse(&pem).map_err(fault)?, &pem, &config)?;
+            return writes::activate(services, stored, root, config).await;
+        }
         writes::set_config(services, config).await?;
         forget_old_key(services, stored, provider).await;
         return Ok(());
@@ -49,9 +51,7 @@ pub(super) async fn adopt(
     let certificate = Certificate::parse(&pem).map_err(fault)?;
     let mut root = root_record(&certificate, &pem, &config)?;
     if let Some(predecessor) = predecessor {
-        let terms = terms(writes::next_serial(services).await?, CROSS_SIGNED_TTL);
-        let bridge = off_runtime(move || predecessor.signer.cross_sign(&certificate, terms)).await?;
-        root.intermediate_certs = Some(vec![bridge.into()]);
+        root.intermediate_certs = Some(vec![predecessor.cross_sign(services, certificate).await?.into()]);
     }
     let id = root.id.clone();
     writes::activate(services, stored, root, config).await?;
@@ -68,17 +68,14 @@ fn kept_root<'a>(stored: &'a StoredCa, provider: &Provider) -> Option<&'a GoStr>
 }
 
 /// Returns the present authority, if it can sign its successor.
-fn cross_signer(services: &Services, stored: &StoredCa) -> Result<Arc<Authority>, Fault> {
+pub(super) fn cross_signer(services: &Services, stored: &StoredCa) -> Result<Arc<Authority>, Fault> {
     match Authority::of(services, stored) {
         Ok(authority) if authority.provider.cross_signs => Ok(authority),
         Ok(_) => Err(fault(
             "The current CA Provider does not support cross-signing. You can try again with \
              ForceWithoutCrossSigningSet but this may cause disruption - see documentation for more.",
         )),
-        Err(cause) => Err(fault(format!(
-            "the current CA cannot cross-sign the new root ({cause}); with ForceWithoutCrossSigning the root is replaced \
-             anyway, and connections fail until all proxies know it"
-        ))),
+        Err(cause) => Err(cannot_cross_sign(cause)),
     }
 }
 
@@ -100,11 +97,11 @@ async fn store_root(services: &Services, provider: &Provider, trust_domain: Stri
     Ok(root_cert)
 }
 
-fn root_record(certificate: &Certificate, pem: &GoStr, config: &CaConfiguration) -> Result<CaRoot, Fault> {
+pub(super) fn root_record(certificate: &Certificate, pem: &GoStr, config: &CaConfiguration) -> Result<CaRoot, Fault> {
     let (key_type, private_key_bits) = certificate.key_kind().map_err(fault)?.name();
     Ok(CaRoot {
         id: certificate.fingerprint().into(),
-        name: "Consul CA Primary Cert".into(),
+        name: if config.provider == VAULT { "Vault CA Primary Cert" } else { "Consul CA Primary Cert" }.into(),
         serial_number: certificate.terms.serial,
         signing_key_id: certificate.key_id().into(),
         external_trust_domain: config.cluster_id.clone(),
@@ -119,7 +116,7 @@ fn root_record(certificate: &Certificate, pem: &GoStr, config: &CaConfiguration)
 }
 
 /// Deletes the key that signed `before`, unless the successor uses its record. A failure does not undo the rotation.
-async fn forget_old_key(services: &Services, before: &StoredCa, successor: &Provider) {
+pub(super) async fn forget_old_key(services: &Services, before: &StoredCa, successor: &Provider) {
     let id_of = |provider: &Provider| before.state(provider, true).map(|state| state.id.clone());
     let old = before.config().and_then(Provider::of).ok().and_then(|provider| id_of(&provider));
     if old != id_of(successor)

@@ -1,17 +1,21 @@
-//! Configuration of the built-in provider, with Consul's defaults, bounds and texts.
+//! Configuration of a provider, with Consul's defaults, bounds and texts.
+use std::sync::Arc;
+
 use proconsul_ca::{Certificate, KeyKind, PrivateKey, Signer, Terms, sha256_text};
 use proconsul_entries::loose::{self, Mode};
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_netrpc::Fault;
-use proconsul_structs::{GoDuration, Map, Secret, connect_ca::CaConfiguration};
+use proconsul_structs::{GoDuration, Secret, connect_ca::CaConfiguration};
 use proconsul_types::GoQuoted;
 
-use super::{during, fault, limit::Limit, now};
+use super::{during, fault, limit::Limit, now, vault};
 
 /// Name of the built-in provider.
 pub(super) const BUILT_IN: &str = "consul";
-/// Names of Consul's other providers.
-pub(super) const EXTERNAL: [&str; 2] = ["vault", "aws-pca"];
+/// Name of the provider whose keys are in Vault.
+pub(super) const VAULT: &str = "vault";
+/// Name of the provider that Consul has in addition.
+pub(super) const AWS: &str = "aws-pca";
 
 pub(super) const SECOND: i64 = 1_000_000_000;
 pub(super) const HOUR: i64 = 3600 * SECOND;
@@ -48,7 +52,7 @@ struct Written {
     skip_validate: bool,
 }
 
-/// Checked configuration of the built-in provider.
+/// Checked configuration of a provider.
 #[derive(Clone, Debug)]
 pub(super) struct Provider {
     pub(super) leaf_ttl: GoDuration,
@@ -60,6 +64,8 @@ pub(super) struct Provider {
     /// The operator's root as PEM; empty: one is generated.
     pub(super) root_cert: GoStr,
     pub(super) cross_signs: bool,
+    /// `None`: this is the built-in provider.
+    pub(super) vault: Option<Arc<proconsul_vault::Config>>,
     key_type: String,
     key_bits: i64,
 }
@@ -69,20 +75,52 @@ pub fn is_supported(config: &CaConfiguration) -> bool {
     Provider::of(config).is_ok_and(|provider| provider.key_kind().is_ok())
 }
 
+/// True if this server has the provider of this configuration and, for Vault, can log in as it says.
+pub(crate) fn has_provider(config: &CaConfiguration) -> bool {
+    let can_log_in = || vault::read_config(config.config.reveal()).is_ok_and(|it| it.check_supported().is_ok());
+    config.provider == BUILT_IN || (config.provider == VAULT && can_log_in())
+}
+
 impl Provider {
     pub(super) fn of(config: &CaConfiguration) -> Result<Self, Fault> {
         check_name(&config.provider).map_err(during("could not initialize provider"))?;
-        Self::read(config.config.reveal()).map_err(during("error configuring provider"))
+        let provider = Self::read(config).and_then(|provider| {
+            provider.vault.iter().try_for_each(|vault| vault.check_supported()).map_err(fault).map(|()| provider)
+        });
+        provider.map_err(during("error configuring provider"))
     }
 
     /// As [`of`](Self::of), for a configuration that is not in use yet. Refuses one that would lock the authority out.
     pub(super) fn usable(config: &CaConfiguration) -> Result<Self, Fault> {
         let provider = Self::of(config)?;
-        let checked = provider.check_keys().and_then(|()| provider.check_validity(now()));
+        let checked = match provider.vault {
+            Some(_) => provider.key_kind().map(drop),
+            None => provider.check_keys().and_then(|()| provider.check_validity(now())),
+        };
         checked.map(|()| provider).map_err(during("error configuring provider"))
     }
 
-    pub(super) fn read(config: &Map<Value>) -> Result<Self, Fault> {
+    /// Checks that this configuration may replace `old`. The key of a root that exists in Vault cannot change.
+    pub(super) fn check_change_from(&self, old: &Self) -> Result<(), Fault> {
+        let is_same_root =
+            self.vault.as_ref().zip(old.vault.as_ref()).is_some_and(|(new, old)| new.has_root_path_of(old));
+        // As in Consul, a default may be corrected: it need not describe a root that the operator generated.
+        let field = match (old.key_type.as_str(), old.key_bits) {
+            _ if !is_same_root => return Ok(()),
+            (key_type, _) if !["", "ec", &self.key_type].contains(&key_type) => "PrivateKeyType",
+            (_, key_bits) if ![0, 256, self.key_bits].contains(&key_bits) => "PrivateKeyBits",
+            _ => return Ok(()),
+        };
+        Err(fault(format!(
+            "new configuration is incompatible with previous configuration: cannot update the {field} field without \
+             changing RootPKIPath"
+        )))
+    }
+
+    /// Reads a configuration, and makes the checks that Consul makes before it starts.
+    pub(super) fn read(configuration: &CaConfiguration) -> Result<Self, Fault> {
+        let config = configuration.config.reveal();
+        let vault = (configuration.provider == VAULT).then(|| vault::read_config(config).map(Arc::new)).transpose()?;
         // Consul knows snake case only in files. A stored key in snake case must mean nothing to either server.
         let known = config.clone().into_iter().flatten().filter(|(key, _)| key.iter().all(u8::is_ascii_alphabetic));
         // No field takes a list, but the decoder would read a list of one as its item.
@@ -90,7 +128,7 @@ impl Provider {
             known.map(|(key, value)| (key, if let Value::List(_) = value { Value::List(Vec::new()) } else { value }));
         let written: Written =
             loose::decode(&Value::Map(known.collect()), Mode::Document).map_err(during("error decoding config"))?;
-        if written.private_key.reveal().is_empty() && !written.root_cert.is_empty() {
+        if vault.is_none() && written.private_key.reveal().is_empty() && !written.root_cert.is_empty() {
             return Err(fault("must provide a private key when providing a root cert"));
         }
         let provider = Self {
@@ -100,7 +138,8 @@ impl Provider {
             limit: Limit::new(written.per_second.unwrap_or(PER_SECOND_DEFAULT), written.concurrent),
             private_key: written.private_key,
             root_cert: written.root_cert,
-            cross_signs: !written.disable_cross_signing,
+            cross_signs: vault.is_some() || !written.disable_cross_signing,
+            vault,
             key_type: written.private_key_type.map_or_else(|| "ec".to_owned(), |name| name.to_string()),
             key_bits: written.private_key_bits.unwrap_or(256),
         };
@@ -178,9 +217,9 @@ impl Provider {
 
 fn check_name(provider: &GoStr) -> Result<(), Fault> {
     match &*provider.to_str_lossy() {
-        BUILT_IN => Ok(()),
-        name if EXTERNAL.contains(&name) => Err(fault(format!(
-            "the CA provider \"{name}\" is not supported: proconsul has only the built-in provider \"{BUILT_IN}\""
+        BUILT_IN | VAULT => Ok(()),
+        AWS => Err(fault(format!(
+            "the CA provider \"{AWS}\" is not supported: proconsul has the providers \"{BUILT_IN}\" and \"{VAULT}\""
         ))),
         name => Err(fault(format!("unknown CA provider {}", GoQuoted(name)))),
     }
@@ -194,6 +233,11 @@ pub(super) fn signer(certificate: &[u8], key: &Secret) -> Result<Signer, Fault> 
 
 fn private_key(pem: &Secret) -> Result<PrivateKey, Fault> {
     PrivateKey::parse(pem.reveal()).map_err(during("error parsing private key"))
+}
+
+/// True in the first half of a certificate's life.
+pub(super) fn is_young(terms: Terms, now: i64) -> bool {
+    now < terms.not_before.midpoint(terms.not_after)
 }
 
 /// Terms of a certificate that is signed now.

@@ -12,7 +12,9 @@ use super::{
     leader_tasks::configured,
     primary,
     provider::{INTERMEDIATE_TTL_DEFAULT, Provider},
-    secondary, writes,
+    secondary,
+    vault::{self, Client},
+    writes,
 };
 use crate::{Access, Failure, Rights, Services};
 
@@ -44,11 +46,42 @@ async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), 
     config.cluster_id = old.cluster_id.clone();
     config.state = Secret::default();
     let provider = Provider::usable(&config)?;
-    if services.is_primary() {
-        return Box::pin(primary::adopt(services, &stored, &provider, config)).await;
+    if let Ok(former) = Provider::read(old) {
+        provider.check_change_from(&former)?;
     }
-    let adopted = Box::pin(secondary::adopt(services, &stored, &provider, config)).await;
-    adopted.map_err(|failure| failure.map_refusal(during("Error updating secondary datacenter CA config")))
+    let former = Client::of_stored(services, &stored);
+    let adopted = Box::pin(adopt(services, &stored, &provider, config)).await;
+    if let Some(former) = former {
+        let root_of = |stored: &StoredCa| stored.active().map(|root| root.id.clone());
+        let is_rotated = root_of(&stored).is_some_and(|id| Some(id) != root_of(&StoredCa::current(services)));
+        if adopted.is_err() {
+            // The attempt may have changed the role or the intermediate of a mount that stays in use.
+            services.connect.vaults.forget_preparation();
+            services.connect.vaults.failed.notify_one();
+        } else if is_rotated && services.is_primary() {
+            Box::pin(vault::unmount_former(&former, &provider)).await;
+        }
+    }
+    adopted
+}
+
+async fn adopt(
+    services: &Services,
+    stored: &StoredCa,
+    provider: &Provider,
+    config: CaConfiguration,
+) -> Result<(), Failure> {
+    let client = provider.vault.as_deref().map(|vault| Client::for_change(services, stored, vault));
+    let in_secondary = match (client, services.is_primary()) {
+        (None, true) => return Box::pin(primary::adopt(services, stored, provider, config)).await,
+        (Some(client), true) => {
+            client.vault.config().check_root_path().map_err(during("error configuring provider"))?;
+            return Box::pin(vault::adopt_root(services, stored, &client, provider, config)).await;
+        }
+        (None, false) => Box::pin(secondary::adopt(services, stored, provider, config)).await,
+        (Some(client), false) => Box::pin(vault::adopt_intermediate(services, stored, &client, provider, config)).await,
+    };
+    in_secondary.map_err(|failure| failure.map_refusal(during("Error updating secondary datacenter CA config")))
 }
 
 /// Spells out the lifetime of intermediates in the stored configuration, as Consul does before it compares or refuses a new one.

@@ -1,7 +1,7 @@
 //! Intermediate certificates of secondary datacenters.
 //!
 //! A new key is stored only together with its certificate, so a primary datacenter that is down or refuses leaves the old pair in use.
-use proconsul_ca::{Certificate, Names, PrivateKey, Signer, Terms};
+use proconsul_ca::{Certificate, Names, PrivateKey, Signer};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
@@ -12,7 +12,11 @@ use proconsul_structs::{
 };
 
 use super::{
-    StoredCa, authority::Authority, during, fault, now, off_runtime, provider::Provider, stored::domain_of_cluster,
+    StoredCa,
+    authority::Authority,
+    during, fault, now, off_runtime,
+    provider::{Provider, is_young},
+    stored::domain_of_cluster,
     writes,
 };
 use crate::{Failure, Services};
@@ -32,7 +36,7 @@ pub(super) async fn primary_root(services: &Services, seen: u64) -> Result<(CaRo
 /// Gets a new intermediate unless the present one is of the primary datacenter's root, and in the first half of its life.
 pub(super) async fn follow(services: &Services, stored: &StoredCa, primary: CaRoot) -> Result<(), Failure> {
     let is_same_root = stored.active().is_some_and(|own| own.id == primary.id);
-    if is_same_root && Authority::of(services, stored).is_ok_and(|it| is_young(it.signer.certificate().terms, now())) {
+    if is_same_root && Authority::of(services, stored).is_ok_and(|it| is_young(it.signing_terms, now())) {
         return Ok(());
     }
     let config = stored.config()?;
@@ -46,14 +50,10 @@ pub(super) async fn adopt(
     provider: &Provider,
     config: CaConfiguration,
 ) -> Result<(), Failure> {
-    match stored.active().filter(|_| Authority::parse(stored, provider.clone(), false).is_ok()) {
+    match stored.active().filter(|_| Authority::parse(services, stored, provider.clone()).is_ok()) {
         Some(root) => writes::activate(services, stored, root.clone(), config).await,
         None => renew(services, stored, provider, config, primary_root(services, 0).await?.0).await,
     }
-}
-
-fn is_young(terms: Terms, now: i64) -> bool {
-    now < terms.not_before.midpoint(terms.not_after)
 }
 
 async fn renew(
@@ -74,38 +74,61 @@ async fn renew(
     };
     writes::set_state(services, state).await?;
     let mut root = stored.active().filter(|own| own.id == primary.id).cloned().unwrap_or(primary);
-    let chain = root.intermediate_certs.get_or_insert_default();
-    chain.retain(|earlier| Certificate::parse(earlier).is_ok_and(|earlier| earlier.terms.not_after > now()));
-    chain.push(pem);
-    root.signing_key_id = key_id.as_str().into();
+    append_intermediate(&mut root, pem, &key_id);
     writes::activate(services, stored, root, config).await?;
     tracing::info!(key_id, "the primary datacenter has signed a new intermediate certificate");
     Ok(())
 }
 
-/// Has the primary datacenter sign a new key, and checks its answer.
-async fn request_intermediate(services: &Services, provider: &Provider, root: &CaRoot) -> Result<Signer, Fault> {
-    let uri = format!("spiffe://{}", domain_of_cluster(&root.external_trust_domain));
-    let (kind, names) = (provider.key_kind()?, Names::of_uri(&uri));
-    let make = move || PrivateKey::generate(kind).and_then(|key| Ok((key.request_intermediate(&names)?, key)));
-    let (csr, key) = off_runtime(make).await?;
-    let write_request = WriteRequest { token: services.acl.tokens().replication.clone() };
-    let request = CaSignRequest { datacenter: services.primary.clone(), csr: csr.into(), write_request };
-    let answer = services.calls.send::<SignIntermediate>(&request).await;
-    let pem = answer.map_err(during("the primary datacenter has not signed an intermediate certificate"))?;
-    accept(&pem, key, &uri, root).map_err(during("the primary datacenter's intermediate certificate is refused"))
+/// Makes an intermediate the one that signs under `root`. Earlier ones stay until they expire, because leaves of theirs are in use.
+pub(super) fn append_intermediate(root: &mut CaRoot, pem: GoStr, key_id: &str) {
+    let chain = root.intermediate_certs.get_or_insert_default();
+    chain.retain(|earlier| {
+        *earlier != pem && Certificate::parse(earlier).is_ok_and(|earlier| earlier.terms.not_after > now())
+    });
+    chain.push(pem);
+    root.signing_key_id = key_id.into();
 }
 
-fn accept(pem: &[u8], key: PrivateKey, uri: &str, root: &CaRoot) -> Result<Signer, Fault> {
-    let certificate = Certificate::parse(pem).map_err(fault)?;
-    if certificate.names.uris != [uri] {
+/// Has the primary datacenter sign a new key, and checks its answer.
+async fn request_intermediate(services: &Services, provider: &Provider, root: &CaRoot) -> Result<Signer, Fault> {
+    let kind = provider.key_kind()?;
+    let names = Names::of_uri(authority_uri(root));
+    let make = move || PrivateKey::generate(kind).and_then(|key| Ok((key.request_intermediate(&names)?, key)));
+    let (csr, key) = off_runtime(make).await?;
+    let pem = signed_by_primary(services, &csr).await?;
+    let accept = || {
+        let certificate = Certificate::parse(&pem).map_err(fault)?;
+        check_issued(&certificate, root)?;
+        Signer::new(certificate, key).map_err(fault)
+    };
+    accept().map_err(during("the primary datacenter's intermediate certificate is refused"))
+}
+
+pub(super) async fn signed_by_primary(services: &Services, csr: &str) -> Result<GoStr, Fault> {
+    let write_request = WriteRequest { token: services.acl.tokens().replication.clone() };
+    let request = CaSignRequest { datacenter: services.primary.clone(), csr: csr.into(), write_request };
+    let reply = services.calls.send::<SignIntermediate>(&request).await;
+    reply.map_err(during("the primary datacenter has not signed an intermediate certificate"))
+}
+
+/// Checks that a certificate is an intermediate of `root` for its trust domain, in the first half of its life.
+pub(super) fn check_issued(certificate: &Certificate, root: &CaRoot) -> Result<(), Fault> {
+    let uri = authority_uri(root);
+    if certificate.names.uris != [uri.as_str()] {
         return Err(fault(format!("it is not for {uri}")));
     }
     if !certificate.is_signed_by(&root.root_cert) {
         return Err(fault("the active root has not signed it"));
     }
     if !is_young(certificate.terms, now()) {
-        return Err(fault("half of its lifetime is over: compare the clocks, and check IntermediateCertTTL there"));
+        return Err(fault(
+            "half of its lifetime is over: compare the clocks, and check the primary's IntermediateCertTTL",
+        ));
     }
-    Signer::new(certificate, key).map_err(fault)
+    Ok(())
+}
+
+fn authority_uri(root: &CaRoot) -> String {
+    format!("spiffe://{}", domain_of_cluster(&root.external_trust_domain))
 }

@@ -67,7 +67,7 @@ impl ServerLeaf {
             }
             Serial::Random => {
                 let csr = Csr::parse(csr.as_bytes()).and_then(Csr::verify).map_err(fault)?;
-                Authority::of(services, stored)?.leaf(csr, fastrand::u64(1 << 63..)).await?.0
+                Authority::of(services, stored)?.leaf(services, csr, Some(fastrand::u64(1 << 63..))).await?.pem
             }
         };
         let terms = Certificate::parse(chain.as_bytes()).map_err(fault)?.terms;

@@ -1,5 +1,5 @@
 //! The `connect` block of the configuration, and the keys of other blocks that concern the authority.
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_netrpc::Fault;
@@ -8,20 +8,32 @@ use uuid::fmt::Hyphenated;
 
 use super::{
     fault,
-    provider::{BUILT_IN, EXTERNAL, Provider},
+    provider::{AWS, BUILT_IN, Provider, VAULT},
 };
 
 /// Keys of `connect.ca_config` with their names in the stored configuration. Other keys are stored as they are.
-const KEYS: [(&str, &str); 9] = [
+const KEYS: [(&str, &str); 21] = [
+    ("address", "Address"),
+    ("ca_file", "CAFile"),
+    ("ca_path", "CAPath"),
+    ("cert_file", "CertFile"),
     ("csr_max_concurrent", "CSRMaxConcurrent"),
     ("csr_max_per_second", "CSRMaxPerSecond"),
     ("intermediate_cert_ttl", "IntermediateCertTTL"),
+    ("intermediate_pki_namespace", "IntermediatePKINamespace"),
+    ("intermediate_pki_path", "IntermediatePKIPath"),
+    ("key_file", "KeyFile"),
     ("leaf_cert_ttl", "LeafCertTTL"),
     ("private_key", "PrivateKey"),
     ("private_key_bits", "PrivateKeyBits"),
     ("private_key_type", "PrivateKeyType"),
     ("root_cert", "RootCert"),
     ("root_cert_ttl", "RootCertTTL"),
+    ("root_pki_namespace", "RootPKINamespace"),
+    ("root_pki_path", "RootPKIPath"),
+    ("tls_server_name", "TLSServerName"),
+    ("tls_skip_verify", "TLSSkipVerify"),
+    ("token", "Token"),
 ];
 
 /// Values that a first configuration spells out.
@@ -40,20 +52,44 @@ pub struct ConnectSettings {
     pub auto_encrypt: bool,
     /// The server accepts client certificates of the mesh's authority.
     pub trust_roots: bool,
+    /// `token_dirs`: directories from which a login to Vault may read credential files, besides the default ones.
+    pub token_dirs: Vec<PathBuf>,
 }
 
 impl ConnectSettings {
     /// Checks the settings as Consul does before it starts.
     ///
     /// # Errors
-    /// The provider is unknown, the cluster id is no UUID, or the built-in provider is named and refuses the configuration.
+    /// The provider is unknown, the cluster id is no UUID, or the named provider refuses the configuration.
     pub fn check(&self) -> Result<(), Fault> {
         let config = self.as_stored()?;
         match self.ca_provider.as_str() {
-            BUILT_IN => Provider::read(config.config.reveal()).map(drop),
-            name if name.is_empty() || EXTERNAL.contains(&name) => Ok(()),
+            BUILT_IN | VAULT => Provider::read(&config).map(drop),
+            "" | AWS => Ok(()),
             name => Err(fault(format!("{name} is not a valid CA provider"))),
         }
+    }
+
+    /// Checks what Consul requires in addition in the primary datacenter.
+    ///
+    /// # Errors
+    /// The provider is Vault, and there is no root mount.
+    #[doc(hidden)]
+    pub fn check_in_primary(&self) -> Result<(), Fault> {
+        self.vault().map_or(Ok(()), |vault| vault.check_root_path().map_err(fault))
+    }
+
+    /// Checks that the credential files of `ca_config` are in directories that a login to Vault may read.
+    ///
+    /// # Errors
+    /// A file is elsewhere.
+    #[doc(hidden)]
+    pub fn check_credential_files(&self) -> Result<(), Fault> {
+        self.vault().map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
+    }
+
+    fn vault(&self) -> Option<Arc<proconsul_vault::Config>> {
+        Provider::read(&self.as_stored().ok()?).ok()?.vault
     }
 
     /// Makes the configuration of a new cluster. Its id is empty unless the settings name one.

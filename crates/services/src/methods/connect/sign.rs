@@ -2,7 +2,7 @@
 use std::{fmt::Display, sync::Arc};
 
 use futures_util::future::try_join;
-use proconsul_ca::{Csr, Identity, Names, SpiffeId, serial_text};
+use proconsul_ca::{Csr, Identity, Names, SpiffeId};
 use proconsul_msgpack::{GoStr, Time};
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
@@ -13,7 +13,7 @@ use proconsul_structs::{
 };
 use proconsul_types::GoQuoted;
 
-use super::{authority::Authority, fault, now, off_runtime, provider::terms, writes};
+use super::{authority::Authority, fault, now, writes};
 use crate::{Access, Failure, Rights, Services};
 
 const NO_LEAF_ID: &str = "SPIFFE ID in CSR must be a service, mesh-gateway, or agent ID";
@@ -60,7 +60,8 @@ pub async fn sign(services: &Services, csr: &[u8], token: Option<&Token>) -> Res
     sign_unchecked(services, csr, id).await
 }
 
-/// As [`sign`], for a caller whose right to `id` is established. The leaf has `id` as its only URI.
+/// As [`sign`], for a caller whose right to `id` is established. The leaf has `id` as its only URI; Vault leaves an agent
+/// the trust domain of its request.
 ///
 /// # Errors
 /// See [`SignError`].
@@ -73,15 +74,18 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let csr = csr.verify().map_err(invalid)?;
     // Both entries travel in one round of replication.
     let (serial, index) =
-        try_join(writes::next_serial(services), writes::next_leaf_index(services)).await.map_err(Fault::from)?;
+        try_join(authority.next_serial(services), writes::next_leaf_index(services)).await.map_err(Fault::from)?;
     // The root may have been rotated during these waits.
     let authority = Authority::ready(services).await?;
     authority.check_unexpired(now())?;
-    let (pem, terms) = authority.leaf(csr, serial).await?;
-    issued.cert_pem = pem.into();
-    issued.serial_number = serial_text(serial).into();
-    issued.valid_after = Time::from_unix(terms.not_before, 0);
-    issued.valid_before = Time::from_unix(terms.not_after, 0);
+    let leaf = authority.leaf(services, csr, serial).await?;
+    if !issued.agent_uri.is_empty() {
+        issued.agent_uri = leaf.uris.concat().into();
+    }
+    issued.cert_pem = leaf.pem.into();
+    issued.serial_number = leaf.serial.into();
+    issued.valid_after = Time::from_unix(leaf.terms.not_before, 0);
+    issued.valid_before = Time::from_unix(leaf.terms.not_after, 0);
     issued.raft_index = RaftIndex { create_index: index, modify_index: index };
     Ok(issued)
 }
@@ -172,8 +176,7 @@ pub(super) async fn intermediate(services: Arc<Services>, request: CaSignRequest
     check_intermediate_uris(&csr.names.uris, &authority.trust_domain)?;
     let csr = csr.verify().map_err(fault)?;
     authority.check_unexpired(now())?;
-    let terms = terms(writes::next_serial(&services).await?, authority.provider.intermediate_ttl);
-    Ok(off_runtime(move || authority.signer.intermediate(&csr, terms)).await?.into())
+    Ok(authority.intermediate(&services, csr).await?.into())
 }
 
 /// Allows one URI of the trust domain, or none: a secondary datacenter with AWS's provider cannot ask for one.

@@ -105,11 +105,11 @@ impl StoredCa {
         self.config.as_deref().ok_or_else(|| fault(NOT_INITIALIZED))
     }
 
-    /// Finds the record with a provider's key and certificate.
+    /// Finds the record with a provider's key and certificate. Vault has none.
     pub(super) fn state(&self, provider: &Provider, is_primary: bool) -> Option<&CaConsulProviderState> {
         let mut ids = std::iter::once(provider.state_id(is_primary)).chain(provider.former_state_ids(is_primary));
         let state = ids.find_map(|id| self.states.iter().find(|state| state.id == id))?;
-        (!state.root_cert.is_empty()).then_some(state)
+        (provider.vault.is_none() && !state.root_cert.is_empty()).then_some(state)
     }
 }
 

@@ -71,7 +71,8 @@ async fn a_refused_configuration_leaves_the_authority_signing() {
     ];
     let others = [
         (Value::Null, "missing CA configuration"),
-        (json!({"Provider": "aws-pca"}), "only the built-in provider"),
+        (json!({"Provider": "aws-pca"}), "\"aws-pca\" is not supported"),
+        (json!({"Provider": "vault"}), "must provide a Vault token"),
         (json!({"Provider": "consul", "State": {"a": "b"}}), "read-only"),
         (json!({"Provider": "consul", "ModifyIndex": 1}), "ModifyIndex did not match"),
     ];
@@ -85,7 +86,8 @@ async fn a_refused_configuration_leaves_the_authority_signing() {
 
 #[tokio::test]
 async fn an_authority_that_cannot_cross_sign_is_replaced_only_by_force() {
-    for old in [json!({"Provider": "vault"}), json!({"Provider": "consul", "Config": {"DisableCrossSigning": true}})] {
+    for old in [json!({"Provider": "aws-pca"}), json!({"Provider": "consul", "Config": {"DisableCrossSigning": true}})]
+    {
         let server = founded(Features::default()).await;
         let (services, root) = (server.services(), active(server.services()));
         let config: Option<CaConfiguration> = from_slice(&to_vec(&old).unwrap()).unwrap();
