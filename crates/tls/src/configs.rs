@@ -9,6 +9,7 @@ use crate::{
     Automatic, Expiry, Incoming, Place, Policy, Settings,
     automatic::Mesh,
     create,
+    curves::{self, EcdhCurves},
     error::{Fault, LoadError, NotAServer},
     error_text::in_words,
     files::{self, Material},
@@ -27,6 +28,7 @@ pub(crate) struct Source {
     pub(crate) settings: Settings,
     pub(crate) automatic: Automatic,
     pub(crate) mesh: Mesh,
+    pub(crate) curves: EcdhCurves,
     pub(crate) internal_rpc: Arc<Material>,
     grpc: Arc<Material>,
 }
@@ -50,14 +52,19 @@ pub(crate) struct Configs {
 
 impl Source {
     /// Reads the files.
-    pub(crate) fn read(mut settings: Settings, automatic: Automatic, mesh: Mesh) -> Result<Self, LoadError> {
+    pub(crate) fn read(
+        mut settings: Settings,
+        automatic: Automatic,
+        mesh: Mesh,
+        curves: EcdhCurves,
+    ) -> Result<Self, LoadError> {
         let internal = &mut settings.internal_rpc;
         internal.verify_outgoing |= internal.verify_server_hostname; // documented so, see CVE-2018-19653
         settings.grpc.verify_outgoing = false;
         settings.grpc.verify_server_hostname = false;
         let internal_rpc = Material::read(&settings.internal_rpc).map_err(|fault| fault.at(Place::InternalRpc))?;
         let grpc = Material::read(&settings.grpc).map_err(|fault| fault.at(Place::Grpc))?;
-        Ok(Self { settings, automatic, mesh, internal_rpc: Arc::new(internal_rpc), grpc: Arc::new(grpc) })
+        Ok(Self { settings, automatic, mesh, curves, internal_rpc: Arc::new(internal_rpc), grpc: Arc::new(grpc) })
     }
 }
 
@@ -123,6 +130,7 @@ impl Configs {
         let external = |fault: Fault| fault.at(Place::Grpc);
 
         let provider = provider::with_suites(&policy.cipher_suites, policy.min_version).map_err(internal)?;
+        let provider = curves::restrict(provider, &source.curves.internal_rpc, policy.min_version);
         // The servers issue a client agent's certificate after its start. A listener without a certificate accepts nobody.
         let is_issued = policy.use_auto_cert;
         let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
@@ -153,6 +161,7 @@ impl Configs {
 
         let grpc_provider =
             provider::with_suites(&grpc_policy.cipher_suites, grpc_policy.min_version).map_err(external)?;
+        let grpc_provider = curves::restrict(grpc_provider, &source.curves.grpc, grpc_policy.min_version);
         let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots, is_issued).map_err(external)?;
         let grpc_automatic = mesh_leaf.as_ref().or(certificate.as_ref()).filter(|_| grpc_policy.use_auto_cert);
         let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);

@@ -1,7 +1,62 @@
-//! Reads and writes single DER values.
+//! Reads and writes DER values.
 
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const OBJECT_ID: u8 = 0x06;
+/// Tag of a certificate's extensions.
+pub(crate) const EXTENSIONS: u8 = 0xa3;
+const BOOLEAN: u8 = 0x01;
+const OCTET_STRING: u8 = 0x04;
+
+/// One value among others.
+pub(crate) struct Value<'a> {
+    pub(crate) tag: u8,
+    pub(crate) content: &'a [u8],
+    /// The value with its tag and length.
+    pub(crate) encoded: &'a [u8],
+}
+
+/// An extension of a certificate.
+pub(crate) struct Extension<'a> {
+    pub(crate) id: &'a [u8],
+    pub(crate) content: &'a [u8],
+    /// The whole extension, with its tag and length.
+    pub(crate) encoded: &'a [u8],
+}
+
+impl Extension<'_> {
+    /// Encodes the extension without a critical flag.
+    pub(crate) fn not_critical(&self) -> Vec<u8> {
+        value(SEQUENCE, &[value(OBJECT_ID, self.id), value(OCTET_STRING, self.content)].concat())
+    }
+}
+
+/// Splits bytes into the values that they consist of.
+pub(crate) fn values(mut der: &[u8]) -> Option<Vec<Value<'_>>> {
+    let mut all = Vec::new();
+    while let Some(&tag) = der.first() {
+        let (content, rest) = take(tag, der)?;
+        all.push(Value { tag, content, encoded: der.get(..der.len() - rest.len())? });
+        der = rest;
+    }
+    Some(all)
+}
+
+/// Returns the content of the only value, which must have this tag.
+pub(crate) fn only(tag: u8, der: &[u8]) -> Option<&[u8]> {
+    take(tag, der).filter(|(_, rest)| rest.is_empty()).map(|(content, _)| content)
+}
+
+/// Reads the content of a certificate's field [`EXTENSIONS`].
+pub(crate) fn extensions(field: &[u8]) -> Option<Vec<Extension<'_>>> {
+    let mut all = Vec::new();
+    for Value { encoded, .. } in values(only(SEQUENCE, field)?)? {
+        let (id, rest) = take(OBJECT_ID, only(SEQUENCE, encoded)?)?;
+        let rest = take(BOOLEAN, rest).map_or(rest, |(_, rest)| rest);
+        all.push(Extension { id, content: only(OCTET_STRING, rest)?, encoded });
+    }
+    Some(all)
+}
 
 /// Encodes one value with its tag and length.
 pub(crate) fn value(tag: u8, content: &[u8]) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! Texts for TLS errors, with remedies. The library's own texts contain names and fields of its Rust types.
 use std::{fmt, io};
 
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, PeerMisbehaved};
 use rustls_pki_types::UnixTime;
 use time::OffsetDateTime;
 
@@ -16,6 +16,10 @@ pub fn in_words(error: &Error) -> String {
         }
         Error::NoApplicationProtocol => "the peer offers only ALPN names that are not known here".into(),
         Error::PeerIncompatible(why) => format!("the peer and this side have not enough in common: {}", spelled(why)),
+        Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
+            "the peer's server name (SNI) is no host name: have it send the name without a port or a wildcard, or none"
+                .into()
+        }
         Error::PeerMisbehaved(why) => format!("the peer breaks the rules of TLS: {}", spelled(why)),
         Error::InvalidMessage(_) | Error::InappropriateMessage { .. } | Error::InappropriateHandshakeMessage { .. } => {
             "the data received is not TLS, or was corrupted in transit: is it the right port?".into()

@@ -150,10 +150,11 @@ pub(crate) fn unusable_key(leaf: &[u8]) -> String {
     format!("{kind}; {USABLE_KEYS}")
 }
 
-const USABLE_KEYS: &str = "make a key that is EC (P-256, P-384, P-521), Ed25519, or RSA with 2048 bits or more";
+pub(crate) const USABLE_KEYS: &str =
+    "make a key that is EC (P-256, P-384, P-521), Ed25519, or RSA with 2048 bits or more";
 
 /// Returns the kind of a certificate's key, if that kind is not supported.
-fn unusable_kind(leaf: &X509Certificate<'_>) -> Option<String> {
+pub(crate) fn unusable_kind(leaf: &X509Certificate<'_>) -> Option<String> {
     /// Curves and algorithms by their object identifiers.
     const KINDS: &[(&str, &str)] = &[
         ("1.2.840.10040.4.1", "DSA keys are not used in TLS"),

@@ -10,24 +10,27 @@ mod chain_cache; // cache of verified chains
 mod concerns; // warnings about certificates that peers will refuse
 mod configs; // one generation of rustls configurations
 pub mod create; // creates CAs and certificates for tests and trials
-mod der; // reads and writes single DER values
+mod curves; // key exchanges
+mod der; // reads and writes DER values
 mod error; // errors of loading, dialling and authorizing
 mod error_text; // texts for TLS errors, with remedies
 mod expiry; // expiry of the certificates in use
 mod explain; // explains why a file has no certificate or key
 mod files; // reads the PEM files of a policy
 mod incoming; // rustls configurations of listeners
-mod leaf; // rewrites leaves that Go accepts and webpki refuses
 mod limits; // validity dates and usages of certificates
 pub mod names; // names in servers' certificates
 mod outgoing; // rustls configurations of dials
 mod pair; // a chain and the key of its leaf
 mod peer; // facts of a certificate, for operators
 mod pem; // PEM texts, read as Go reads them
+mod policies; // certificate policies and their constraints
 mod pool; // trusted CAs and verification of chains
+mod presented; // rewrites certificates that Go accepts and webpki refuses
 mod provider; // cryptography and cipher suites
 mod resumed; // checks the certificates of resumed sessions
 mod settings; // the `tls` stanza
+mod target; // verifies the targets of health checks
 mod tls; // current configurations, swapped on reload
 mod verify; // certificate verifiers for rustls
 #[cfg(feature = "tokio")]
@@ -35,10 +38,9 @@ pub mod watch; // reloads when files change
 
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use resumed::still_good;
-#[doc(hidden)]
-pub use verify::ServerVerifier;
 pub use {
     automatic::Automatic,
+    curves::{Curve, EcdhCurves, UnknownCurve},
     error::{DialError, Fault, LoadError, NotAServer, Place},
     error_text::{alert_name, in_words, io_in_words, tls_error},
     expiry::Expiry,
@@ -55,3 +57,5 @@ pub use {
     tls::Tls,
     verify::{proves_tls12, proves_tls13},
 };
+#[doc(hidden)]
+pub use {policies::check_certificate, target::TargetVerifier, verify::ServerVerifier};

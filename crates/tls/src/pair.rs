@@ -10,8 +10,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use crate::{
     explain::{DAMAGED, Wanted, is_key, unreadable_key, unusable_key, why_none},
     files::CERTIFICATE,
-    leaf::Leaf,
     pem::Pem,
+    presented::Presented,
     provider::provider,
 };
 
@@ -108,7 +108,7 @@ fn missing(text: &[u8], pem: &Pem, wanted: Wanted) -> String {
 }
 
 fn is_key_of(key: &Arc<dyn SigningKey>, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-    CertifiedKey::new(vec![Leaf::new(certificate).der.into_owned()], Arc::clone(key)).keys_match()
+    CertifiedKey::new(vec![Presented::key_only(certificate).der.into_owned()], Arc::clone(key)).keys_match()
 }
 
 /// Explains a key that is not the leaf's: its certificate is at another place in the chain, or missing.

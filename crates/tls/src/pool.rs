@@ -1,5 +1,6 @@
 //! Trusted CAs and verification of chains.
 use std::{
+    cell::Cell,
     collections::HashSet,
     fmt,
     sync::Arc,
@@ -11,16 +12,17 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, VerifiedPath, anchor_from_trusted_cert};
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
 use crate::{
     chain_cache::ChainCache,
     error::Fault,
     explain::DAMAGED,
     files,
-    leaf::Leaf,
     limits::{Dates, Limits, Purpose, Usage, allows},
     peer::PeerCertificate,
+    policies::{self, PolicyFault},
+    presented::{Presented, signatures},
     provider::provider,
 };
 
@@ -32,8 +34,8 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     /// CAs that may sign certificates.
     anchors: Vec<TrustAnchor<'static>>,
-    /// Limits of each anchor that Go checks and rustls does not.
-    limits: Vec<Limits>,
+    /// Limits of each anchor that Go checks and rustls does not, and its certificate, for its policies.
+    limits: Vec<(Limits, CertificateDer<'static>)>,
     /// All certificates of the pool. A leaf that is one of them is trusted whoever signed it, as in Go.
     whole: HashSet<CertificateDer<'static>>,
     /// Chains that were verified before.
@@ -83,7 +85,7 @@ impl Pool {
 
     /// Returns the names of CAs that have expired or are not valid yet.
     pub(crate) fn out_of_date(&self, now: UnixTime) -> Vec<&str> {
-        let bad = self.0.limits.iter().filter(|limits| limits.dates.check(now).is_err());
+        let bad = self.0.limits.iter().map(|(limits, _)| limits).filter(|limits| limits.dates.check(now).is_err());
         bad.map(|limits| limits.name.as_str()).collect()
     }
 
@@ -119,11 +121,11 @@ impl Pool {
         usage: Usage,
         now: UnixTime,
     ) -> Result<Option<Dates>, Error> {
-        let leads = |leaf: &Leaf<'_>| self.leads_to(leaf, intermediates, usage, now);
-        let led = match leads(&Leaf::new(leaf)) {
-            Err(webpki::Error::CaUsedAsEndEntity) => {
-                Leaf::not_a_ca(leaf).map_or(Err(webpki::Error::CaUsedAsEndEntity), |leaf| leads(&leaf))
-            }
+        let shown: Vec<_> = intermediates.iter().map(Presented::intermediate).collect();
+        let policy_fault = Cell::new(None);
+        let leads = |leaf: &Presented<'_>| self.leads_to(leaf, &shown, usage, now, &policy_fault);
+        let led = match leads(&Presented::leaf(leaf)) {
+            Err(webpki::Error::CaUsedAsEndEntity) => leads(&Presented::not_a_ca(leaf)),
             led => led,
         };
         match led {
@@ -135,17 +137,22 @@ impl Pool {
                 Ok(dates)
             }
             Err(_) if self.0.whole.contains(leaf) => trusted_itself(leaf, usage, now).map(|()| None),
-            Err(error) => Err(rustls_error(error)),
+            Err(error) => Err(match policy_fault.get() {
+                Some(fault) => CertificateError::Other(OtherError(Arc::new(fault))).into(),
+                None => rustls_error(error),
+            }),
         }
     }
 
-    /// Returns the dates of the CA that a leaf leads to.
+    /// Returns the dates of the CA that a leaf leads to. `policy_fault` is set if a path failed only by its policies, for which webpki
+    /// has no error.
     fn leads_to(
         &self,
-        leaf: &Leaf<'_>,
-        intermediates: &[CertificateDer<'_>],
+        leaf: &Presented<'_>,
+        intermediates: &[Presented<'_>],
         usage: Usage,
         now: UnixTime,
+        policy_fault: &Cell<Option<PolicyFault>>,
     ) -> Result<Option<Dates>, webpki::Error> {
         let Inner { anchors, limits, .. } = &*self.0;
         let of = |anchor: &TrustAnchor<'_>| {
@@ -153,15 +160,23 @@ impl Pool {
             which.and_then(|which| limits.get(which))
         };
         let within = |path: &VerifiedPath<'_>| {
-            let between = path.intermediate_certificates().count();
-            of(path.anchor()).map_or(Ok(()), |limits| limits.check(usage, now, between))
+            let (limits, anchor) = of(path.anchor()).ok_or(webpki::Error::UnknownIssuer)?;
+            let between: Vec<_> = path.intermediate_certificates().map(|certificate| certificate.der()).collect();
+            limits.check(usage, now, between.len())?;
+            let below: Vec<&[u8]> = between.iter().rev().map(|der| &**der).chain([&*leaf.der]).collect();
+            policies::check(anchor, &below).map_err(|fault| {
+                policy_fault.set(Some(fault));
+                webpki::Error::UnknownIssuer
+            })
         };
-        let algorithms = leaf.signatures(provider().signature_verification_algorithms.all);
+        let chain: Vec<_> = [leaf].into_iter().chain(intermediates).collect();
+        let algorithms = signatures(&chain, provider().signature_verification_algorithms.all);
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = algorithms.iter().map(|one| one as _).collect();
+        let intermediates: Vec<_> = intermediates.iter().map(|shown| CertificateDer::from(&*shown.der)).collect();
         let end = EndEntityCert::try_from(&leaf.der)?;
         let path =
-            end.verify_for_usage(&algorithms, anchors, intermediates, now, Purpose(usage), None, Some(&within))?;
-        Ok(of(path.anchor()).map(|limits| limits.dates))
+            end.verify_for_usage(&algorithms, anchors, &intermediates, now, Purpose(usage), None, Some(&within))?;
+        Ok(of(path.anchor()).map(|(limits, _)| limits.dates))
     }
 }
 
@@ -173,7 +188,7 @@ impl Inner {
         }
         if may_sign(&certificate) {
             let anchor = anchor_from_trusted_cert(&der).map_err(|_| DAMAGED)?.to_owned();
-            self.limits.push(Limits::of(&certificate));
+            self.limits.push((Limits::of(&certificate), der.clone()));
             self.anchors.push(anchor);
         }
         self.subjects.push(DistinguishedName::from(certificate.subject().as_raw().to_vec()));
@@ -225,14 +240,33 @@ fn rustls_error(error: webpki::Error) -> Error {
 /// # Errors
 /// [`CertificateError::NotValidForNameContext`], with the names of the certificate.
 pub(crate) fn has_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-    verify_server_name(&ParsedCertificate::try_from(&Leaf::new(leaf).der)?, name).map_err(|error| match error {
-        Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. }) => {
+    match verify_server_name(&ParsedCertificate::try_from(&Presented::leaf(leaf).der)?, name) {
+        Err(Error::InvalidCertificate(_)) if has_dns_name(leaf, name) => Ok(()),
+        Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. })) => {
             // webpki's texts contain names of its Rust types.
             let presented = PeerCertificate::parse(leaf).map(|facts| facts.names).unwrap_or_default();
-            CertificateError::NotValidForNameContext { expected, presented }.into()
+            Err(CertificateError::NotValidForNameContext { expected, presented }.into())
         }
-        other => other,
-    })
+        verified => verified,
+    }
+}
+
+/// Finds the names that webpki passes over, such as `*.internal`: it wants two labels below a wildcard.
+fn has_dns_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+    matches!(name, ServerName::DnsName(name) if covers(leaf, name.as_ref()))
+}
+
+/// Returns true if a DNS name of the certificate is `name`, or a wildcard for its first label. `name` need not be a valid host name.
+pub(crate) fn covers(leaf: &CertificateDer<'_>, name: &str) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let parent = name.split_once('.').filter(|(label, parent)| !label.is_empty() && !parent.is_empty());
+    let matches = |pattern: &str| {
+        let below = pattern.strip_prefix("*.").zip(parent);
+        pattern.eq_ignore_ascii_case(name) || below.is_some_and(|(own, (_, parent))| own.eq_ignore_ascii_case(parent))
+    };
+    let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return false };
+    let Ok(Some(names)) = certificate.subject_alternative_name() else { return false };
+    names.value.general_names.iter().any(|own| matches!(own, GeneralName::DNSName(pattern) if matches(pattern)))
 }
 
 /// Checks dates and usage of a certificate that is in the pool itself, for example a self-signed one.

@@ -8,11 +8,15 @@ use rustls::{
     version,
 };
 
-use crate::{MinVersion, error::Fault};
+use crate::{MinVersion, curves::P521, error::Fault};
 
 /// Returns the cryptographic provider of every configuration here, created once.
 pub fn provider() -> &'static Arc<CryptoProvider> {
-    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        let mut provider = aws_lc_rs::default_provider();
+        provider.kx_groups.push(&P521);
+        Arc::new(provider)
+    });
     &PROVIDER
 }
 

@@ -11,7 +11,7 @@ use rustls::ServerConfig;
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::{
-    Automatic, Dial, DialError, Expiry, Incoming, LoadError, NotAServer, Outgoing, Settings,
+    Automatic, Dial, DialError, EcdhCurves, Expiry, Incoming, LoadError, NotAServer, Outgoing, Settings,
     automatic::Mesh,
     concerns,
     configs::{Configs, Source},
@@ -48,7 +48,7 @@ impl Tls {
     /// # Errors
     /// As [`Tls::load`] and [`Tls::set_automatic`].
     pub fn load_with(settings: Settings, automatic: Automatic) -> Result<Self, LoadError> {
-        let configs = Configs::new(Source::read(settings, automatic, Mesh::default())?)?;
+        let configs = Configs::new(Source::read(settings, automatic, Mesh::default(), EcdhCurves::default())?)?;
         Ok(Self(Arc::new(Inner { current: ArcSwap::from_pointee(configs), reloading: Mutex::new(()) })))
     }
 
@@ -96,7 +96,7 @@ impl Tls {
     /// # Errors
     /// Invalid PEM; the old configurations stay in use then.
     pub fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError> {
-        self.change_mesh(|mesh| mesh.roots = roots)
+        self.change(|source| source.mesh.roots = roots)
     }
 
     /// Replaces the server's leaf of the service mesh. The gRPC port presents it in place of the automatic certificate, and to
@@ -105,15 +105,23 @@ impl Tls {
     /// # Errors
     /// Invalid PEM, or a key of another certificate; the old configurations stay in use then.
     pub fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError> {
-        self.change_mesh(|mesh| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
+        self.change(|Source { mesh, .. }| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
+    }
+
+    /// Replaces `tls_ecdh_curves`. They stay through reloads and updates.
+    ///
+    /// # Errors
+    /// The provider refuses them; the old configurations stay in use then.
+    pub fn set_ecdh_curves(&self, curves: EcdhCurves) -> Result<(), LoadError> {
+        self.change(|source| source.curves = curves)
     }
 
     /// Builds a generation from the files as they were read, so that a broken file stops no renewal.
-    fn change_mesh(&self, change: impl FnOnce(&mut Mesh)) -> Result<(), LoadError> {
+    fn change(&self, change: impl FnOnce(&mut Source)) -> Result<(), LoadError> {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
         let mut source = before.source.clone();
-        change(&mut source.mesh);
+        change(&mut source);
         if source != before.source {
             self.0.current.store(Arc::new(Configs::new(source)?));
         }
@@ -125,10 +133,11 @@ impl Tls {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
         let (settings, automatic) = of(&before);
-        let made = Source::read(settings, automatic, before.source.mesh.clone()).and_then(|source| {
-            let changed = source != before.source;
-            changed.then(|| Configs::new(source)).transpose()
-        });
+        let made = Source::read(settings, automatic, before.source.mesh.clone(), before.source.curves.clone())
+            .and_then(|source| {
+                let changed = source != before.source;
+                changed.then(|| Configs::new(source)).transpose()
+            });
         let outcome = match &made {
             Ok(None) => return Ok(false),
             Ok(Some(_)) => "swapped",

@@ -2,17 +2,19 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{verify_tls12_signature, verify_tls13_signature},
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::{
-    leaf::Leaf,
+    explain::{USABLE_KEYS, unusable_kind},
     limits::Usage,
     pool::{Pool, has_name},
+    presented::Presented,
     provider::provider,
 };
 
@@ -130,7 +132,13 @@ pub fn proves_tls12(
     leaf: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    verify_tls12_signature(message, &Leaf::new(leaf).der, signed, &provider().signature_verification_algorithms)
+    verify_tls12_signature(
+        message,
+        &Presented::key_only(leaf).der,
+        signed,
+        &provider().signature_verification_algorithms,
+    )
+    .map_err(|error| with_true_cause(error, leaf))
 }
 
 /// As [`proves_tls12`], for TLS 1.3.
@@ -142,5 +150,24 @@ pub fn proves_tls13(
     leaf: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    verify_tls13_signature(message, &Leaf::new(leaf).der, signed, &provider().signature_verification_algorithms)
+    verify_tls13_signature(
+        message,
+        &Presented::key_only(leaf).der,
+        signed,
+        &provider().signature_verification_algorithms,
+    )
+    .map_err(|error| with_true_cause(error, leaf))
+}
+
+/// The provider reports a key that it does not support as a wrong signature.
+fn with_true_cause(error: Error, leaf: &CertificateDer<'_>) -> Error {
+    match X509Certificate::from_der(leaf).ok().and_then(|(_, leaf)| unusable_kind(&leaf)) {
+        Some(kind) => refused(format!("{kind}; {USABLE_KEYS}")),
+        None => error,
+    }
+}
+
+/// Returns the error of a certificate, with a cause that rustls has no variant for.
+pub(crate) fn refused(cause: String) -> Error {
+    CertificateError::Other(OtherError(Arc::new(std::io::Error::other(cause)))).into()
 }

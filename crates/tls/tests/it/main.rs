@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 mod create; // creation of certificates
+mod curves; // key exchanges
 mod facts; // facts read from certificates
 mod files; // formats of key files
 mod garbage; // invalid bytes
@@ -10,6 +11,7 @@ mod loading; // loading and its errors
 mod outgoing; // policies of a client
 #[cfg(feature = "aws-lc")]
 mod p521; // keys on the curve P-521
+mod policies; // certificate policies of company CAs
 mod pool; // pools of authorities
 #[cfg(feature = "tokio")]
 mod reload; // files that change

@@ -1,0 +1,165 @@
+//! Certificate policies, which webpki does not know: `certificatePolicies`, `policyMappings`, `policyConstraints` and `inhibitAnyPolicy`.
+//!
+//! Source: RFC 5280, section 6.1. proconsul asks for no particular policy, so a chain fails only if one of its CAs requires an explicit
+//! policy and none is valid down to the leaf. For that, the last level of the RFC's policy tree is enough: the set of policies that the
+//! next certificate may assert. The constraints of a trusted CA count too, although Go ignores them.
+use std::collections::BTreeSet;
+
+use crate::der::{EXTENSIONS, INTEGER, OBJECT_ID, SEQUENCE, extensions, only, take, values};
+
+const CERTIFICATE_POLICIES: &[u8] = &[0x55, 0x1d, 32];
+const POLICY_MAPPINGS: &[u8] = &[0x55, 0x1d, 33];
+const POLICY_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 36];
+const INHIBIT_ANY_POLICY: &[u8] = &[0x55, 0x1d, 54];
+const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
+
+/// Tags of the two fields of `policyConstraints`.
+const REQUIRE_EXPLICIT_POLICY: u8 = 0x80;
+const INHIBIT_POLICY_MAPPING: u8 = 0x81;
+
+/// Reason why the policies of a chain are invalid. Its text follows "the certificate is refused: ".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PolicyFault {
+    #[error(
+        "a CA of its chain requires an explicit certificate policy (policyConstraints), and no policy is valid for the whole chain; \
+         have it issued with a policy that its CAs allow"
+    )]
+    NoValidPolicy,
+    #[error("a CA of its chain maps a policy to or from anyPolicy, which RFC 5280 forbids; have that CA issued again")]
+    MapsAnyPolicy,
+    #[error("a policy extension in its chain is malformed or repeated; have that certificate issued again")]
+    Malformed,
+}
+
+/// Returns true for the identifier of an extension that [`check`] enforces.
+pub(crate) fn is_enforced(id: &[u8]) -> bool {
+    [CERTIFICATE_POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY].contains(&id)
+}
+
+/// Checks the policies of a chain whose signatures are valid. `below` begins with the certificate that `anchor` signed, and ends with the
+/// leaf.
+pub(crate) fn check(anchor: &[u8], below: &[&[u8]]) -> Result<(), PolicyFault> {
+    let mut anchor = Policies::read(anchor).ok_or(PolicyFault::Malformed)?;
+    // The policies of a trusted CA are a constraint only if it requires them.
+    if anchor.skips.explicit.is_none() || anchor.asserted.is_empty() {
+        anchor.asserted = BTreeSet::from([ANY_POLICY]);
+    }
+    let mut expected = anchor.map(anchor.asserted.clone(), true)?;
+    let mut skips = anchor.skips;
+    for (at, certificate) in below.iter().enumerate() {
+        let is_leaf = at + 1 == below.len();
+        let own = Policies::read(certificate).ok_or(PolicyFault::Malformed)?;
+        let is_expected = |id: &&[u8]| *id != ANY_POLICY && (expected.contains(id) || expected.contains(ANY_POLICY));
+        let mut valid: BTreeSet<&[u8]> = own.asserted.iter().copied().filter(is_expected).collect();
+        if own.asserted.contains(ANY_POLICY) && (skips.any_policy != Some(0) || (own.is_self_issued && !is_leaf)) {
+            valid.extend(&expected);
+        }
+        if is_leaf {
+            let is_required = matches!(skips.explicit, Some(0 | 1)) || own.skips.explicit == Some(0);
+            return if is_required && valid.is_empty() { Err(PolicyFault::NoValidPolicy) } else { Ok(()) };
+        }
+        expected = own.map(valid, skips.mapping != Some(0))?;
+        skips = skips.after(&own);
+    }
+    Ok(())
+}
+
+/// Numbers of further certificates after which each constraint applies; `None`: it never does.
+#[derive(Clone, Copy, Default)]
+struct Skips {
+    explicit: Option<u32>,
+    mapping: Option<u32>,
+    any_policy: Option<u32>,
+}
+
+impl Skips {
+    /// Counts a CA, and adds its own constraints.
+    fn after(self, ca: &Policies<'_>) -> Self {
+        let step = u32::from(!ca.is_self_issued);
+        let next = |left: Option<u32>, own| left.map(|left| left.saturating_sub(step)).into_iter().chain(own).min();
+        Self {
+            explicit: next(self.explicit, ca.skips.explicit),
+            mapping: next(self.mapping, ca.skips.mapping),
+            any_policy: next(self.any_policy, ca.skips.any_policy),
+        }
+    }
+}
+
+/// The policy extensions of one certificate.
+#[derive(Default)]
+struct Policies<'a> {
+    asserted: BTreeSet<&'a [u8]>,
+    /// Pairs of a policy of the issuer and a policy of the subject.
+    mappings: Vec<(&'a [u8], &'a [u8])>,
+    skips: Skips,
+    is_self_issued: bool,
+}
+
+impl<'a> Policies<'a> {
+    fn read(certificate: &'a [u8]) -> Option<Self> {
+        let fields = values(take(SEQUENCE, take(SEQUENCE, certificate)?.0)?.0)?;
+        // The sequences are the signature algorithm, the issuer, the validity, the subject and the key.
+        let sequence = |at| fields.iter().filter(|field| field.tag == SEQUENCE).nth(at).map(|field| field.content);
+        let mut policies = Self { is_self_issued: sequence(1)? == sequence(3)?, ..Self::default() };
+        let mut seen = BTreeSet::new();
+        for field in fields.iter().filter(|field| field.tag == EXTENSIONS) {
+            for extension in extensions(field.content)?.into_iter().filter(|extension| is_enforced(extension.id)) {
+                seen.insert(extension.id).then_some(())?;
+                policies.add(extension.id, extension.content)?;
+            }
+        }
+        Some(policies)
+    }
+
+    fn add(&mut self, id: &[u8], content: &'a [u8]) -> Option<()> {
+        if id == INHIBIT_ANY_POLICY {
+            self.skips.any_policy = Some(count(only(INTEGER, content)?)?);
+            return Some(());
+        }
+        for element in values(only(SEQUENCE, content)?)? {
+            match (id, element.tag) {
+                (CERTIFICATE_POLICIES, SEQUENCE) => _ = self.asserted.insert(take(OBJECT_ID, element.content)?.0),
+                (POLICY_MAPPINGS, SEQUENCE) => {
+                    let (issuers, rest) = take(OBJECT_ID, element.content)?;
+                    self.mappings.push((issuers, only(OBJECT_ID, rest)?));
+                }
+                (POLICY_CONSTRAINTS, REQUIRE_EXPLICIT_POLICY) => self.skips.explicit = Some(count(element.content)?),
+                (POLICY_CONSTRAINTS, INHIBIT_POLICY_MAPPING) => self.skips.mapping = Some(count(element.content)?),
+                _ => return None,
+            }
+        }
+        Some(())
+    }
+
+    /// Returns the policies that the next certificate may assert, if `valid` are valid for this CA. A policy that the CA maps although it
+    /// may not is lost.
+    fn map(&self, valid: BTreeSet<&'a [u8]>, may_map: bool) -> Result<BTreeSet<&'a [u8]>, PolicyFault> {
+        let mut expected = valid.clone();
+        for (issuers, subjects) in &self.mappings {
+            if [*issuers, *subjects].contains(&ANY_POLICY) {
+                return Err(PolicyFault::MapsAnyPolicy);
+            }
+            expected.remove(issuers);
+        }
+        let mapped = self.mappings.iter().filter(|(issuers, _)| may_map && valid.contains(issuers));
+        expected.extend(mapped.map(|(_, subjects)| *subjects));
+        Ok(expected)
+    }
+}
+
+/// Reads the content of an integer that must not be negative.
+fn count(content: &[u8]) -> Option<u32> {
+    let number = content.iter().fold(0u32, |number, byte| number.saturating_mul(256).saturating_add((*byte).into()));
+    (*content.first()? < 0x80).then_some(number)
+}
+
+/// Runs the readers of certificates on any bytes, for property tests and fuzzing.
+///
+/// # Panics
+/// The form in which webpki gets a certificate has other policies than the certificate.
+#[doc(hidden)]
+pub fn check_certificate(der: &[u8]) {
+    let certificate = der.into();
+    let shown = crate::presented::Presented::intermediate(&certificate).der;
+    assert_eq!(check(der, &[der, der]), check(&shown, &[&shown, &shown]));
+}

@@ -1,0 +1,141 @@
+//! Rewrites certificates that Go accepts and webpki refuses.
+//!
+//! `openssl x509 -req` without a file of extensions makes certificates of X.509 version 1, the certificates of some servers could be
+//! CAs, and company CAs mark policy extensions as critical. webpki refuses all three, whoever signed them. Such a certificate is
+//! passed to it in another form: as version 3, without the mark of a CA, and with its policy extensions not critical. The signature
+//! is checked over the original bytes. webpki still checks chain, dates, usages and names, and [`crate::policies`] the policies.
+use std::fmt;
+
+use rustls_pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
+
+use crate::{
+    der::{EXTENSIONS, Extension, INTEGER, SEQUENCE, extensions, take, value, values},
+    policies,
+};
+
+/// `[0] INTEGER 2`: version 3.
+const VERSION_3: &[u8] = &[0xa0, 3, INTEGER, 1, 2];
+/// Tags of `issuerUniqueID` and `subjectUniqueID`, which Go skips and webpki refuses.
+const UNIQUE_IDS: [u8; 2] = [0x81, 0x82];
+/// The identifier of `basicConstraints`.
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
+
+/// A certificate in a form that webpki accepts.
+pub(crate) struct Presented<'a> {
+    pub(crate) der: CertificateDer<'a>,
+    /// The signed part as webpki sees it and the original, where they differ.
+    rewritten: Option<Rewritten<'a>>,
+}
+
+struct Rewritten<'a> {
+    shown: Vec<u8>,
+    signed: &'a [u8],
+}
+
+impl<'a> Presented<'a> {
+    /// Wraps a leaf. A version 1 leaf becomes a version 3 leaf without extensions.
+    pub(crate) fn leaf(der: &'a CertificateDer<'_>) -> Self {
+        Self::keeping(der, |_| true)
+    }
+
+    /// Wraps an intermediate CA. One of version 1 stays as it is, and is refused.
+    pub(crate) fn intermediate(der: &'a CertificateDer<'_>) -> Self {
+        rewrite(der, |fields| with_extensions(fields, |_| true))
+    }
+
+    /// Wraps a leaf that could be a CA as one that could not.
+    pub(crate) fn not_a_ca(der: &'a CertificateDer<'_>) -> Self {
+        Self::keeping(der, |extension| extension.id != BASIC_CONSTRAINTS)
+    }
+
+    /// Wraps a leaf of which only the public key is used. It has no extensions, so it must not be given to the verification of a chain.
+    pub(crate) fn key_only(der: &'a CertificateDer<'_>) -> Self {
+        Self::keeping(der, |_| false)
+    }
+
+    fn keeping(der: &'a [u8], keeps: fn(&Extension<'_>) -> bool) -> Self {
+        rewrite(der, |fields| match fields.first() {
+            Some(&INTEGER) => Some([VERSION_3, fields].concat()),
+            _ => with_extensions(fields, keeps),
+        })
+    }
+}
+
+/// Wraps signature algorithms so that they check the original bytes of the certificates of `chain`.
+pub(crate) fn signatures<'a>(
+    chain: &'a [&'a Presented<'a>],
+    all: &[&'static dyn SignatureVerificationAlgorithm],
+) -> Vec<OriginalBytes<'a>> {
+    all.iter().map(|algorithm| OriginalBytes { algorithm: *algorithm, chain }).collect()
+}
+
+/// Changes the fields of a certificate. Input that is no certificate in DER stays as it is, for webpki to refuse.
+fn rewrite<'a>(der: &'a [u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Presented<'a> {
+    let changed = || {
+        let (certificate, behind) = take(SEQUENCE, der)?;
+        let (fields, signature) = take(SEQUENCE, certificate)?;
+        let shown = value(SEQUENCE, &change(fields).filter(|changed| changed != fields)?);
+        let signed = certificate.strip_suffix(signature)?;
+        let is_der = behind.is_empty() && value(SEQUENCE, certificate).len() == der.len();
+        is_der.then(|| Presented {
+            der: value(SEQUENCE, &[&shown, signature].concat()).into(),
+            rewritten: Some(Rewritten { shown, signed }),
+        })
+    };
+    changed().unwrap_or_else(|| Presented { der: der.into(), rewritten: None })
+}
+
+/// Returns the fields of a certificate with the extensions that `keeps` accepts, and without unique identifiers.
+///
+/// A policy extension loses only its critical flag. Two certificates that have the same new form therefore have the same policies, and
+/// the signature of one cannot vouch for the policies of the other.
+fn with_extensions(fields: &[u8], keeps: fn(&Extension<'_>) -> bool) -> Option<Vec<u8>> {
+    let mut changed = Vec::with_capacity(fields.len());
+    for field in values(fields)? {
+        if field.tag == EXTENSIONS {
+            let mut kept = Vec::new();
+            for extension in extensions(field.content)?.into_iter().filter(keeps) {
+                match policies::is_enforced(extension.id) {
+                    true => kept.extend(extension.not_critical()),
+                    false => kept.extend_from_slice(extension.encoded),
+                }
+            }
+            changed.extend(value(EXTENSIONS, &value(SEQUENCE, &kept)));
+        } else if !UNIQUE_IDS.contains(&field.tag) {
+            changed.extend_from_slice(field.encoded);
+        }
+    }
+    Some(changed)
+}
+
+/// A signature algorithm that checks the original bytes of a rewritten certificate.
+pub(crate) struct OriginalBytes<'a> {
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+    chain: &'a [&'a Presented<'a>],
+}
+
+impl fmt::Debug for OriginalBytes<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.algorithm.fmt(f)
+    }
+}
+
+impl SignatureVerificationAlgorithm for OriginalBytes<'_> {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let mut rewritten = self.chain.iter().filter_map(|certificate| certificate.rewritten.as_ref());
+        let signed = rewritten.find(|form| form.shown == message).map_or(message, |form| form.signed);
+        self.algorithm.verify_signature(public_key, signed, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+
+    fn fips(&self) -> bool {
+        self.algorithm.fips()
+    }
+}

@@ -1,0 +1,75 @@
+//! Verifies the targets of health checks and watch handlers, which are other people's servers. No port of a node uses it.
+use rustls::{
+    DigitallySignedStruct, Error, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use crate::{
+    PeerCertificate, Pool, ServerVerifier,
+    pool::covers,
+    verify::{proves_tls12, proves_tls13, refused},
+};
+
+/// Verifies a target's certificate where [`ServerVerifier`] cannot follow Go.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum TargetVerifier {
+    /// `tls_skip_verify`. The handshake's signature is not checked either: it proves only that the target has the key of a
+    /// certificate that anyone could have made, and the provider cannot check it for small RSA keys or for SHA-1.
+    Skip,
+    /// Requires a certificate of the pool's CAs with a name that rustls cannot dial, such as `*.example.com`.
+    ChainAndText(Pool, String),
+}
+
+impl ServerCertVerifier for TargetVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _dialled: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if let Self::ChainAndText(pool, name) = self {
+            pool.verify(leaf, intermediates, crate::Usage::Server, now)?;
+            if !covers(leaf, name) {
+                let names = PeerCertificate::parse(leaf).map(|facts| facts.names).unwrap_or_default();
+                return Err(refused(format!("it is not valid for {name:?}, but for {names:?}")));
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match self {
+            Self::Skip => Ok(HandshakeSignatureValid::assertion()),
+            Self::ChainAndText(..) => proves_tls12(message, leaf, signed),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match self {
+            Self::Skip => Ok(HandshakeSignatureValid::assertion()),
+            Self::ChainAndText(..) => proves_tls13(message, leaf, signed),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = ServerVerifier::AcceptAny.supported_verify_schemes();
+        if matches!(self, Self::Skip) {
+            schemes.extend([SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy]);
+        }
+        schemes
+    }
+}
