@@ -29,6 +29,8 @@ pub use definition::CheckDefinition;
 pub use error::{LoadError, RegistrationError};
 pub use host::Host;
 pub use outbound::lookup::{LOOKUPS_MAX, LOOKUPS_PER_DOMAIN_MAX};
+#[doc(hidden)]
+pub use outbound::response_head::check_response_head;
 pub use registrations::{
     CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, REGISTERED_BYTES_MAX, SERVICE_MAINTENANCE_PREFIX,
     SERVICES_MAX,

@@ -178,7 +178,9 @@ fn http_request(check: &CheckType) -> Result<Box<HttpRequest>, String> {
     let fields = check.header.iter().flatten();
     let fields =
         fields.flat_map(|(name, values)| values.iter().flatten().map(|value| (name.as_bytes(), value.as_bytes())));
-    let mut request = HttpRequest::new(&check.method.to_str_lossy(), &url.to_str_lossy(), &fields.collect::<Vec<_>>())?;
+    let fields: Vec<_> = fields.collect();
+    let mut request = HttpRequest::new(&check.method.to_str_lossy(), &url.to_str_lossy(), &fields)?;
+    request.keep_spelling(fields.iter().map(|(name, _)| *name));
     request.set_default(USER_AGENT, "Consul Health Check");
     request.set_default(ACCEPT, "text/plain, text/*, */*");
     request.body = check.body.clone().into_bytes();

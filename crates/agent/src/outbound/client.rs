@@ -8,13 +8,14 @@ use http::{
         WWW_AUTHENTICATE,
     },
 };
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use proconsul_types::GoQuoted;
 use url::{Position, Url};
 
 use super::{
     dial::{Endpoint, Stream},
     exchange::{self, Failure, Limits, Response, before},
+    go_stream::Spellings,
     proxy,
     tls::{Alpn, TlsClient, TlsOptions},
 };
@@ -25,6 +26,10 @@ const REQUESTS_MAX: usize = 10;
 /// Size of a redirect's target. It may become part of a check's output.
 const LOCATION_BYTES_MAX: usize = 8 << 10;
 
+/// Characters that a request line cannot have in its query, and those that Go also escapes in a path.
+const QUERY_ESCAPES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
+const PATH_ESCAPES: &AsciiSet = &QUERY_ESCAPES.add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+
 const AMBIGUOUS_PASSWORD: &str =
     "request failed; check the scheme, and percent-encode / ? # in a password and @ in a path";
 
@@ -33,9 +38,12 @@ const AMBIGUOUS_PASSWORD: &str =
 pub(crate) struct HttpRequest {
     pub(crate) method: Method,
     url: Url,
+    /// The path and the query, as they are sent.
+    target: String,
     /// The URL as it was written, without its password.
     pub(crate) shown_url: String,
     pub(crate) headers: HeaderMap,
+    spellings: Spellings,
     pub(crate) body: Bytes,
 }
 
@@ -44,7 +52,7 @@ impl HttpRequest {
     pub(crate) fn new(method: &str, url: &str, headers: &[(&[u8], &[u8])]) -> Result<Self, String> {
         let method = Method::from_bytes(if method.is_empty() { b"GET" } else { method.as_bytes() })
             .map_err(|_| format!("net/http: invalid method {}", GoQuoted(method)))?;
-        let shown_url = without_password(url);
+        let (shown_url, written_target) = (without_password(url), written_target(url));
         let failed = |why: String| error_text(&method, &shown_url, &why);
         // Go reads an empty host as this machine.
         let url = match Url::parse(&url.replacen("://:", "://localhost:", usize::from(has_empty_host(url)))) {
@@ -66,7 +74,8 @@ impl HttpRequest {
                 map.try_append(name, value).map_err(|_| failed("net/http: too many header fields".into()))?;
             }
         }
-        Ok(Self { method, url, shown_url, headers: map, body: Bytes::new() })
+        let target = written_target.unwrap_or_else(|| normalized_target(&url));
+        Ok(Self { method, url, target, shown_url, headers: map, spellings: Spellings::default(), body: Bytes::new() })
     }
 
     /// Sets a header field unless it has a value.
@@ -74,6 +83,13 @@ impl HttpRequest {
         if self.headers.get(&name).is_none_or(HeaderValue::is_empty) {
             let _ = self.headers.try_insert(name, HeaderValue::from_static(value));
         }
+    }
+
+    /// Has HTTP/1 send these names of header fields as they are written, and not in title case.
+    pub(crate) fn keep_spelling<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) {
+        let is_generated =
+            |name: &[u8]| [HOST, CONNECTION, CONTENT_LENGTH].iter().any(|own| name.eq_ignore_ascii_case(own.as_ref()));
+        self.spellings = Spellings(names.filter(|name| !is_generated(name)).map(Bytes::copy_from_slice).collect());
     }
 
     /// Leaves only the scheme, the host and the port of the URL in error texts.
@@ -118,7 +134,8 @@ impl HttpRequest {
     /// Returns the request that follows a redirect. Credentials go only to the host of the `first` URL and to its subdomains.
     fn redirect(&self, status: u16, location: &str, first: &Url) -> Result<Self, url::ParseError> {
         let url = self.url.join(location)?;
-        let mut next = Self { shown_url: without_password(url.as_str()), url, ..self.clone() };
+        let mut next =
+            Self { shown_url: without_password(url.as_str()), target: normalized_target(&url), url, ..self.clone() };
         if !matches!(status, 307 | 308) {
             next.body = Bytes::new();
             next.method = if self.method == Method::HEAD { Method::HEAD } else { Method::GET };
@@ -184,18 +201,22 @@ impl HttpRequest {
     fn to_wire(&self, is_h2: bool, plain_proxy: Option<&Url>) -> Result<Request<Bytes>, http::Error> {
         let custom_host = self.headers.get(HOST).and_then(|host| host.to_str().ok()).filter(|host| !host.is_empty());
         let host = custom_host.unwrap_or(&self.url[Position::BeforeHost..Position::AfterPort]);
-        let path = &self.url[Position::BeforePath..Position::AfterQuery];
-        let mut request = Request::builder().method(&self.method);
+        let path = self.target.as_str();
+        let mut request = Request::builder().method(&self.method).extension(self.spellings.clone());
         request = match is_h2 || plain_proxy.is_some() {
             true => request.uri(format!("{}://{host}{path}", self.url.scheme())),
             false => request.uri(path),
         };
         if !is_h2 {
-            request = request.header(HOST, host).header(CONNECTION, "close");
+            request = request.header(HOST, host);
+            if !self.headers.get_all(CONNECTION).iter().any(|value| value.as_bytes().eq_ignore_ascii_case(b"close")) {
+                request = request.header(CONNECTION, "close");
+            }
         }
-        let is_of_connection = |name: &str| matches!(name, "keep-alive" | "proxy-connection" | "upgrade" | "te");
+        let is_of_connection =
+            |name: &str| matches!(name, "connection" | "keep-alive" | "proxy-connection" | "upgrade" | "te");
         for (name, value) in &self.headers {
-            if name != HOST && name != CONNECTION && !(is_h2 && is_of_connection(name.as_str())) {
+            if name != HOST && !(is_h2 && is_of_connection(name.as_str())) {
                 request = request.header(name, value);
             }
         }
@@ -215,6 +236,19 @@ impl HttpRequest {
 pub(super) fn endpoint_of(url: &Url) -> Endpoint<'_> {
     let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
     Endpoint { host, port: url.port_or_known_default().unwrap_or_default() }
+}
+
+/// Returns the path and the query of a URL as Go sends them. [`Url`] would resolve `..` and backslashes, and escape `'`.
+fn written_target(url: &str) -> Option<String> {
+    let (_, rest) = url.trim().split('#').next()?.split_once("://")?;
+    let target = &rest[rest.find(['/', '?']).filter(|at| *at > 0)?..];
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    let path = if path.is_empty() { "/" } else { path };
+    Some(format!("{}{}", utf8_percent_encode(path, PATH_ESCAPES), utf8_percent_encode(query, QUERY_ESCAPES)))
+}
+
+fn normalized_target(url: &Url) -> String {
+    url[Position::BeforePath..Position::AfterQuery].to_owned()
 }
 
 fn has_empty_host(url: &str) -> bool {

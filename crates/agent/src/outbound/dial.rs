@@ -1,6 +1,7 @@
 //! Resolves and connects.
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -15,6 +16,9 @@ use super::{
 
 /// Time after which the next address is tried while earlier attempts continue.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
+
+/// The system's names of ports.
+static SERVICES: LazyLock<String> = LazyLock::new(|| std::fs::read_to_string("/etc/services").unwrap_or_default());
 
 /// A host and a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +43,10 @@ impl<'a> Endpoint<'a> {
             "http" => 80,
             "https" => 443,
             "ssh" => 22,
-            number => number.parse().map_err(|_| invalid(number, "invalid port"))?,
+            other => {
+                let port = other.parse().ok().or_else(|| named_port(&SERVICES, network, other));
+                port.ok_or_else(|| invalid(other, "invalid port"))?
+            }
         };
         Ok(Self { host, port })
     }
@@ -48,6 +55,10 @@ impl<'a> Endpoint<'a> {
     pub(crate) async fn resolve(self, network: &str) -> Lookup {
         let with_port = |ip: IpAddr| SocketAddr::new(ip, self.port);
         if let Ok(ip) = self.host.parse() {
+            // A service that announces `[::]` may listen on IPv4 only, so Go tries both.
+            if ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
+                return Ok(vec![with_port(ip), with_port(Ipv4Addr::UNSPECIFIED.into())]);
+            }
             return Ok(vec![with_port(ip)]);
         }
         // Most checks name this host, and asking the system's resolver would cost more than the check.
@@ -83,6 +94,16 @@ impl<'a> Endpoint<'a> {
     }
 }
 
+/// Finds a port by its name or an alias, in a text with the format of `/etc/services`.
+fn named_port(services: &str, network: &str, name: &str) -> Option<u16> {
+    services.lines().find_map(|line| {
+        let mut words = line.split('#').next()?.split_whitespace();
+        let (first, (port, protocol)) = (words.next()?, words.next()?.split_once('/')?);
+        let is_named = protocol == network && words.chain([first]).any(|word| word.eq_ignore_ascii_case(name));
+        port.parse().ok().filter(|_| is_named)
+    })
+}
+
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, String> {
     TcpStream::connect(address).await.map_err(|error| format!("dial tcp {address}: connect: {}", go_error_text(&error)))
 }
@@ -90,6 +111,13 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_may_have_a_name_of_the_system() {
+        let services = "# comment\nsyslog 514/udp\npostgresql\t5432/tcp  postgres # database\n";
+        let ports = ["postgresql", "Postgres", "syslog", "database"].map(|name| named_port(services, "tcp", name));
+        assert_eq!(ports, [Some(5432), Some(5432), None, None]);
+    }
 
     #[test]
     fn addresses_are_split_as_go_splits_them() {

@@ -8,10 +8,7 @@ use hyper::ext::ReasonPhrase;
 use proconsul_http_client::{Connection, drive};
 use tokio::time::{Instant, timeout_at};
 
-use super::{dial::Stream, go_error_text, tail::Tail};
-
-/// Size of a response's status line and header fields. A larger head fails the request.
-const HEAD_BYTES_MAX: u32 = 256 << 10;
+use super::{dial::Stream, go_error_text, go_stream::GoStream, response_head::HEAD_BYTES_MAX, tail::Tail};
 
 /// Bytes of a response body that are read. The connection is closed then, and the status counts.
 pub(crate) const BODY_BYTES_MAX: usize = 8 << 20;
@@ -81,8 +78,8 @@ pub(crate) async fn http1(
     limits: Limits,
 ) -> Result<Response, Failure> {
     let mut builder = hyper::client::conn::http1::Builder::new();
-    builder.title_case_headers(true).max_buf_size(HEAD_BYTES_MAX as usize);
-    builder.allow_obsolete_multiline_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
+    builder.title_case_headers(true);
+    let stream = Box::new(GoStream::new(stream, request.extensions().get().cloned().unwrap_or_default()));
     let sent = before(limits.deadline, async {
         let mut connection = Connection::open(stream, &builder).await.map_err(hyper_error_text)?;
         Ok((connection.send(request.map(Full::new)).await.map_err(hyper_error_text)?, connection))

@@ -1,11 +1,15 @@
 //! Shared TLS configurations.
 //!
 //! Sessions are never resumed, so that every run of a check verifies the target's certificate.
-use std::{io, sync::Arc};
+use std::{io, net::Ipv4Addr, sync::Arc};
 
 use parking_lot::Mutex;
-use proconsul_tls::{Pool, ServerVerifier, io_in_words, provider, tls_error};
-use rustls::{CertificateError, ClientConfig, Error, client::Resumption, pki_types::ServerName};
+use proconsul_tls::{Pool, ServerVerifier, TargetVerifier, io_in_words, provider, tls_error};
+use rustls::{
+    CertificateError, ClientConfig, Error,
+    client::{Resumption, danger::ServerCertVerifier},
+    pki_types::ServerName,
+};
 use tokio::{net::TcpStream, sync::OnceCell};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -59,14 +63,17 @@ impl TlsClient {
     ) -> Result<TlsStream<TcpStream>, String> {
         let name =
             [options.server_name.as_str(), host].into_iter().find(|name| !name.is_empty()).unwrap_or("localhost");
-        let name = ServerName::try_from(name.to_owned()).map_err(|_| format!("tls: invalid server name {name:?}"))?;
-        let config = self.config(options.skip_verify, alpn).await?;
+        let (name, config) = match ServerName::try_from(name.trim_matches(['[', ']']).to_owned()) {
+            Ok(name) => (name, self.config(options.skip_verify, alpn, None).await?),
+            Err(_) => (stand_in(name), self.config(options.skip_verify, alpn, Some(name)).await?),
+        };
         // The handshake and the request are separate small writes.
         let _ = stream.set_nodelay(true);
         Box::pin(TlsConnector::from(config).connect(name, stream)).await.map_err(|error| handshake_error_text(&error))
     }
 
-    async fn config(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
+    /// `odd_name` is the name to verify if it is no valid host name. A configuration that verifies such a name is not cached.
+    async fn config(&self, skip_verify: bool, alpn: Alpn, odd_name: Option<&str>) -> Result<Arc<ClientConfig>, String> {
         let source = (self.agent_tls)().unwrap_or_default();
         let system_roots = match skip_verify || !source.ca_pems.is_empty() {
             true => None,
@@ -77,19 +84,34 @@ impl TlsClient {
         if cache.source.ca_pems != source.ca_pems || certificate(&cache.source) != certificate(&source) {
             *cache = ConfigCache { source, configs: Vec::new() };
         }
-        if let Some((_, config)) = cache.configs.iter().find(|(key, _)| *key == (skip_verify, alpn)) {
+        let odd_name = odd_name.filter(|_| !skip_verify);
+        let cached = cache.configs.iter().find(|(key, _)| *key == (skip_verify, alpn));
+        if let (Some((_, config)), None) = (cached, odd_name) {
             return Ok(config.clone());
         }
-        let trusting = |roots: Option<Pool>| roots.map_or(ServerVerifier::NoRoots, ServerVerifier::ChainAndName);
-        let verifier = match (skip_verify, cache.source.ca_pems.as_slice()) {
-            (true, _) => ServerVerifier::AcceptAny,
-            (false, []) => trusting(system_roots),
-            (false, pems) => trusting(Pool::from_pem(pems.join("\n").as_bytes()).ok()),
+        let roots = match cache.source.ca_pems.as_slice() {
+            [] => system_roots,
+            pems => Pool::from_pem(pems.join("\n").as_bytes()).ok(),
+        };
+        let verifier: Arc<dyn ServerCertVerifier> = match (roots, odd_name) {
+            _ if skip_verify => Arc::new(TargetVerifier::Skip),
+            (None, _) => Arc::new(ServerVerifier::NoRoots),
+            (Some(roots), None) => Arc::new(ServerVerifier::ChainAndName(roots)),
+            (Some(roots), Some(name)) => Arc::new(TargetVerifier::ChainAndText(roots, name.to_owned())),
         };
         let config = Arc::new(build_config(&cache.source, verifier, alpn).map_err(|error| format!("tls: {error}"))?);
-        cache.configs.push(((skip_verify, alpn), config.clone()));
+        if odd_name.is_none() {
+            cache.configs.push(((skip_verify, alpn), config.clone()));
+        }
         Ok(config)
     }
+}
+
+/// Returns the name to dial in place of one that rustls cannot send. For a wildcard it is a name that the wildcard covers, so that the
+/// target chooses the same certificate. Otherwise it is an address, for which no SNI is sent.
+fn stand_in(name: &str) -> ServerName<'static> {
+    let covered = name.strip_prefix("*.").and_then(|parent| ServerName::try_from(format!("wildcard.{parent}")).ok());
+    covered.unwrap_or_else(|| Ipv4Addr::UNSPECIFIED.into())
 }
 
 async fn read_system_roots() -> Option<Pool> {
@@ -97,9 +119,9 @@ async fn read_system_roots() -> Option<Pool> {
     read.await.ok().flatten()
 }
 
-fn build_config(source: &AgentTls, verifier: ServerVerifier, alpn: Alpn) -> Result<ClientConfig, Error> {
+fn build_config(source: &AgentTls, verifier: Arc<dyn ServerCertVerifier>, alpn: Alpn) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions()?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     let mut config = match &source.certificate {
         Some(certificate) => builder.with_client_cert_resolver(certificate.clone()),
         None => builder.with_no_client_auth(),

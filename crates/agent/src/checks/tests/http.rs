@@ -1,7 +1,10 @@
 use tokio::io::AsyncWriteExt;
 
 use super::{Status::*, *};
-use crate::outbound::test_targets::{http_server, listen, read_request};
+use crate::outbound::{
+    exchange::{self, Failure, Limits},
+    test_targets::{http_server, listen, read_request},
+};
 
 fn http(url: String) -> CheckType {
     CheckType { http: url.into(), ..periodic() }
@@ -41,6 +44,71 @@ async fn the_request_has_consuls_defaults_or_the_checks_own_parts() {
     let expected = format!("POST /a?b=c HTTP/1.1\r\nHost: web.test\r\nConnection: close\r\n{fields}\r\n\r\n{{}}");
     assert_eq!(requests.recv().await.unwrap(), expected);
     assert_eq!(output, format!("HTTP POST http://u:***@{address}/a?b=c: 200 OK Output: "));
+}
+
+#[tokio::test]
+async fn header_names_are_sent_as_they_are_written() {
+    let (address, mut requests) = http_server(|_| "200 OK\r\n\r\n".into()).await;
+    let check = CheckType { body: "\r\nX-Api-Key: body".into(), ..http(format!("http://{address}")) };
+    run(with_headers(
+        check,
+        &[("X-API-KEY", "k"), ("x-api-key", "l"), ("Connection", "te"), ("x_token", "t"), ("host", "web.test")],
+    ))
+    .await;
+    let request = requests.recv().await.unwrap();
+    for line in
+        ["X-API-KEY: k\r", "x-api-key: l\r", "Connection: te\r", "x_token: t\r", "Host: web.test\r", "X-Api-Key: body"]
+    {
+        assert!(request.contains(&format!("\n{line}")), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn the_path_and_the_query_are_sent_as_they_are_written() {
+    let (address, mut requests) = http_server(|_| "200 OK\r\n\r\n".into()).await;
+    for (written, sent) in
+        [("/a/../b/./%2e?c='d'#e", "/a/../b/./%2e?c='d'"), ("?a", "/?a"), ("/a\\b c?{d}", "/a%5Cb%20c?{d}")]
+    {
+        run(http(format!("http://{address}{written}"))).await;
+        assert_eq!(requests.recv().await.unwrap().split(' ').nth(1), Some(sent));
+    }
+}
+
+/// Each response is in the socket before the request is written, and the target has closed its side.
+#[tokio::test]
+async fn a_response_counts_if_go_accepts_it_even_before_the_request() {
+    let many_fields = format!("HTTP/1.1 200 OK\r\n{}\r\nok", "Set-Cookie: a=b\r\n".repeat(20_000));
+    for (response, expected) in [
+        ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok and more", "200 OK ok"),
+        ("HTTP/1.1 200 OK\nA: b\n\nok", "200 OK ok"),
+        ("HTTP/2.0   200 Fi\x01ne\r\n\r\nok", "200 Fine ok"),
+        ("HTTP/1.1 200 OK\r\nServed By: web\r\nContent-Length : 1\r\nA: b\r\n\tc\r\n\r\nok", "200 OK ok"),
+        ("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok", "200 OK 2\r\nok"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: Chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "200 OK ok"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\nContent-Length: 9\r\n\r\nok", "200 OK ok"),
+        ("HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 200 OK\r\n\r\nok", "200 OK ok"),
+        (&many_fields, "200 OK ok"),
+        ("HTTP/1.1 200 OK\r\n", "EOF"),
+        ("SSH-2.0-OpenSSH\r\n", "malformed HTTP response \"SSH-2.0-OpenSSH\""),
+        ("HTTP/2 200 OK\r\n\r\n", "malformed HTTP version \"HTTP/2\""),
+        ("HTTP/1.1 200 OK\r\nok\r\n\r\n", "malformed MIME header line: \"ok\""),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", "multiple Content-Length headers"),
+        ("HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\n", "unsupported transfer encoding: \"gzip\""),
+    ] {
+        let (stream, mut target) = tokio::io::duplex(1 << 20);
+        target.write_all(response.as_bytes()).await.unwrap();
+        drop(target);
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(3600);
+        let limits = Limits { deadline, kept_bytes: 100, follows_redirects: false };
+        let outcome = match exchange::http1(Box::new(stream), ::http::Request::default(), limits).await {
+            Ok(response) => {
+                format!("{} {}", response.status_text(), String::from_utf8(response.body.into_bytes()).unwrap())
+            }
+            Err(Failure::Other(text)) => text,
+            Err(Failure::TimedOut) => "timeout".into(),
+        };
+        assert!(outcome.ends_with(expected), "{response:.80}: {outcome}");
+    }
 }
 
 #[tokio::test]

@@ -52,10 +52,14 @@ async fn h2_server(tls: Option<TlsAcceptor>) -> String {
     address
 }
 
-/// Returns a server for `web.test` that requires its own certificate of clients, and the agent's side of it.
 fn mutual_tls() -> (TlsAcceptor, AgentTls) {
+    mutual_tls_for("web.test")
+}
+
+/// Returns a server for `name` that requires its own certificate of clients, and the agent's side of it.
+fn mutual_tls_for(name: &str) -> (TlsAcceptor, AgentTls) {
     let key = rcgen::KeyPair::generate().unwrap();
-    let certificate = rcgen::CertificateParams::new(["web.test".to_owned()]).unwrap().self_signed(&key).unwrap();
+    let certificate = rcgen::CertificateParams::new([name.to_owned()]).unwrap().self_signed(&key).unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     let pair = CertifiedKey::from_der(vec![certificate.der().clone()], key, provider()).unwrap();
     let pair = Arc::new(SingleCertAndKey::from(pair));
@@ -134,12 +138,7 @@ async fn every_kind_verifies_the_certificate_and_follows_the_agents_tls() {
     let source = current.clone();
     let tls = TlsClient::new(move || Some(source.lock().clone()));
     let named = CheckType { tls_server_name: "web.test".into(), ..periodic() };
-    let checks = [
-        CheckType { http: format!("https://{address}/").into(), ..named.clone() },
-        CheckType { tcp: address.clone().into(), tcp_use_tls: true, ..named.clone() },
-        CheckType { grpc: address.clone().into(), grpc_use_tls: true, ..named.clone() },
-        CheckType { h2ping: address.clone().into(), h2ping_use_tls: true, ..named },
-    ];
+    let checks = tls_checks(&address, &named);
     for check in &checks {
         *current.lock() = trusting.clone();
         let (status, output) = run_with(check.clone(), &tls, "").await;
@@ -154,4 +153,53 @@ async fn every_kind_verifies_the_certificate_and_follows_the_agents_tls() {
     }
     // Without the agent's TLS there is no client certificate.
     assert_eq!(run(CheckType { tls_skip_verify: true, ..checks[0].clone() }).await.0, Critical);
+}
+
+/// Returns a check of each kind that uses TLS.
+fn tls_checks(address: &str, base: &CheckType) -> [CheckType; 4] {
+    [
+        CheckType { http: format!("https://{address}/").into(), ..base.clone() },
+        CheckType { tcp: address.into(), tcp_use_tls: true, ..base.clone() },
+        CheckType { grpc: address.into(), grpc_use_tls: true, ..base.clone() },
+        CheckType { h2ping: address.into(), h2ping_use_tls: true, ..base.clone() },
+    ]
+}
+
+#[tokio::test]
+async fn a_wildcard_covers_one_label_and_itself() {
+    let (acceptor, trusting) = mutual_tls_for("*.internal");
+    let (address, tls) = (h2_server(Some(acceptor)).await, TlsClient::new(move || Some(trusting.clone())));
+    for (name, expected) in [
+        ("Web.internal.", Passing),
+        ("*.internal", Passing),
+        ("a.web.internal", Critical),
+        ("*.web.internal", Critical),
+        ("internal", Critical),
+        ("web.internal:443", Critical),
+    ] {
+        for check in tls_checks(&address, &CheckType { tls_server_name: name.into(), ..periodic() }) {
+            let (status, output) = run_with(check, &tls, "").await;
+            assert!(status == expected && (status == Passing || output.contains("not valid for")), "{name}: {output}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_verification_any_certificate_name_and_local_address_pass() {
+    let key = PrivateKeyDer::try_from(rcgen::KeyPair::generate().unwrap().serialize_der()).unwrap();
+    let key = provider().key_provider.load_private_key(key).unwrap();
+    let pair = SingleCertAndKey::from(CertifiedKey::new(vec![b"unreadable".to_vec().into()], key));
+    let mut only_p521 = rustls::crypto::CryptoProvider::clone(provider());
+    only_p521.kx_groups.retain(|group| group.name() == rustls::NamedGroup::secp521r1);
+    let builder = ServerConfig::builder_with_provider(only_p521.into()).with_safe_default_protocol_versions().unwrap();
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(pair));
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let address = h2_server(Some(Arc::new(config).into())).await;
+    for (host, name) in [("127.0.0.1", "*.shop.test"), ("[::]", "web:443"), ("0.0.0.0", ""), ("", "")] {
+        let base = CheckType { tls_skip_verify: true, tls_server_name: name.into(), ..periodic() };
+        for check in tls_checks(&address.replace("127.0.0.1", host), &base) {
+            let (status, output) = run(check).await;
+            assert_eq!(status, Passing, "{output}");
+        }
+    }
 }
