@@ -20,6 +20,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use proconsul_mux::listen;
 use tokio::{
     net::UdpSocket,
     sync::{Notify, mpsc, oneshot, watch},
@@ -49,7 +50,7 @@ const PACKET_BYTES: usize = 65_536;
 /// Sockets and files of a member.
 #[derive(Clone, Debug)]
 pub struct PoolOptions {
-    /// Address for UDP and TCP; port 0: the operating system chooses.
+    /// Address for UDP and TCP; port 0: the operating system chooses. An unspecified address listens on IPv4 and IPv6.
     pub bind: SocketAddr,
     /// Address that others reach the member at; `None`: the bind address.
     pub advertise: Option<IpAddr>,
@@ -180,7 +181,7 @@ impl Pool {
         let (udp, tcp) =
             sockets::bind(options.bind).map_err(|source| PoolError::Bind { address: options.bind, source })?;
         let bound = udp.local_addr().map_err(|source| PoolError::Bind { address: options.bind, source })?;
-        let address = SocketAddr::new(options.advertise.unwrap_or(bound.ip()), bound.port());
+        let address = SocketAddr::new(options.advertise.unwrap_or(options.bind.ip()), bound.port());
         let snapshot = options.snapshot.map(|path| SnapshotFile::open(&path, options.rejoin_after_leave));
 
         let stream_timeout = config.memberlist.stream_timeout;
@@ -196,12 +197,12 @@ impl Pool {
             label: options.label,
             wake: Notify::new(),
             counters: Counters::default(),
-            streams: Streams::new(stream_timeout, bound.ip()),
+            streams: Streams::new(stream_timeout, options.bind.ip()),
             transport,
             stop: watch::Sender::new(false),
         });
         let (events, receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-        let driving = Driver { shared: Arc::clone(&shared), udp, events, snapshot }.run();
+        let driving = Driver { shared: Arc::clone(&shared), udp, bound, events, snapshot }.run();
         let accepting = streams::accept(Arc::clone(&shared), tcp);
         // One task for both, so that a panic of either closes the events, by which the pool's owner learns of the panic.
         tokio::spawn(async move { tokio::join!(driving, accepting) });
@@ -217,6 +218,8 @@ impl Pool {
 struct Driver {
     shared: Arc<Shared>,
     udp: UdpSocket,
+    /// Address of `udp`, which is `::` if it has both families.
+    bound: SocketAddr,
     events: mpsc::Sender<Event>,
     snapshot: Option<SnapshotFile>,
 }
@@ -249,7 +252,7 @@ impl Driver {
             match received {
                 Ok((length, from)) => {
                     self.shared.counters.udp_received_bytes.fetch_add(length as u64, Relaxed);
-                    self.shared.serf.lock().receive_packet(from, &packet[..length], Instant::now());
+                    self.shared.serf.lock().receive_packet(listen::canonical(from), &packet[..length], Instant::now());
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // An earlier packet met a closed port.
@@ -274,7 +277,7 @@ impl Driver {
                     self.shared.counters.udp_sent_bytes.fetch_add(bytes.len() as u64, Relaxed);
                     if let Some((transport, name)) = self.shared.transport_to(name.as_ref()) {
                         transport.send(name, bytes);
-                    } else if let Err(error) = self.udp.send_to(&bytes, to).await {
+                    } else if let Err(error) = self.udp.send_to(&bytes, listen::destination(self.bound, to)).await {
                         tracing::debug!(%to, %error, pool = self.shared.label, "a gossip packet was not sent");
                     }
                 }

@@ -43,7 +43,7 @@ pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
 pub use in_words::InWords;
 #[allow(deprecated, reason = "the names stay for programs that have them")]
 pub use lingering_close::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
-pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX};
+pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX, close_after_certificate_alert};
 pub use log::Quiet;
 pub use own::OwnProtocol;
 #[cfg(feature = "tls")]

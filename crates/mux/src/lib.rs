@@ -9,6 +9,9 @@ mod foreign_protocol; // recognizes protocols meant for another port
 #[cfg(feature = "tls")]
 mod hello; // checks the first bytes of a TLS handshake
 mod limit; // limit of connections per client
+#[cfg(feature = "listen")]
+#[doc(hidden)]
+pub mod listen; // binds the sockets of every port of a node
 mod preamble; // type byte that a client writes first
 mod reason; // reasons for closing a connection, with advice for operators
 mod routes; // the route table

@@ -2,6 +2,7 @@
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use proconsul_admin::{OwnSocket, bind_unix};
+use proconsul_mux::driver::close_after_certificate_alert;
 use proconsul_tls::{Incoming, Tls};
 use tokio::{
     net::{UnixListener, UnixStream},
@@ -80,9 +81,15 @@ async fn serve_connection(io: UnixStream, tls: Option<Tls>, routes: &GrpcRoutes)
     let handshake = async {
         let start = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
         let config = tls.incoming_peering(start.client_hello().server_name()).unwrap_or(config);
-        start.into_stream(config).await
+        io::Result::Ok(start.into_stream(config).into_fallible().await)
     };
-    let session = timeout(GRPC_HANDSHAKE_TIMEOUT, Box::pin(handshake)).await??;
+    let session = match timeout(GRPC_HANDSHAKE_TIMEOUT, Box::pin(handshake)).await?? {
+        Ok(session) => session,
+        Err((error, io)) => {
+            close_after_certificate_alert(io, &[]).await;
+            return Err(error);
+        }
+    };
     let facts = session.get_ref().1;
     proconsul_tls::check_resumed(facts, std::time::SystemTime::now()).map_err(io::Error::other)?;
     let sni = facts.server_name().map(str::to_owned);

@@ -4,7 +4,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use socket2::{Domain, Protocol, Socket, Type};
+use proconsul_mux::listen;
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 /// Receive buffer of the UDP socket, in bytes: packets of a large pool come in bursts.
@@ -20,7 +21,7 @@ const BACKLOG: i32 = 128;
 pub(super) fn bind(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
     let mut attempt = 1;
     loop {
-        let tcp = listen(address)?;
+        let tcp = TcpListener::from_std(listen::tcp(address, BACKLOG)?)?;
         let port = tcp.local_addr()?.port();
         match open_udp(SocketAddr::new(address.ip(), port)) {
             Ok(udp) => return Ok((udp, tcp)),
@@ -44,22 +45,11 @@ pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStrea
     socket.connect(to).await
 }
 
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
-}
-
 fn open_udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-    socket.set_nonblocking(true)?;
+    let socket = listen::udp(address)?;
     // The system may allow less.
-    let _smaller = socket.set_recv_buffer_size(RECEIVE_BYTES);
-    socket.bind(&address.into())?;
-    UdpSocket::from_std(socket.into())
+    let _smaller = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BYTES);
+    UdpSocket::from_std(socket)
 }
 
 // Other systems have only one loopback address.
@@ -77,5 +67,20 @@ mod tests {
         let addresses = [peer.local_addr().unwrap().to_string()];
         let (_, source) = tokio::join!(pool.join(&addresses, true), async { peer.accept().await.unwrap().1 });
         assert_eq!(source.ip(), bind.ip());
+    }
+
+    #[tokio::test]
+    async fn a_member_on_the_unspecified_address_is_joined_over_every_family_of_the_machine() {
+        let start = async |name: &str, bind: &str, advertise| {
+            let bind = bind.parse().unwrap();
+            let options = PoolOptions { bind, advertise, snapshot: None, rejoin_after_leave: false, label: "lan" };
+            Pool::start(SerfConfig::new(name, Tags::new(), Config::lan()), options).await
+        };
+        let (pool, _events) = start("a", "0.0.0.0:0", Some([127, 0, 0, 1].into())).await.unwrap();
+        let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+        for (name, host) in [("b", "127.0.0.1"), ("c", if has_ipv6 { "[::1]" } else { "127.0.0.2" })] {
+            let (other, _events) = start(name, &format!("{host}:0"), None).await.unwrap();
+            assert_eq!(other.join(&[format!("{host}:{}", pool.address().port())], true).await.unwrap(), 1);
+        }
     }
 }

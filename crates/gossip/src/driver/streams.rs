@@ -94,7 +94,9 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, from)) => drop(tokio::spawn(serve(Arc::clone(&shared), stream, from))),
+            Ok((stream, from)) => {
+                drop(tokio::spawn(serve(Arc::clone(&shared), stream, proconsul_mux::listen::canonical(from))))
+            }
             Err(error) => {
                 tracing::debug!(%error, pool = shared.label, "no gossip stream was accepted");
                 sleep(ACCEPT_PAUSE).await;

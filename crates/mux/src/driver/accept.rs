@@ -22,10 +22,10 @@ use super::{
     RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings,
     dispatch::{ConnectionGuard, Dispatcher},
 };
-use crate::{ClientCounts, Reason};
+use crate::{ClientCounts, Reason, listen};
 
 /// Number of connections that the kernel queues until they are accepted.
-const BACKLOG: u32 = 1024;
+const BACKLOG: i32 = 1024;
 
 /// Interval of TCP keepalive probes. It is Go's default, so that half-open connections end as with Consul.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -42,19 +42,17 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds `address`. Connections that it accepts inherit `TCP_NODELAY` and keepalive from it.
+    /// Binds `address`. Connections that it accepts inherit `TCP_NODELAY` and keepalive from it. An unspecified address
+    /// listens on IPv4 and IPv6.
     ///
     /// # Errors
     /// An error of the operating system.
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4() } else { tokio::net::TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        let tcp = socket.listen(BACKLOG)?;
+    pub fn bind(mut address: SocketAddr) -> io::Result<Self> {
+        let tcp = TcpListener::from_std(listen::tcp(address, BACKLOG)?)?;
         let options = SockRef::from(&tcp);
         options.set_tcp_nodelay(true)?;
         options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-        let address = tcp.local_addr()?;
+        address.set_port(tcp.local_addr()?.port());
         Ok(Self { tcp, address })
     }
 
@@ -110,7 +108,7 @@ pub async fn serve<H: Serve>(
             accepted = accept => accepted,
         };
         let (tcp, peer) = match accepted {
-            Ok(accepted) => accepted,
+            Ok((tcp, peer)) => (tcp, listen::canonical(peer)),
             Err(error) => {
                 failed.increment(1);
                 if is_of_one_connection(&error) {

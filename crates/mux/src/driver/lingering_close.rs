@@ -12,6 +12,10 @@ pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 /// Bytes that are still read from a refused client.
 pub const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 
+/// Time and bytes for a client whose certificate is refused. In TLS 1.3 its handshake is complete by then, and it sends its first
+/// requests before it reads the alert.
+const AFTER_CERTIFICATE_ALERT: (Duration, usize) = (Duration::from_secs(5), 1 << 20);
+
 /// Former name of [`LINGERING_CLOSE_MAX`].
 #[deprecated(note = "renamed to `LINGERING_CLOSE_MAX`")]
 pub const FAREWELL_MAX: Duration = LINGERING_CLOSE_MAX;
@@ -22,13 +26,27 @@ pub const FAREWELL_BYTES_MAX: usize = LINGERING_CLOSE_BYTES_MAX;
 
 /// Writes `answer`, shuts down writing, then reads and drops bytes until the client closes its side. TCP resets a connection that
 /// is closed with unread bytes, and the client could lose the answer. All within [`LINGERING_CLOSE_MAX`].
-pub(super) async fn close<IO: AsyncRead + AsyncWrite + Unpin>(mut io: IO, answer: &[u8]) {
+pub(super) async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
+    close_within(io, answer, (LINGERING_CLOSE_MAX, LINGERING_CLOSE_BYTES_MAX)).await;
+}
+
+/// Writes what remains of the `alert` that refuses a client's certificate, and closes so that the client reads it and not a reset.
+#[doc(hidden)]
+pub async fn close_after_certificate_alert<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, alert: &[u8]) {
+    close_within(io, alert, AFTER_CERTIFICATE_ALERT).await;
+}
+
+async fn close_within<IO: AsyncRead + AsyncWrite + Unpin>(
+    mut io: IO,
+    answer: &[u8],
+    (time_max, bytes_max): (Duration, usize),
+) {
     let exchange = async {
         io.write_all(answer).await?;
         io.shutdown().await?;
         let mut bytes = [0; 256];
         let mut taken = 0;
-        while taken < LINGERING_CLOSE_BYTES_MAX {
+        while taken < bytes_max {
             match io.read(&mut bytes).await? {
                 0 => break,
                 count => taken += count,
@@ -37,5 +55,22 @@ pub(super) async fn close<IO: AsyncRead + AsyncWrite + Unpin>(mut io: IO, answer
         std::io::Result::Ok(())
     };
     // Errors are ignored: the connection is closed either way.
-    let _done = timeout(LINGERING_CLOSE_MAX, exchange).await;
+    let _done = timeout(time_max, exchange).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_is_slow_to_send_its_request_reads_the_alert_and_is_closed_in_the_end() {
+        let (mut client, server) = tokio::io::duplex(1024);
+        let closing = tokio::spawn(close_after_certificate_alert(server, b"alert"));
+        tokio::time::sleep(3 * LINGERING_CLOSE_MAX).await;
+        client.write_all(&vec![0; 2 * LINGERING_CLOSE_BYTES_MAX]).await.unwrap();
+        let mut read = Vec::new();
+        client.read_to_end(&mut read).await.unwrap();
+        assert_eq!(read, b"alert");
+        closing.await.unwrap();
+    }
 }

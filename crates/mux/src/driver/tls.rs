@@ -197,7 +197,9 @@ fn server_name(hello: &Accepted) -> Option<Box<str>> {
 /// Closes the connection of a failed handshake so that the client can read `alert`.
 async fn refuse(socket: Socket, alert: &[u8], error: &io::Error) -> Failed {
     let failed = failed(error);
-    if failed.reason != Reason::TlsCutOff {
+    if matches!(tls_error(error), Some(Error::NoCertificatesPresented | Error::InvalidCertificate(_))) {
+        lingering_close::close_after_certificate_alert(socket, alert).await;
+    } else if failed.reason != Reason::TlsCutOff {
         lingering_close::close(socket, alert).await;
     }
     failed

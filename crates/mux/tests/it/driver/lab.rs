@@ -201,7 +201,11 @@ pub(crate) fn strict() -> Port {
 
 impl Port {
     pub(crate) fn start(settings: Settings) -> Self {
-        let listener = Listener::bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
+        Self::start_at("127.0.0.1:0", settings)
+    }
+
+    pub(crate) fn start_at(address: &str, settings: Settings) -> Self {
+        let listener = Listener::bind(address.parse().expect("an address")).expect("a port");
         let address = listener.address();
         let registry = Registry::new();
         let (stop, stopped) = oneshot::channel();

@@ -125,3 +125,12 @@ async fn who_has_as_many_connections_as_allowed_is_closed_and_gets_one_for_each_
     })
     .await;
 }
+
+#[tokio::test]
+async fn an_ipv4_client_of_a_port_with_both_families_has_its_ipv4_address() {
+    let port = Port::start_at("0.0.0.0:0", settings(None));
+    assert_eq!(port.address.ip().to_string(), "0.0.0.0");
+    let client = tokio::net::TcpStream::connect(("127.0.0.1", port.address.port())).await.expect("a connection");
+    let entry = eventually(async || port.registry.entries().pop()).await;
+    assert_eq!(entry.peer(), client.local_addr().expect("an address"));
+}

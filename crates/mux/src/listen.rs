@@ -1,0 +1,104 @@
+//! Binds the sockets of every port of a node.
+//!
+//! As in Go, `0.0.0.0` and `::` both mean every address of both families. Such a socket is an IPv6 socket that also takes IPv4, and
+//! reports an IPv4 peer as `::ffff:a.b.c.d`. Pass every peer's address through [`canonical`] before it is counted, compared or logged.
+use std::{
+    io,
+    net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
+};
+
+use socket2::{Domain, Socket, Type};
+
+/// Returns a non-blocking listener whose kernel queue holds `backlog` connections.
+///
+/// # Errors
+/// An error of the operating system.
+pub fn tcp(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+    let socket = bind(address, |domain| {
+        let socket = Socket::new(domain, Type::STREAM, None)?;
+        socket.set_reuse_address(true)?;
+        Ok(socket)
+    })?;
+    socket.listen(backlog)?;
+    Ok(socket.into())
+}
+
+/// Returns a non-blocking UDP socket.
+///
+/// # Errors
+/// An error of the operating system.
+pub fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    bind(address, |domain| Socket::new(domain, Type::DGRAM, None)).map(Into::into)
+}
+
+/// Returns a peer's address, as an IPv4 address if it is one that is mapped into IPv6.
+pub fn canonical(peer: SocketAddr) -> SocketAddr {
+    match peer.ip().to_canonical() {
+        ip if ip.is_ipv4() => SocketAddr::new(ip, peer.port()),
+        _ => peer,
+    }
+}
+
+/// Returns `to` in the form that a UDP socket with the address `local` can send to.
+pub fn destination(local: SocketAddr, to: SocketAddr) -> SocketAddr {
+    match to {
+        SocketAddr::V4(to) if local.is_ipv6() => (to.ip().to_ipv6_mapped(), to.port()).into(),
+        _ => to,
+    }
+}
+
+/// Binds a socket that `open` creates. An unspecified address gets both families, or only its own if the machine has no IPv6.
+fn bind(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io::Result<Socket> {
+    let bind_to = |address: SocketAddr| {
+        let socket = open(Domain::for_address(address))?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        io::Result::Ok(socket)
+    };
+    if address.ip().is_unspecified() {
+        match bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
+            bound => return bound,
+        }
+    }
+    bind_to(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpStream};
+
+    use super::*;
+
+    const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+    #[test]
+    fn the_unspecified_address_has_every_family_of_the_machine() {
+        let listener = tcp(ANY, 8).unwrap();
+        listener.set_nonblocking(false).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let client = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert_eq!(canonical(listener.accept().unwrap().1), client.local_addr().unwrap());
+        let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+        assert_eq!(TcpStream::connect((Ipv6Addr::LOCALHOST, port)).is_ok(), has_ipv6);
+    }
+
+    #[test]
+    fn a_machine_without_ipv6_gets_ipv4() {
+        let open = |domain| match domain {
+            Domain::IPV6 => Err(io::ErrorKind::Unsupported.into()),
+            _ => Socket::new(domain, Type::DGRAM, None),
+        };
+        assert_eq!(UdpSocket::from(bind(ANY, open).unwrap()).local_addr().unwrap().ip(), ANY.ip());
+    }
+
+    #[test]
+    fn a_datagram_reaches_an_ipv4_peer() {
+        let (socket, peer) = (udp(ANY).unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        socket.send_to(b"a", destination(socket.local_addr().unwrap(), peer.local_addr().unwrap())).unwrap();
+        assert_eq!(peer.recv(&mut [0; 2]).unwrap(), 1);
+    }
+}
