@@ -16,6 +16,8 @@ use crate::{
 const UDP_BYTES_DEFAULT: usize = 512;
 /// Largest number of records that are taken from a recursor for one name.
 const EXTERNAL_RECORDS_MAX: usize = 256;
+/// Largest number of answers among which those records are sought.
+const CANDIDATES_MAX: usize = 2 * EXTERNAL_RECORDS_MAX;
 const CLASS_INTERNET: u16 = 1;
 
 /// An address or alias that a recursor gave for a name outside Consul's domains.
@@ -68,25 +70,26 @@ impl RecursorReply {
             return None;
         }
         let records = u32::from(answers) + u32::from(authorities) + u32::from(additionals);
-        let mut wanted = repeated.name;
+        let mut candidates = Vec::new();
         for index in 0..records {
-            let Ok(record) = reader.record() else { return reply.is_truncated().then_some(reply) };
-            // Only the chain of aliases that starts at the name counts. Records of other names could poison a client's cache.
-            let is_in_chain = index < answers.into() && record.name.eq_ignore_ascii_case(&wanted);
-            if !is_in_chain || record.class != CLASS_INTERNET || reply.records.len() == EXTERNAL_RECORDS_MAX {
+            let Ok(record) = reader.record() else {
+                if reply.is_truncated() {
+                    break;
+                }
+                return None;
+            };
+            if index >= answers.into() || record.class != CLASS_INTERNET || candidates.len() == CANDIDATES_MAX {
                 continue;
             }
             let data = match record.record_type {
                 record_type::A => Data::A(Ipv4Addr::from(<[u8; 4]>::try_from(record.data).ok()?)),
                 record_type::AAAA => Data::Aaaa(Ipv6Addr::from(<[u8; 16]>::try_from(record.data).ok()?)),
-                record_type::CNAME => {
-                    wanted = Reader { message, at: reader.at - record.data.len() }.name().ok()?;
-                    Data::Cname(wanted.clone())
-                }
+                record_type::CNAME => Data::Cname(Reader { message, at: reader.at - record.data.len() }.name().ok()?),
                 _ => continue,
             };
-            reply.records.push(ExternalRecord(Record { name: record.name, ttl: record.ttl, data }));
+            candidates.push(Record { name: record.name, ttl: record.ttl, data });
         }
+        reply.records = chain_from(repeated.name, candidates);
         Some(reply)
     }
 
@@ -127,6 +130,25 @@ impl RecursorReply {
     }
 }
 
+/// Returns the chain of aliases that starts at `name` and its addresses, in the order of the chain. A recursor may list them in any
+/// order. Records of other names are left out, as they could poison a client's cache.
+fn chain_from(name: String, mut candidates: Vec<Record>) -> Vec<ExternalRecord> {
+    let mut chain = Vec::new();
+    let mut next = Some(name);
+    while let Some(wanted) = next.take() {
+        for record in candidates.extract_if(.., |record| record.name.eq_ignore_ascii_case(&wanted)) {
+            match &record.data {
+                Data::Cname(_) if next.is_some() => continue,
+                Data::Cname(target) => next = Some(target.clone()),
+                _ => {}
+            }
+            chain.push(ExternalRecord(record));
+        }
+    }
+    chain.truncate(EXTERNAL_RECORDS_MAX);
+    chain
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -152,6 +174,19 @@ mod tests {
         let foreign = record("web.service.consul.", Data::A([10, 6, 6, 6].into()));
         let (_, question, response) = exchange("a.org.", vec![chain[0].clone(), foreign, chain[1].clone()]);
         assert_eq!(RecursorReply::read(&response, 0, &question).unwrap().into_records(), chain.map(ExternalRecord));
+    }
+
+    #[test]
+    fn the_chain_is_found_in_any_order_and_a_circle_ends() {
+        let alias = |name, target: &str| record(name, Data::Cname(target.into()));
+        for last in [record("c.org.", Data::A([10, 0, 0, 1].into())), alias("c.org.", "a.org.")] {
+            let chain = [alias("a.org.", "b.org."), alias("b.org.", "c.org."), last];
+            for order in [[2, 1, 0], [1, 2, 0], [0, 2, 1]] {
+                let (_, question, response) = exchange("a.org.", order.map(|at| chain[at].clone()).into());
+                let records = RecursorReply::read(&response, 0, &question).unwrap().into_records();
+                assert_eq!(records, chain.clone().map(ExternalRecord));
+            }
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::{
 };
 
 use nix::sys::socket::{getsockopt, setsockopt, sockopt::RcvBuf};
+use proconsul_mux::listen;
 use tokio::net::UdpSocket;
 
 /// Size that is requested for the receive buffer. When a destination is given up, all its queries are answered at once, and new queries
@@ -25,6 +26,7 @@ pub(super) struct Ends {
 #[derive(Debug)]
 pub(super) struct Datagrams {
     socket: UdpSocket,
+    address: SocketAddr,
     reports_destination: bool,
 }
 
@@ -32,25 +34,27 @@ impl Datagrams {
     pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let reports_destination = address.ip().is_unspecified() && packet_info::enable(&socket, address)?;
-        socket.set_nonblocking(true)?;
         if getsockopt(&socket, RcvBuf).is_ok_and(|bytes| bytes < RECEIVE_BUFFER_BYTES) {
             let _the_default_works_too = setsockopt(&socket, RcvBuf, &RECEIVE_BUFFER_BYTES);
         }
-        Ok(Self { socket: UdpSocket::from_std(socket)?, reports_destination })
+        Ok(Self { socket: UdpSocket::from_std(socket)?, address, reports_destination })
     }
 
     pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Ends)> {
-        if self.reports_destination {
-            return packet_info::receive(&self.socket, buffer).await;
-        }
-        let (len, client) = self.socket.recv_from(buffer).await?;
-        Ok((len, Ends { client, local: None }))
+        let (len, ends) = if self.reports_destination {
+            packet_info::receive(&self.socket, buffer).await?
+        } else {
+            let (len, client) = self.socket.recv_from(buffer).await?;
+            (len, Ends { client, local: None })
+        };
+        Ok((len, Ends { client: listen::canonical(ends.client), ..ends }))
     }
 
     pub(super) async fn send(&self, message: &[u8], ends: Ends) -> io::Result<usize> {
+        let client = listen::destination(self.address, ends.client);
         match ends.local {
-            Some(local) => packet_info::send(&self.socket, message, ends.client, local).await,
-            None => self.socket.send_to(message, ends.client).await,
+            Some(local) => packet_info::send(&self.socket, message, client, local).await,
+            None => self.socket.send_to(message, client).await,
         }
     }
 }
@@ -138,5 +142,25 @@ mod packet_info {
 
     pub(super) async fn send(socket: &UdpSocket, message: &[u8], to: SocketAddr, _: IpAddr) -> io::Result<usize> {
         socket.send_to(message, to).await
+    }
+}
+
+// Other systems have only one loopback address.
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_of_either_family_appears_as_itself_and_is_answered_from_the_address_that_it_asked() {
+        let server = Datagrams::new(listen::udp(([0, 0, 0, 0], 0).into()).unwrap()).unwrap();
+        let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
+        for (own, asked) in [("127.0.0.1", "127.0.0.5")].into_iter().chain(has_ipv6.then_some(("::1", "::1"))) {
+            let client = UdpSocket::bind((own, 0)).await.unwrap();
+            client.send_to(b"query", (asked, server.address.port())).await.unwrap();
+            let (_, ends) = server.receive(&mut [0; 8]).await.unwrap();
+            assert_eq!(ends.client, client.local_addr().unwrap());
+            server.send(b"response", ends).await.unwrap();
+            assert_eq!(client.recv_from(&mut [0; 8]).await.unwrap().1.ip().to_string(), asked);
+        }
     }
 }

@@ -7,13 +7,27 @@ use std::time::{Duration, Instant};
 /// Shortest time between two warnings about one recursor.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Admits one warning in each [`WARNING_INTERVAL`].
+#[derive(Debug, Default)]
+pub(super) struct WarningLimit(Option<Instant>);
+
+impl WarningLimit {
+    pub(super) fn admit(&mut self, now: Instant) -> bool {
+        let is_due = self.0.is_none_or(|warned| now >= warned + WARNING_INTERVAL);
+        if is_due {
+            self.0 = Some(now);
+        }
+        is_due
+    }
+}
+
 /// What is known about one recursor over one transport.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     is_silent: bool,
     responded: Option<Instant>,
     probed: Option<Instant>,
-    warned: Option<Instant>,
+    warnings: WarningLimit,
     /// True if the latest line in the log calls the recursor silent.
     is_reported: bool,
 }
@@ -48,11 +62,8 @@ impl Liveness {
 
     /// Returns true if a warning is to be logged now.
     pub(super) fn poll_warning(&mut self, now: Instant) -> bool {
-        let is_due = self.is_silent && self.warned.is_none_or(|warned| now >= warned + WARNING_INTERVAL);
-        if is_due {
-            self.warned = Some(now);
-            self.is_reported = true;
-        }
+        let is_due = self.is_silent && self.warnings.admit(now);
+        self.is_reported |= is_due;
         is_due
     }
 }

@@ -13,6 +13,7 @@ use futures_util::{
     stream::{self, FuturesUnordered},
 };
 use proconsul_budget::Work;
+use proconsul_mux::listen;
 use proconsul_types::{backoff::RetryBackoff, metric};
 use tokio::{
     io::AsyncWriteExt,
@@ -57,6 +58,8 @@ const WAITING_TIMEOUT: Duration = Duration::from_secs(30);
 const DATAGRAM_BYTES_MAX: usize = 65535;
 /// Tasks that read one UDP socket, if the runtime has as many threads.
 const READERS_MAX: usize = 8;
+/// Connections that the kernel queues until they are accepted.
+const BACKLOG: i32 = 1024;
 /// Attempts to find a port that is free for both UDP and TCP.
 const PORT_ATTEMPTS: usize = 32;
 
@@ -95,7 +98,7 @@ impl Ports {
         for &address in &settings.addresses {
             match bind_both(address) {
                 Ok((udp, tcp)) => {
-                    ports.addresses.push(tcp.local_addr()?);
+                    ports.addresses.push(with_port_of(address, &tcp)?);
                     ports.sockets.push((udp, tcp));
                 }
                 Err(error) if settings.is_optional => {
@@ -130,7 +133,6 @@ impl Ports {
             for _ in 0..Handle::current().metrics().num_workers().min(READERS_MAX) {
                 tasks.spawn(serve_datagrams(Arc::clone(&socket), Arc::clone(responder), udp_waiting.clone()));
             }
-            tcp.set_nonblocking(true)?;
             tasks.spawn(accept_connections(
                 TcpListener::from_std(tcp)?,
                 Arc::clone(responder),
@@ -145,12 +147,17 @@ impl Ports {
 fn bind_both(address: SocketAddr) -> io::Result<(StdUdpSocket, StdTcpListener)> {
     let mut attempts = 1..PORT_ATTEMPTS;
     loop {
-        let tcp = StdTcpListener::bind(address)?;
-        match StdUdpSocket::bind(tcp.local_addr()?) {
+        let tcp = listen::tcp(address, BACKLOG)?;
+        match listen::udp(with_port_of(address, &tcp)?) {
             Err(_) if address.port() == 0 && attempts.next().is_some() => {}
             udp => return Ok((udp?, tcp)),
         }
     }
+}
+
+fn with_port_of(mut address: SocketAddr, listener: &StdTcpListener) -> io::Result<SocketAddr> {
+    address.set_port(listener.local_addr()?.port());
+    Ok(address)
 }
 
 /// Answers each datagram in turn. Only a query that has to wait gets a task.
@@ -199,7 +206,7 @@ async fn accept_connections(
             biased;
             Some(_ended) = connections.join_next() => continue,
             accepted = listener.accept() => match accepted {
-                Ok(accepted) => accepted,
+                Ok((stream, client)) => (stream, listen::canonical(client)),
                 Err(error) => {
                     tracing::debug!(%error, "a DNS connection was not accepted");
                     sleep(backoff.next_pause()).await;

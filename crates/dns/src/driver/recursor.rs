@@ -19,8 +19,8 @@ use tokio::{
 };
 
 use super::{
-    exchange::{exchange, random},
-    liveness::Liveness,
+    exchange::{exchange, exchange_with_any, random},
+    liveness::{Liveness, WarningLimit},
     shares::Destination,
     waiting::{Waiter, WaitingSlots, waits_for},
 };
@@ -35,7 +35,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A query is overdue after its time limit divided by this number.
 const OVERDUE_DIVISOR: u32 = 4;
 
-type HostLookup = Shared<BoxFuture<'static, Result<SocketAddr, Arc<io::Error>>>>;
+/// Addresses of a recursor's host name that are tried.
+const ADDRESSES_MAX: usize = 8;
+
+type HostLookup = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, Arc<io::Error>>>>;
 
 pub(super) struct Recursor {
     /// `host:port`, as configured.
@@ -47,6 +50,9 @@ pub(super) struct Recursor {
     skipped_name: Mutex<Option<String>>,
     prober: Mutex<Option<AbortHandle>>,
     host_lookup: Mutex<Option<HostLookup>>,
+    /// The address of its host name that responded last, which is asked first.
+    responsive_address: Mutex<Option<SocketAddr>>,
+    failure_warnings: Mutex<WarningLimit>,
 }
 
 impl Recursor {
@@ -59,6 +65,8 @@ impl Recursor {
             skipped_name: Mutex::default(),
             prober: Mutex::default(),
             host_lookup: Mutex::default(),
+            responsive_address: Mutex::default(),
+            failure_warnings: Mutex::default(),
         })
     }
 
@@ -154,23 +162,48 @@ impl Recursor {
         let id = random() as u16;
         let query = [&id.to_be_bytes(), query.get(2..).unwrap_or_default()].concat();
         let read = |message: &[u8]| RecursorReply::read(message, id, question);
-        let reply = exchange(self.socket_address().await?, self.transport, &query, read).await?;
+        let reply = match self.address.parse() {
+            Ok(address) => exchange(address, self.transport, &query, read).await,
+            Err(_) => Box::pin(self.exchange_by_name(&query, read)).await,
+        };
+        let reply = reply.inspect_err(|error| self.report_failure(error))?;
         if self.liveness.lock().on_response(Instant::now()) {
             tracing::info!(recursor = &*self.address, transport = ?self.transport, "the recursor responds again");
         }
         Ok(reply)
     }
 
+    fn report_failure(&self, error: &io::Error) {
+        if self.failure_warnings.lock().admit(Instant::now()) {
+            tracing::warn!(
+                recursor = &*self.address,
+                transport = ?self.transport,
+                %error,
+                "a query to the recursor failed; check it, or remove it from recursors"
+            );
+        }
+    }
+
+    async fn exchange_by_name(
+        &self,
+        query: &[u8],
+        read: impl Fn(&[u8]) -> Option<RecursorReply> + Copy,
+    ) -> io::Result<RecursorReply> {
+        let mut addresses = self.look_up_host().await?;
+        let responsive = *self.responsive_address.lock();
+        if let Some(at) = addresses.iter().position(|address| Some(*address) == responsive) {
+            addresses.rotate_left(at);
+        }
+        let (address, reply) = exchange_with_any(addresses, self.transport, query, read).await?;
+        *self.responsive_address.lock() = Some(address);
+        Ok(reply)
+    }
+
     /// Concurrent queries share one lookup of a host name. A lookup cannot be cancelled, and holds a thread of the runtime's blocking
     /// pool, so one for each query would let a silent system resolver use up that pool.
-    async fn socket_address(&self) -> io::Result<SocketAddr> {
-        if let Ok(address) = self.address.parse() {
-            return Ok(address);
-        }
+    async fn look_up_host(&self) -> io::Result<Vec<SocketAddr>> {
         let host = Arc::clone(&self.address);
-        let start = async move {
-            Ok(lookup_host(&*host).await?.next().ok_or(io::Error::from(io::ErrorKind::AddrNotAvailable))?)
-        };
+        let start = async move { Ok(lookup_host(&*host).await?.take(ADDRESSES_MAX).collect()) };
         let lookup = {
             let mut current = self.host_lookup.lock();
             current.take_if(|lookup| lookup.peek().is_some());

@@ -1,10 +1,18 @@
 //! The servers in `recursors`, tried in turn.
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use parking_lot::Mutex;
 use proconsul_types::metric;
 use tokio::time::timeout;
 
-use super::{exchange::random, liveness::next_recursor, recursor::Recursor};
+use super::{
+    exchange::random,
+    liveness::{WarningLimit, next_recursor},
+    recursor::Recursor,
+};
 use crate::{
     ExternalRecord, ListenerSettings, Question, RecursorReply, RecursorStrategy, Request, Transport, shuffle::Shuffle,
 };
@@ -14,7 +22,10 @@ const SILENT_RESOLVE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Each configured recursor, once for each transport: a firewall may drop only one of the two.
 #[derive(Default)]
-pub(super) struct Recursors(Vec<Arc<Recursor>>);
+pub(super) struct Recursors {
+    all: Vec<Arc<Recursor>>,
+    warnings: Mutex<WarningLimit>,
+}
 
 impl Recursors {
     /// Returns the recursors at `addresses`. A recursor that stays keeps its slots, and stays silent if it is.
@@ -23,16 +34,17 @@ impl Recursors {
             let known = self.over(transport).find(|known| *known.address == *address);
             known.cloned().unwrap_or_else(|| Recursor::new(address, transport))
         };
-        Self(
-            addresses
+        Self {
+            all: addresses
                 .iter()
                 .flat_map(|address| [recursor(address, Transport::Udp), recursor(address, Transport::Tcp)])
                 .collect(),
-        )
+            warnings: Mutex::default(),
+        }
     }
 
     fn over(&self, transport: Transport) -> impl Iterator<Item = &Arc<Recursor>> {
-        self.0.iter().filter(move |recursor| recursor.transport == transport)
+        self.all.iter().filter(move |recursor| recursor.transport == transport)
     }
 
     /// Forwards a client's query by the transport on which it came, and returns the response.
@@ -89,6 +101,9 @@ impl Recursors {
             }
         }
         metrics::counter!(metric::DNS_RECURSION_FAILED.name).increment(1);
+        if !recursors.is_empty() && self.warnings.lock().admit(Instant::now()) {
+            tracing::warn!(?transport, "all recursors failed to resolve a name; the log level debug shows each query");
+        }
         None
     }
 }

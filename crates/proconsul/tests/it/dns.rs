@@ -176,7 +176,7 @@ fn recursors_that_are_silent_fail_or_lie_are_passed_over() {
 #[test]
 fn a_query_over_tcp_is_forwarded_over_tcp_and_fails_without_a_recursor() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (_server, dns) = start_with_patience_for(&[listener.local_addr().unwrap()]);
+    let (server, dns) = start_with_patience_for(&[listener.local_addr().unwrap()]);
     let mut stream = TcpStream::connect(dns).unwrap();
     write_frame(&mut stream, &query("a.test.", RecordType::A));
     let (mut forwarded, _) = listener.accept().unwrap();
@@ -186,6 +186,8 @@ fn a_query_over_tcp_is_forwarded_over_tcp_and_fails_without_a_recursor() {
     write_frame(&mut stream, &query("b.test.", RecordType::A));
     drop(listener.accept().unwrap());
     assert_eq!(read_frame(&mut stream).response_code(), ResponseCode::ServFail);
+    assert!(server.logged("a query to the recursor failed").contains(&listener.local_addr().unwrap().to_string()));
+    server.logged("all recursors failed");
 }
 
 #[test]
