@@ -2,23 +2,36 @@
 mod head; // finds the head of an HTTP/1 request
 mod http1; // HTTP/1, without buffers while idle or blocked
 mod http2; // HTTP/2
+mod incoming; // the body of a request
 mod stream; // a socket with the bytes that were read ahead
 
-use std::{future::poll_fn, io, pin::pin, sync::Arc, time::SystemTime};
+use std::{
+    future::poll_fn,
+    io,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
 
 pub use head::check_head;
+pub use http2::check_http2_frames;
+pub(crate) use incoming::IncomingBody;
+use parking_lot::Mutex;
 use proconsul_budget::Account;
-use rustls::ServerConfig;
+use rustls::{PeerMisbehaved, ServerConfig};
 pub(crate) use stream::Stream;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    clients::{Admission, Peer},
+    clients::{Admission, Connection, Peer},
     state::State,
 };
 
 /// First byte of a TLS ClientHello.
 const TLS_HANDSHAKE_RECORD: u8 = 0x16;
+
+/// Shortest time between two warnings about handshakes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const PLAINTEXT_ON_HTTPS: &str = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
@@ -30,12 +43,9 @@ pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Strea
         let stream = match tls {
             None => stream,
             // Boxed, so that the task of an open connection has no room for a handshake.
-            Some(config) => match Box::pin(accept_tls_in_time(&state, stream, config)).await {
-                Ok(stream) => stream,
-                Err(error) => {
-                    let error = proconsul_tls::io_in_words(&error);
-                    return tracing::debug!(from = %Peer(connection.peer), %error, "TLS handshake error");
-                }
+            Some(config) => match Box::pin(accept_tls_in_time(&state, connection, stream, config)).await {
+                Some(stream) => stream,
+                None => return,
             },
         };
         if let Some(stream) = http1::serve(&state, connection, stream).await {
@@ -51,32 +61,55 @@ pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Strea
     .await;
 }
 
-async fn accept_tls_in_time(state: &State, stream: Stream, config: Arc<ServerConfig>) -> io::Result<Stream> {
-    let accepted = tokio::time::timeout(state.settings.https_handshake_timeout, accept_tls(stream, config)).await;
-    accepted.unwrap_or_else(|_| {
-        crate::clients::count_rejection("handshake_time");
-        Err(io::Error::new(io::ErrorKind::TimedOut, "no request within limits.https_handshake_timeout"))
-    })
+/// Logs a failed handshake, and then gives its client the time to read the alert.
+async fn accept_tls_in_time(
+    state: &State,
+    connection: &Connection,
+    stream: Stream,
+    config: Arc<ServerConfig>,
+) -> Option<Stream> {
+    let mut alerted = None;
+    let accepting = accept_tls(stream, config, &mut alerted);
+    let error = match tokio::time::timeout(state.settings.https_handshake_timeout, accepting).await {
+        Ok(Ok(stream)) => return Some(stream),
+        Ok(Err(error)) => error,
+        Err(_) => {
+            crate::clients::count_rejection("handshake_time");
+            io::Error::new(io::ErrorKind::TimedOut, "no request within limits.https_handshake_timeout")
+        }
+    };
+    log_failed_handshake(connection, &error);
+    alerted?.close_after_alert().await;
+    None
 }
 
-/// Completes the handshake, and waits for the first byte of a request.
-async fn accept_tls(mut stream: Stream, config: Arc<ServerConfig>) -> io::Result<Stream> {
+/// Completes the handshake, and waits for the first byte of a request. A stream on which an alert was written is put in `alerted`.
+async fn accept_tls(mut stream: Stream, config: Arc<ServerConfig>, alerted: &mut Option<Stream>) -> io::Result<Stream> {
     stream.read_ahead().await?;
     if stream.input().first() != Some(&TLS_HANDSHAKE_RECORD) {
         stream.reject(PLAINTEXT_ON_HTTPS).await;
         return Err(io::Error::other("the client does not speak TLS"));
     }
-    let tls = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
-        Ok(tls) => tls,
-        Err((error, stream)) => {
-            // The alert has been written. In TLS 1.3 the client is sending its request meanwhile, and would report a reset of
-            // the connection instead of the alert.
-            stream.reject("").await;
-            return Err(error);
-        }
-    };
+    let tls = TlsAcceptor::from(config).accept(stream).into_fallible().await.map_err(|(error, stream)| {
+        *alerted = Some(stream);
+        error
+    })?;
     proconsul_tls::check_resumed(tls.get_ref().1, SystemTime::now()).map_err(io::Error::other)?;
     let mut stream = Stream::new(tls);
     stream.read_ahead().await?;
     Ok(stream)
+}
+
+/// An invalid server name gets a warning, because Consul serves such a client and its alert does not say why it is refused here.
+fn log_failed_handshake(connection: &Connection, error: &io::Error) {
+    static WARNED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+    let is_invalid_name =
+        proconsul_tls::tls_error(error) == Some(&PeerMisbehaved::ServerNameMustContainOneHostName.into());
+    let error = proconsul_tls::io_in_words(error);
+    if is_invalid_name && WARNED_AT.lock().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+        *WARNED_AT.lock() = Some(Instant::now());
+        tracing::warn!(from = %Peer(connection.peer), %error, "TLS handshake error");
+    } else {
+        tracing::debug!(from = %Peer(connection.peer), %error, "TLS handshake error");
+    }
 }

@@ -1,4 +1,4 @@
-//! From a request as hyper has read it to its response: routing, access rules, the handler, logging and encoding.
+//! From a request whose head has been read to its response: routing, access rules, the handler, logging and encoding.
 mod body; // the body of a response, as hyper takes it
 mod gzip; // compresses responses
 mod log; // the log lines of a request
@@ -7,7 +7,12 @@ mod router; // finds the rows of a path
 mod ui; // the files of the web UI
 mod url; // paths and queries as Go reads them
 
-use std::{panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Instant};
+use std::{
+    panic::AssertUnwindSafe,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -15,7 +20,6 @@ use http::{
     HeaderMap, HeaderValue, Method, StatusCode, Uri, Version,
     header::{ACCEPT_ENCODING, ALLOW, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, HOST, LOCATION, USER_AGENT},
 };
-use hyper::body::Incoming;
 use proconsul_msgpack::GoStr;
 
 pub use self::url::check_url;
@@ -26,11 +30,13 @@ use self::{
 pub(crate) use self::{gzip::CompressedBodies, router::Router, url::QUERY_ESCAPES};
 use crate::{
     Settings,
-    clients::{BufferReservation, Connection, InFlight},
+    clients::{BufferReservation, Connection, InFlight, count_rejection},
+    connection::IncomingBody,
     error::{Error, Result},
     json::Style,
     request::{Request, header_value},
     response::{Content, JSON, PLAIN_TEXT, Response},
+    settings::limit,
     state::State,
 };
 
@@ -65,10 +71,28 @@ pub(crate) fn plain_error(status: StatusCode, text: &'static str) -> HttpRespons
 pub(crate) fn respond(
     state: &Arc<State>,
     connection: &Arc<Connection>,
-    request: http::Request<Incoming>,
+    request: http::Request<impl Into<IncomingBody>>,
 ) -> (ResponseFuture, bool) {
     let (parts, body) = request.into_parts();
-    respond_to(state, connection, parts, Some(body))
+    let is_read = parts.method == Method::GET;
+    let (response, may_block) = respond_to(state, connection, parts, Some(body.into()));
+    match limit(state.settings.write_timeout) {
+        None => (response, may_block),
+        Some(time_max) => (Box::pin(within(time_max, is_read, response)), may_block),
+    }
+}
+
+/// Applies `http_config.write_timeout`. A write is never stopped, because the client could not learn its outcome.
+async fn within(time_max: Duration, is_read: bool, mut response: ResponseFuture) -> HttpResponse {
+    let mut deadline = Box::pin(tokio::time::sleep(time_max));
+    tokio::select! {
+        biased;
+        response = &mut response => response.map(|body| body.until(deadline)),
+        () = &mut deadline, if is_read => {
+            count_rejection("response_time");
+            plain_error(StatusCode::SERVICE_UNAVAILABLE, "The request took longer than http_config.write_timeout")
+        }
+    }
 }
 
 /// As [`respond`], for a request that may have no body at all.
@@ -76,7 +100,7 @@ pub(crate) fn respond_to(
     state: &Arc<State>,
     connection: &Arc<Connection>,
     parts: http::request::Parts,
-    body: Option<Incoming>,
+    body: Option<IncomingBody>,
 ) -> (ResponseFuture, bool) {
     let Some(mut in_flight) = connection.begin() else {
         let closing = plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server has too many open connections");
@@ -93,7 +117,7 @@ pub(crate) fn respond_to(
         }
         return (Box::pin(std::future::ready(rejection.map(|body| body.holding(in_flight)))), false);
     }
-    let has_body = body.as_ref().is_some_and(|body| !http_body::Body::is_end_stream(body));
+    let has_body = body.as_ref().is_some_and(|body| !body.is_finished());
     let accepts_gzip = parts.headers.get(ACCEPT_ENCODING).is_some_and(|value| gzip::is_accepted(value.as_bytes()));
     let mut request = Request::new(Arc::clone(state), Arc::clone(connection), parts.headers, body);
     let target = find_target(&mut request, &parts.method, &parts.uri, parts.version);

@@ -17,7 +17,11 @@ mod state; // what all requests share
 mod table; // the types of the route table
 
 #[doc(hidden)]
-pub use {connection::check_head, dispatch::check_url, routes::peering::peering_json};
+pub use {
+    connection::{check_head, check_http2_frames},
+    dispatch::check_url,
+    routes::peering::peering_json,
+};
 
 pub use listener::{Http, HttpPorts, IssuedCertificate, ListenError};
 pub use routes::routes;

@@ -55,7 +55,7 @@ impl HttpPorts {
     /// A required endpoint cannot be bound, or the certificates cannot be loaded.
     pub fn bind(settings: &Settings) -> Result<Self, ListenError> {
         let uses_tls = settings.endpoints.iter().any(|endpoint| endpoint.is_tls);
-        let certificates = uses_tls.then(|| Certificates::load(&settings.tls).map(Arc::new)).transpose()?;
+        let certificates = uses_tls.then(|| Certificates::load(settings).map(Arc::new)).transpose()?;
         let mut ports = Self { endpoints: Vec::new(), sockets: Vec::new(), certificates };
         for endpoint in &settings.endpoints {
             match BoundSocket::bind(&endpoint.address, &settings.unix_sockets) {
@@ -138,7 +138,7 @@ impl Http {
     /// The certificates cannot be loaded. Nothing is changed then.
     pub fn reload(&self, settings: &Settings) -> Result<(), ListenError> {
         if let Some(certificates) = &self.certificates {
-            certificates.reload(&settings.tls)?;
+            certificates.reload(settings)?;
         }
         self.clients.set_connections_per_client_max(settings.max_conns_per_client);
         self.state.enable_debug.store(settings.enable_debug, std::sync::atomic::Ordering::Relaxed);

@@ -18,6 +18,7 @@ use proconsul_msgpack::GoStr;
 use crate::{
     Settings,
     clients::Connection,
+    connection::IncomingBody,
     error::{Error, Result},
     state::State,
 };
@@ -47,7 +48,7 @@ impl Request {
         state: Arc<State>,
         connection: Arc<Connection>,
         headers: HeaderMap,
-        body: Option<hyper::body::Incoming>,
+        body: Option<IncomingBody>,
     ) -> Self {
         Self {
             state,

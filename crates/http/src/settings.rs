@@ -7,8 +7,13 @@ use std::{
     time::Duration,
 };
 
-/// Settings of the HTTP API. [`Http::reload`](crate::Http::reload) applies `max_conns_per_client` and `tls`; the other fields take
-/// effect at start.
+const HEAD_TIME_DEFAULT: Duration = Duration::from_secs(30);
+
+/// A timeout of this length or more is no limit, so that a deadline cannot overflow.
+const TIMEOUT_MAX: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// Settings of the HTTP API. [`Http::reload`](crate::Http::reload) applies `max_conns_per_client`, `tls` and
+/// `tls_ecdh_curves`; the other fields take effect at start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
@@ -18,6 +23,8 @@ pub struct Settings {
     pub unix_sockets: UnixSocketPermissions,
     /// `tls.https`, with `tls.defaults` merged into it.
     pub tls: proconsul_tls::Policy,
+    /// `tls.https.tls_ecdh_curves`. Empty: all.
+    pub tls_ecdh_curves: Vec<proconsul_tls::Curve>,
     /// Interval at which the files of `tls` are checked for changes. With `None`, only a reload reads them again.
     pub tls_watch_interval: Option<Duration>,
     /// Indents all JSON, as in development mode.
@@ -32,6 +39,15 @@ pub struct Settings {
     pub use_cache: bool,
     /// `http_config.max_header_bytes`. Zero means 1 MiB.
     pub max_header_bytes: usize,
+    /// `http_config.read_header_timeout`: time from the first byte of an HTTP/1 request to the end of its head. Zero means 30 s.
+    pub read_header_timeout: Duration,
+    /// `http_config.read_timeout`: time for the head of a request, and then for its body. Zero, the default, means no limit.
+    pub read_timeout: Duration,
+    /// `http_config.write_timeout`: time from the head of a request until a read has its response, or a stream is cut off. It also ends
+    /// blocking queries. Zero, the default, means no limit.
+    pub write_timeout: Duration,
+    /// `http_config.idle_timeout`: time after which a connection without a request is closed. Zero, the default, means no limit.
+    pub idle_timeout: Duration,
     /// `limits.http_max_conns_per_client`. Zero means no limit.
     pub max_conns_per_client: usize,
     /// `limits.https_handshake_timeout`: time from accepting an HTTPS connection to the first byte of its first request.
@@ -66,6 +82,17 @@ impl Settings {
     pub(crate) fn serves_ui(&self) -> bool {
         self.ui_enabled || self.ui_dir.is_some()
     }
+
+    /// Time from the first byte of a request to the end of its head.
+    pub(crate) fn head_time_max(&self) -> Duration {
+        let own = limit(self.read_header_timeout).unwrap_or(HEAD_TIME_DEFAULT);
+        limit(self.read_timeout).map_or(own, |whole| whole.min(own))
+    }
+}
+
+/// Returns a timeout of the settings, unless it is turned off.
+pub(crate) fn limit(timeout: Duration) -> Option<Duration> {
+    Some(timeout).filter(|timeout| !timeout.is_zero() && *timeout < TIMEOUT_MAX)
 }
 
 impl Default for Settings {
@@ -74,6 +101,7 @@ impl Default for Settings {
             endpoints: Vec::new(),
             unix_sockets: UnixSocketPermissions::default(),
             tls: proconsul_tls::Policy::default(),
+            tls_ecdh_curves: Vec::new(),
             tls_watch_interval: None,
             always_pretty: false,
             block_endpoints: Vec::new(),
@@ -81,6 +109,10 @@ impl Default for Settings {
             response_headers: Vec::new(),
             use_cache: true,
             max_header_bytes: 0,
+            read_header_timeout: HEAD_TIME_DEFAULT,
+            read_timeout: Duration::ZERO,
+            write_timeout: Duration::ZERO,
+            idle_timeout: Duration::ZERO,
             max_conns_per_client: 200,
             https_handshake_timeout: Duration::from_secs(5),
             kv_max_value_size: 512 * 1024,

@@ -50,22 +50,27 @@ impl HeadScanner {
 /// Percent-encodes the characters of a request line that Go accepts in a URL and hyper does not, such as the quotes of
 /// `?filter=Node=="a"`. Returns the length of the line and its replacement, or `None` if it needs none.
 pub(super) fn escape_request_line(head: &[u8]) -> Option<(usize, Vec<u8>)> {
-    let needs_escape = |byte: &u8| matches!(byte, b'"' | b'#' | b'<' | b'>' | b'`' | 0x80..);
     let start = head.iter().position(|&byte| byte == b' ')?;
     let end = head.iter().skip(start).position(|&byte| byte == b'\n')? + start;
     let (method, target) = head.get(..end)?.split_at(start);
+    Some((end, [method, &escape_target(target)?].concat()))
+}
+
+/// Percent-encodes those characters in the target of a request; `None` if it has none.
+pub(super) fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
+    let needs_escape = |byte: &u8| matches!(byte, b'"' | b'#' | b'<' | b'>' | b'`' | 0x80..);
     if !target.iter().any(needs_escape) {
         return None;
     }
-    let mut line = method.to_vec();
+    let mut escaped = Vec::new();
     for byte in target {
         if needs_escape(byte) {
-            line.extend_from_slice(percent_encoding::percent_encode_byte(*byte).as_bytes());
+            escaped.extend_from_slice(percent_encoding::percent_encode_byte(*byte).as_bytes());
         } else {
-            line.push(*byte);
+            escaped.push(*byte);
         }
     }
-    Some((end, line))
+    Some(escaped)
 }
 
 /// Checks the scanner on any bytes, for property tests and fuzzing.

@@ -16,7 +16,6 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use http::{Version, header::CONNECTION};
@@ -25,7 +24,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
@@ -35,11 +34,9 @@ use super::{
 use crate::{
     clients::{BufferReservation, Connection, Peer, count_rejection},
     dispatch::{self, HttpResponse, ResponseFuture},
+    settings::limit,
     state::State,
 };
-
-/// Time from the first byte of a request to the end of its head.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Bytes that Go allows beyond `max_header_bytes`.
 const HEAD_SLACK_BYTES: usize = 4096;
@@ -66,7 +63,10 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, mut 
     let last_response = 'requests: loop {
         // Some clients send a line end after a body. It does not begin a request, so no time limit starts with it.
         while matches!(stream.input(), b"" | b"\r\n") {
-            stream.read_ahead().await.ok()?;
+            match limit(state.settings.idle_timeout) {
+                None => stream.read_ahead().await.ok()?,
+                Some(idle_max) => Box::pin(timeout(idle_max, stream.read_ahead())).await.ok()?.ok()?,
+            }
         }
         let mut scanner = HeadScanner::default();
         let head = match scanner.scan(stream.input()) {
@@ -120,7 +120,7 @@ async fn read_rest_of_head(
     stream: &mut Stream,
     mut scanner: HeadScanner,
 ) -> Result<Head, &'static str> {
-    let deadline = Instant::now() + HEAD_TIME_MAX;
+    let deadline = Instant::now() + exchange.state.settings.head_time_max();
     let mut reservation = BufferReservation::new(&exchange.connection);
     loop {
         let Ok(read) = timeout_at(deadline, stream.read_ahead()).await else {

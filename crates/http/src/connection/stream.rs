@@ -28,6 +28,9 @@ const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
 /// Time for which the input of a closing connection is discarded.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
+/// The same after a TLS alert. The client may still have to compute its part of the handshake.
+const LINGER_AFTER_ALERT_MAX: Duration = Duration::from_secs(10);
+
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
@@ -59,6 +62,15 @@ impl Stream {
         self.input = input;
     }
 
+    /// Drops the first `count` bytes of the input, and its buffer with the last one.
+    pub(super) fn consume_input(&mut self, count: usize) {
+        if count == self.input.len() {
+            self.input = BytesMut::new();
+        } else {
+            self.input.advance(count);
+        }
+    }
+
     /// Appends to the input what the socket has. The end of the socket's input is an error.
     pub(super) fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut bytes = [MaybeUninit::uninit(); READ_BYTES];
@@ -81,7 +93,17 @@ impl Stream {
 
     /// Sends a last response and closes. Input is discarded for a while, because TCP resets a connection that is closed with unread
     /// bytes, and the client could lose the response.
-    pub(crate) async fn reject(mut self, response: &str) {
+    pub(crate) async fn reject(self, response: &str) {
+        self.close_within(response, LINGER_MAX).await;
+    }
+
+    /// Closes a connection on which a TLS alert has been written. In TLS 1.3 a client whose certificate is refused is sending its
+    /// request meanwhile, and would report a reset of the connection instead of the alert.
+    pub(super) async fn close_after_alert(self) {
+        self.close_within("", LINGER_AFTER_ALERT_MAX).await;
+    }
+
+    async fn close_within(mut self, response: &str, linger_max: Duration) {
         let linger = async {
             self.write_all(response.as_bytes()).await?;
             self.shutdown().await?;
@@ -91,7 +113,7 @@ impl Stream {
             io::Result::Ok(())
         };
         // The connection is closed whatever happens.
-        let _ = timeout(LINGER_MAX, linger).await;
+        let _ = timeout(linger_max, linger).await;
     }
 
     /// Turns a write that has been pending for [`WRITE_STALL_MAX`] into an error.
@@ -113,11 +135,7 @@ impl AsyncRead for Stream {
         }
         let count = self.input.len().min(buffer.remaining());
         buffer.put_slice(&self.input[..count]);
-        if count == self.input.len() {
-            self.input = BytesMut::new();
-        } else {
-            self.input.advance(count);
-        }
+        self.consume_input(count);
         Poll::Ready(Ok(()))
     }
 }

@@ -7,8 +7,12 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use tokio::time::Sleep;
 
-use crate::{clients::InFlight, response::ByteStream};
+use crate::{
+    clients::{InFlight, count_rejection},
+    response::ByteStream,
+};
 
 pub(crate) struct ResponseBody {
     source: Source,
@@ -32,6 +36,20 @@ impl ResponseBody {
 
     pub(super) fn holding(self, in_flight: InFlight) -> Self {
         Self { _in_flight: Some(in_flight), ..self }
+    }
+
+    /// Makes a stream fail at the deadline.
+    pub(super) fn until(mut self, mut deadline: Pin<Box<Sleep>>) -> Self {
+        if let Source::Stream(mut chunks) = self.source {
+            self.source = Source::Stream(Box::pin(futures_util::stream::poll_fn(move |cx| {
+                if deadline.as_mut().poll(cx).is_pending() {
+                    return chunks.as_mut().poll_next(cx);
+                }
+                count_rejection("response_time");
+                Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())))
+            })));
+        }
+        self
     }
 
     pub(crate) fn is_stream(&self) -> bool {

@@ -73,7 +73,7 @@ impl Listener {
         Ok(match self {
             Self::Tcp(listener) => {
                 let (tcp, peer) = listener.accept().await?;
-                (tcp.as_raw_fd(), Stream::new(tcp), Some(SocketAddr::new(peer.ip().to_canonical(), peer.port())))
+                (tcp.as_raw_fd(), Stream::new(tcp), Some(proconsul_mux::listen::canonical(peer)))
             }
             Self::Unix { listener, .. } => {
                 let (unix, _) = listener.accept().await?;

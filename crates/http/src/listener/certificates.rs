@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use proconsul_tls::{
-    Automatic, Incoming, LoadError, Policy, Tls,
+    Automatic, EcdhCurves, Incoming, LoadError, Tls,
     watch::{EVERY_MIN, Look, Watch},
 };
 use rustls::ServerConfig;
 
 use super::ListenError;
+use crate::Settings;
 
 /// The certificates of `tls.https`.
 ///
@@ -24,8 +25,8 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    pub(super) fn load(policy: &Policy) -> Result<Self, ListenError> {
-        let tls = read(policy)?;
+    pub(super) fn load(settings: &Settings) -> Result<Self, ListenError> {
+        let tls = read(settings)?;
         Ok(Self {
             current: server_config(&tls).into(),
             issued: Mutex::default(),
@@ -33,9 +34,9 @@ impl Certificates {
         })
     }
 
-    /// Applies a policy to new connections. No earlier TLS session is resumed.
-    pub(super) fn reload(&self, policy: &Policy) -> Result<(), ListenError> {
-        let (tls, issued) = (read(policy)?, self.issued.lock());
+    /// Applies the settings to new connections. No earlier TLS session is resumed.
+    pub(super) fn reload(&self, settings: &Settings) -> Result<(), ListenError> {
+        let (tls, issued) = (read(settings)?, self.issued.lock());
         apply_issued(&tls, &issued)?;
         let mut files = self.files.lock();
         self.current.store(server_config(&tls));
@@ -109,10 +110,14 @@ fn apply_issued(tls: &Tls, (automatic, roots): &(Automatic, Vec<String>)) -> Res
     applied.map_err(|error| ListenError::Settings(in_words(&error)))
 }
 
-fn read(policy: &Policy) -> Result<Tls, ListenError> {
+fn read(https: &Settings) -> Result<Tls, ListenError> {
+    let policy = &https.tls;
     let mut settings = proconsul_tls::Settings { grpc: policy.clone(), ..Default::default() };
     settings.internal_rpc.use_auto_cert = policy.use_auto_cert;
-    let tls = Tls::load(settings).map_err(|error| ListenError::Settings(in_words(&error)))?;
+    let mut curves = EcdhCurves::default();
+    curves.grpc.clone_from(&https.tls_ecdh_curves);
+    let tls = Tls::load(settings).and_then(|tls| tls.set_ecdh_curves(curves).map(|()| tls));
+    let tls = tls.map_err(|error| ListenError::Settings(in_words(&error)))?;
     if tls.incoming(Incoming::Grpc).is_none() && !policy.use_auto_cert {
         tracing::warn!("HTTPS has no certificate, so every handshake fails: set cert_file and key_file in tls.https");
     }

@@ -1,7 +1,7 @@
 //! Binds TCP ports and Unix sockets.
 use std::{
     fs, io,
-    net::{Ipv6Addr, SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener},
     os::{
         fd::OwnedFd,
         unix::{
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use socket2::{Domain, SockAddr, Socket, TcpKeepalive, Type};
+use socket2::{Domain, SockAddr, SockRef, Socket, TcpKeepalive, Type};
 
 use super::ListenError;
 use crate::{Address, UnixSocketPermissions};
@@ -59,30 +59,13 @@ impl BoundSocket {
     }
 }
 
-/// As in Go, an unspecified address listens on IPv4 and IPv6 where the machine has both.
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip().is_unspecified() {
-        match listen_tcp(SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))) {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
-            bound => return bound,
-        }
-    }
-    listen_tcp(address)
-}
-
 /// Accepted connections inherit `TCP_NODELAY` and keepalive from the listener.
-fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    socket.set_reuse_address(true)?;
-    socket.set_tcp_nodelay(true)?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = proconsul_mux::listen::tcp(address, BACKLOG)?;
+    let options = SockRef::from(&listener);
+    options.set_tcp_nodelay(true)?;
+    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    Ok(listener)
 }
 
 fn bind_unix(path: &Path, ownership: Ownership) -> io::Result<BoundSocket> {

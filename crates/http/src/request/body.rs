@@ -1,22 +1,21 @@
 //! Reads the body of a request within its limits.
-use std::{io, mem, time::Duration};
+use std::{future::poll_fn, io, mem, time::Duration};
 
 use bytes::Bytes;
 use http::StatusCode;
-use http_body::Body;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use proconsul_budget::{LARGE_REQUEST_BYTES, run_on_pool};
 use proconsul_msgpack::Shaped;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use super::Request;
 use crate::{
     clients::{BufferReservation, count_rejection},
+    connection::IncomingBody,
     error::{Error, Result},
     json::{self, Mode},
     response::ByteStream,
+    settings::limit,
 };
 
 /// Largest body of a route that has no specific limit.
@@ -33,7 +32,7 @@ const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// How far the body of a request has been read.
 pub(super) enum BodyState {
-    Unread(Incoming),
+    Unread(IncomingBody),
     /// It was read to its end. Its bytes are charged to the client until the request ends.
     Finished {
         _reservation: Option<BufferReservation>,
@@ -43,8 +42,8 @@ pub(super) enum BodyState {
 }
 
 impl BodyState {
-    pub(super) fn new(body: Option<Incoming>) -> Self {
-        body.filter(|body| !body.is_end_stream()).map_or(Self::Finished { _reservation: None }, Self::Unread)
+    pub(super) fn new(body: Option<IncomingBody>) -> Self {
+        body.filter(|body| !body.is_finished()).map_or(Self::Finished { _reservation: None }, Self::Unread)
     }
 }
 
@@ -52,7 +51,7 @@ impl Request {
     /// The length that the request declares for its body; `None` if the body is chunked. Ask before the body is read.
     pub(crate) fn content_length(&self) -> Option<u64> {
         match &*self.body.lock() {
-            BodyState::Unread(body) => body.size_hint().exact(),
+            BodyState::Unread(body) => body.remaining(),
             _ => Some(0),
         }
     }
@@ -135,7 +134,10 @@ impl Request {
     fn take_body(&self) -> Option<BodyReader> {
         let state = &mut *self.body.lock();
         match mem::replace(state, BodyState::Taken) {
-            BodyState::Unread(body) => Some(BodyReader { body, received_bytes: 0, waited: Duration::ZERO }),
+            BodyState::Unread(body) => {
+                let deadline = limit(self.settings().read_timeout).map(|time_max| Instant::now() + time_max);
+                Some(BodyReader { body, deadline, received_bytes: 0, waited: Duration::ZERO })
+            }
             other => {
                 *state = other;
                 None
@@ -146,28 +148,25 @@ impl Request {
 
 /// Reads the chunks of a body within the time limits. Only the time spent waiting for the client counts.
 struct BodyReader {
-    body: Incoming,
+    body: IncomingBody,
+    /// The end of `http_config.read_timeout`.
+    deadline: Option<Instant>,
     received_bytes: u64,
     waited: Duration,
 }
 
 impl BodyReader {
     async fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
-        loop {
-            let earned = PAUSE_MAX + Duration::from_secs(self.received_bytes / BYTES_PER_SECOND_MIN);
-            let started = Instant::now();
-            let Ok(frame) = timeout(earned.saturating_sub(self.waited).min(PAUSE_MAX), self.body.frame()).await else {
-                count_rejection("body_time");
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "The request body arrived too slowly"));
-            };
-            self.waited += started.elapsed();
-            let Some(frame) = frame else { return Ok(None) };
-            let frame = frame.map_err(|_| io::Error::new(io::ErrorKind::UnexpectedEof, "unexpected EOF"))?;
-            if let Ok(chunk) = frame.into_data() {
-                self.received_bytes += chunk.len() as u64;
-                return Ok(Some(chunk));
-            }
-        }
+        let earned = PAUSE_MAX + Duration::from_secs(self.received_bytes / BYTES_PER_SECOND_MIN);
+        let started = Instant::now();
+        let paced = started + earned.saturating_sub(self.waited).min(PAUSE_MAX);
+        let deadline = self.deadline.map_or(paced, |deadline| deadline.min(paced));
+        let Ok(chunk) = timeout_at(deadline, poll_fn(|cx| self.body.poll_chunk(cx))).await else {
+            count_rejection("body_time");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "The request body arrived too slowly"));
+        };
+        self.waited += started.elapsed();
+        Ok(chunk?.inspect(|chunk| self.received_bytes += chunk.len() as u64))
     }
 }
 

@@ -15,28 +15,31 @@ use crate::{
     state::State,
 };
 
-struct Api {
-    server: Arc<FakeServer>,
+pub(super) struct Api {
+    pub(super) server: Arc<FakeServer>,
     state: Arc<State>,
     clients: Arc<Clients>,
 }
 
 impl Api {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
+        Self::with(Settings { max_header_bytes: 200_000, ..Settings::default() }).await
+    }
+
+    pub(super) async fn with(settings: Settings) -> Self {
         let (server, agent) = FakeServer::start().await;
-        let settings = Settings { max_header_bytes: 200_000, ..Settings::default() };
         Self { server, state: Arc::new(State::new(agent, settings)), clients: Clients::new(0, 0) }
     }
 
     /// Opens a connection that holds `capacity` unread bytes in each direction.
-    fn socket(&self, capacity: usize) -> DuplexStream {
+    pub(super) fn socket(&self, capacity: usize) -> DuplexStream {
         let (client, server) = tokio::io::duplex(capacity);
         let admission = self.clients.admit(None).unwrap();
         tokio::spawn(connection::serve(Arc::clone(&self.state), admission, connection::Stream::new(server), None));
         client
     }
 
-    fn connect(&self) -> Client {
+    pub(super) fn connect(&self) -> Client {
         Client::new(self.socket(1 << 20))
     }
 }

@@ -191,6 +191,15 @@ async fn a_client_without_a_certificate_can_finish_its_request_after_the_alert()
 }
 
 #[tokio::test]
+async fn https_uses_only_the_configured_curves() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let tls_ecdh_curves = vec![proconsul_tls::Curve::P384];
+    let (_, http) = serve(&Settings { tls_ecdh_curves, ..authority.install(dir.path()) }).await;
+    let tls = authority.dial(&http, Some(&authority.client), "h2").await.unwrap();
+    assert_eq!(tls.get_ref().1.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::secp384r1);
+}
+
+#[tokio::test]
 async fn changed_certificate_files_are_used_without_a_reload() {
     let (dir, old, new) = (tempfile::tempdir().unwrap(), Authority::new(), Authority::new());
     let (_, http) = serve(&Settings { tls_watch_interval: Some(Duration::ZERO), ..old.install(dir.path()) }).await;

@@ -1,5 +1,6 @@
 //! The HTTP API, compared with recordings of Consul; see tests/golden/http/README.md.
 mod agent; // the server of a scenario
+mod http2; // sends a request over HTTP/2
 mod normal; // replaces values that differ from run to run
 mod run; // runs a scenario
 mod scenario; // the files' format
@@ -37,8 +38,9 @@ fn replay() {
     replay_all(files(), binary, Role::Server, records);
 }
 
+/// The version of HTTP and the role of the node are independent, so one run covers both.
 #[test]
-fn replay_through_a_client_agent() {
+fn replay_over_http2_through_a_client_agent() {
     replay_all(files(), Path::new(BINARY), Role::Client, false);
 }
 

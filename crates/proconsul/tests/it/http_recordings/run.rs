@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::{
     agent::{Agent, Role, SERVER_BEHIND, fill},
+    http2,
     normal::{self, Known},
     scenario::{Scenario, Step},
 };
@@ -39,7 +40,7 @@ pub(crate) fn run(binary: &Path, file: &Path, role: Role, records: bool) -> Vec<
             continue;
         }
         let place = format!("{name}:{}: {} {}", step.line, step.verb, step.target);
-        let response = match exchange(&agent, step, &variables) {
+        let response = match exchange(&agent, role, step, &variables) {
             Ok(response) => response,
             Err(error) => {
                 failures.push(format!("{place}\n  {error}"));
@@ -74,13 +75,16 @@ pub(crate) fn run(binary: &Path, file: &Path, role: Role, records: bool) -> Vec<
     failures
 }
 
-fn exchange(agent: &Agent, step: &Step, variables: &BTreeMap<String, String>) -> io::Result<Response> {
+fn exchange(agent: &Agent, role: Role, step: &Step, variables: &BTreeMap<String, String>) -> io::Result<Response> {
     let headers: Vec<_> = step.headers.iter().map(|header| fill(header, variables)).collect();
     let headers: Vec<_> = headers.iter().map(String::as_str).collect();
     let (target, body) = (fill(&step.target, variables), fill(&step.body.join("\n"), variables));
     let began = Instant::now();
     loop {
         let response = match step.option("head") {
+            head if role == Role::Client => {
+                http2::request(agent.http, &step.verb, &target, &headers, &body, head.is_none())?
+            }
             Some(_) => http::open(agent.http, &step.verb, &target, &headers, body.as_bytes())?.0,
             None => http::request(agent.http, &step.verb, &target, &headers, body.as_bytes())?,
         };
