@@ -13,7 +13,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::fixture::{Client, FakeServer, get, http2, http2_request, put};
-use crate::{Address, Endpoint, Http, HttpPorts, Network, Settings};
+use crate::{Address, Endpoint, Http, HttpPorts, Network, Settings, clients::Clients, connection, state::State};
 
 const FREE_PORT: Address = Address::Tcp(SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0));
 
@@ -188,6 +188,30 @@ async fn a_client_without_a_certificate_can_finish_its_request_after_the_alert()
     for _ in 0..8 {
         tcp.write_all(b"the rest of the request").await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_to_read_an_alert_is_limited_but_not_by_the_handshake_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = Authority::new().install(dir.path());
+    let tls = proconsul_tls::Tls::load(proconsul_tls::Settings { grpc: settings.tls.clone(), ..Default::default() });
+    let config = tls.unwrap().incoming(proconsul_tls::Incoming::Grpc);
+    let pause = settings.https_handshake_timeout + Duration::from_secs(1);
+    let state = Arc::new(State::new(FakeServer::start().await.1, settings));
+    let (mut client, server) = tokio::io::duplex(1024);
+    tokio::spawn(connection::serve(
+        state,
+        Clients::new(0, 0).admit(None).unwrap(),
+        connection::Stream::new(server),
+        config,
+    ));
+    // A record with an empty ClientHello.
+    client.write_all(b"\x16\x03\x01\0\x04\x01\0\0\0").await.unwrap();
+    for is_open in [true, false] {
+        tokio::time::sleep(pause).await;
+        assert_eq!(client.write_all(b"the request").await.is_ok(), is_open);
+    }
+    assert_eq!(client.read_u8().await.unwrap(), 0x15, "an alert");
 }
 
 #[tokio::test]
