@@ -1,9 +1,9 @@
-//! Starts child programs with the limit of open files that this process was given.
+//! Starts child programs with the limit of open files and the setting for huge pages that this process was given.
 //!
 //! A node raises its own soft limit. A child must not inherit the raised limit: `select` fails on descriptors above 1,023, and some
 //! programs close every possible descriptor when they start. Setting a limit between `fork` and `exec` needs `unsafe`, setting it
-//! afterwards is a race, and a shell would change the environment. So the child starts as this same binary, the *launcher*, which lowers
-//! the limit and replaces itself with the program. The process ID, arguments, environment and exit status are the program's.
+//! afterwards is a race, and a shell would change the environment. So the child starts as this same binary, the *launcher*, which restores
+//! both settings and replaces itself with the program. The process ID, arguments, environment and exit status are the program's.
 use std::{
     env,
     ffi::{OsStr, OsString},
@@ -12,7 +12,7 @@ use std::{
     os::unix::{ffi::OsStrExt, process::CommandExt},
     path::{Path, PathBuf},
     process::{Command, ExitCode},
-    sync::OnceLock,
+    sync::{LazyLock, OnceLock},
 };
 
 use proconsul_types::GoQuoted;
@@ -21,22 +21,23 @@ use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit},
 };
 
-use crate::go_error_text;
+use crate::{go_error_text, huge_pages};
 
-/// First argument of the launcher. The limit, the program and its arguments follow.
+/// First argument of the launcher. The limit, the setting for huge pages, the program and its arguments follow.
 const LAUNCH: &str = "--exec-with-file-limit";
+/// Argument of the launcher for a setting that stays as it is.
+const UNCHANGED: &str = "-";
+/// Argument of the launcher that allows huge pages again.
+const HUGE_PAGES: &str = "huge-pages";
 /// Exit code of a launcher whose program did not start, as in a shell.
 const NOT_STARTED: u8 = 127;
 /// Directories that libc searches if `PATH` is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
-/// Set once the limit has been raised.
-static LAUNCHER: OnceLock<Launcher> = OnceLock::new();
-
-struct Launcher {
-    binary: PathBuf,
-    original_limit: u64,
-}
+/// The original limit, once the limit has been raised.
+static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
+/// Path of the launcher.
+static LAUNCHER: LazyLock<Option<PathBuf>> = LazyLock::new(own_binary);
 
 /// Raises the soft limit of open files to the hard limit, as Go's runtime does. Only a program whose `main` begins with
 /// [`launch_if_requested`] may call it. A failure is logged.
@@ -45,19 +46,22 @@ pub fn raise_file_limit() {
     let Some(original_limit) = limit.current.filter(|_| limit.current != limit.maximum) else { return };
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, limit = original_limit, "the limit of open files cannot be raised; set it with ulimit -n");
-    } else if let Some(binary) = own_binary() {
-        LAUNCHER.get_or_init(|| Launcher { binary, original_limit });
+    } else if LAUNCHER.is_some() {
+        ORIGINAL_LIMIT.get_or_init(|| original_limit);
     } else {
         tracing::warn!("the path of this program is unknown, so scripts inherit its raised limit of open files");
     }
 }
 
-/// Returns a command that runs `program` with the original limit of open files.
+/// Returns a command that runs `program` with the original limit of open files and the original setting for huge pages.
 pub fn command(program: &OsStr) -> Command {
+    let (limit, allows_huge_pages) = (ORIGINAL_LIMIT.get(), huge_pages::is_overridden());
     // A program that cannot start bypasses the launcher, so that `spawn` returns the operating system's error.
-    let Some(launcher) = LAUNCHER.get().filter(|_| can_start(program)) else { return Command::new(program) };
-    let mut command = Command::new(&launcher.binary);
-    command.arg(LAUNCH).arg(launcher.original_limit.to_string()).arg(program);
+    let launcher = LAUNCHER.as_ref().filter(|_| (limit.is_some() || allows_huge_pages) && can_start(program));
+    let Some(launcher) = launcher else { return Command::new(program) };
+    let mut command = Command::new(launcher);
+    command.arg(LAUNCH).arg(limit.map_or_else(|| UNCHANGED.to_owned(), u64::to_string));
+    command.arg(if allows_huge_pages { HUGE_PAGES } else { UNCHANGED }).arg(program);
     command
 }
 
@@ -66,10 +70,16 @@ pub fn command(program: &OsStr) -> Command {
 pub fn launch_if_requested() -> Option<ExitCode> {
     let mut arguments = env::args_os().skip(1);
     arguments.next().filter(|first| first == LAUNCH)?;
-    let limit = arguments.next()?.to_str()?.parse().ok()?;
-    let program = arguments.next()?;
-    // It fails only if the hard limit has since been lowered below the original soft limit.
-    let _lower_already = setrlimit(Resource::Nofile, Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) });
+    let (limit, pages, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
+    if let Ok(limit) = limit.to_str()?.parse() {
+        // It fails only if the hard limit has since been lowered below the original soft limit.
+        let _lower_already =
+            setrlimit(Resource::Nofile, Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) });
+    }
+    huge_pages::restore();
+    if pages == HUGE_PAGES {
+        huge_pages::set_disabled(false);
+    }
     let error = Command::new(&program).args(arguments).exec();
     eprint!("{}", start_error_text(&program, &error));
     Some(NOT_STARTED.into())

@@ -5,6 +5,8 @@
 //! Raft's storage, which never continues past a failure.
 pub mod child; // child programs, and their limit of open files
 mod faults; // damaged files, and errors of a failing disk
+#[doc(hidden)]
+pub mod huge_pages; // transparent huge pages, which a node turns off for itself only
 mod saver; // writes in the background, and retries
 
 pub use faults::{is_disk_fault, set_aside};
