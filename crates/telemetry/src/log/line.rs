@@ -123,7 +123,7 @@ impl<'a> Line<'a> {
     pub(super) fn for_output(&self, form: Form, facility: Option<u8>) -> Vec<u8> {
         let text = self.format(form);
         match facility {
-            Some(facility) => syslog::header(facility, self.level, self.time) + &text,
+            Some(facility) => syslog::header(facility, self.level, syslog::local(self.time)) + &text,
             None => text,
         }
         .into_bytes()

@@ -5,7 +5,8 @@ use std::{
     path::PathBuf,
 };
 
-use time::OffsetDateTime;
+use chrono::{Local, TimeZone};
+use time::{OffsetDateTime, UtcOffset};
 use tracing::Level;
 
 /// Sockets at which a daemon may listen.
@@ -21,6 +22,13 @@ pub(super) fn facility(name: &str) -> Option<u8> {
         [b'L', b'O', b'C', b'A', b'L', digit @ b'0'..=b'7'] => Some(16 + digit - b'0'),
         name => (0..).zip(FACILITIES).find(|(_, known)| known.as_bytes() == name).map(|(number, _)| number),
     }
+}
+
+/// Converts a time to the zone of `TZ` or of the system. A header has no field for the zone, so a daemon reads it as local time
+/// (RFC 3164, section 4.1.2).
+pub(super) fn local(time: OffsetDateTime) -> OffsetDateTime {
+    let seconds = Local.timestamp_opt(time.unix_timestamp(), 0).single().map(|local| local.offset().local_minus_utc());
+    seconds.and_then(|seconds| time.checked_to_offset(UtcOffset::from_whole_seconds(seconds).ok()?)).unwrap_or(time)
 }
 
 /// Formats the beginning of a message. Tag and severities are Consul's, so that rules of the daemon keep matching.
@@ -99,6 +107,23 @@ mod tests {
         assert_eq!(names.map(facility), [Some(16), Some(23), Some(3), None, None]);
         let expected = format!("<133>Jan  1 00:00:00 consul[{}]: ", std::process::id());
         assert_eq!(header(16, Level::INFO, OffsetDateTime::UNIX_EPOCH), expected);
+    }
+
+    #[test]
+    fn a_header_has_the_local_time_with_daylight_saving() {
+        const ZONE: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
+        if std::env::var_os("TZ").is_none_or(|zone| zone != ZONE) {
+            // The zone belongs to the process, so the test starts again in a process of its own.
+            let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+            let output = again.arg("a_header_has_the_local_time").env("TZ", ZONE).output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+            return;
+        }
+        for (seconds, expected) in [(1_704_065_400, "<133>Jan  1 00:30:00 "), (1_719_792_000, "<133>Jul  1 02:00:00 ")]
+        {
+            let header = header(16, Level::INFO, local(OffsetDateTime::from_unix_timestamp(seconds).unwrap()));
+            assert!(header.starts_with(expected), "{header}");
+        }
     }
 
     #[test]
