@@ -22,6 +22,8 @@
 //!
 //! Source: `snapshot/archive.go`, `snapshot/snapshot.go`; `golden/snapshots`.
 
+#[cfg(unix)]
+mod directory; // writer of a whole directory
 mod error; // errors of reading, with Consul's texts
 mod meta; // contents of `meta.json`
 mod read; // reader of snapshot files
@@ -29,6 +31,9 @@ mod sums; // checksums, as sha256sum writes them
 mod tar; // the subset of tar that snapshot files use
 mod write; // writer of snapshot files
 
+#[cfg(unix)]
+#[doc(hidden)]
+pub use directory::write_directory;
 pub use error::{ArchiveError, Damage};
 pub use meta::{Configuration, Meta, Server};
 pub use read::{META_BYTES_MAX, SUMS_BYTES_MAX, read_archive};

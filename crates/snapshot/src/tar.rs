@@ -5,6 +5,15 @@ use crate::error::Damage;
 /// Size of a block, in bytes; headers and files are padded to it.
 pub(crate) const BLOCK: usize = 512;
 
+/// Longest name that fits into a header.
+pub(crate) const NAME_BYTES_MAX: usize = at::NAME.end;
+
+/// Type flags of headers.
+pub(crate) const FILE: u8 = b'0';
+pub(crate) const DIRECTORY: u8 = b'5';
+/// GNU tar's part whose content is the name of the next part.
+pub(crate) const LONG_NAME: u8 = b'L';
+
 /// Positions of a header's fields.
 mod at {
     use std::ops::Range;
@@ -42,15 +51,20 @@ pub(crate) enum Kind {
 
 /// Makes a file's header.
 pub(crate) fn header(name: &str, size: u64, modified: u64) -> [u8; BLOCK] {
+    header_of(FILE, name.as_bytes(), size, modified)
+}
+
+/// Makes the header of a part of any type. The name is cut at [`NAME_BYTES_MAX`].
+pub(crate) fn header_of(kind: u8, name: &[u8], size: u64, modified: u64) -> [u8; BLOCK] {
     let mut block = [0; BLOCK];
-    let text = name.as_bytes();
-    block[..text.len()].copy_from_slice(text);
-    octal(&mut block[at::MODE], 0o600);
+    let length = name.len().min(NAME_BYTES_MAX);
+    block[..length].copy_from_slice(&name[..length]);
+    octal(&mut block[at::MODE], if kind == DIRECTORY { 0o700 } else { 0o600 });
     octal(&mut block[at::UID], 0);
     octal(&mut block[at::GID], 0);
     number(&mut block[at::SIZE], size);
     number(&mut block[at::MTIME], modified);
-    block[at::KIND] = b'0';
+    block[at::KIND] = kind;
     block[at::MAGIC].copy_from_slice(b"ustar\x0000");
     for dev in at::DEV {
         octal(&mut block[dev], 0);

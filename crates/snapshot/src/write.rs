@@ -51,7 +51,7 @@ fn part(out: &mut impl Write, name: &str, bytes: &[u8], modified: u64) -> io::Re
     pad(out, bytes.len() as u64)
 }
 
-fn pad(out: &mut impl Write, size: u64) -> io::Result<()> {
+pub(crate) fn pad(out: &mut impl Write, size: u64) -> io::Result<()> {
     out.write_all(&[0; tar::BLOCK][..tar::padding(size)])
 }
 
