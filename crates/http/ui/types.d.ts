@@ -38,6 +38,7 @@ declare namespace Api {
     Healthy: boolean; LastContact: string; LastIndex: number;
   }
   interface Autopilot { Healthy: boolean; FailureTolerance: number; Servers: Maybe<Server[]> }
+  interface ListedMember { Name: string; Tags: Texts }
   interface Member { Tags: Texts; Status: number; StatusAgeSeconds: number; Why: string[] | null }
   interface Session {
     ID: string; Name: string; Behavior: string; TTL: string; NodeChecks: Maybe<string[]>;

@@ -41,3 +41,6 @@ export function upstreamText({ DestinationName, DestinationType, DestinationPeer
   const name = DestinationType === "prepared_query" ? `query ${DestinationName}` : DestinationName;
   return [name, ...settings([["in", Datacenter], ["at peer", DestinationPeer]])].join(" ");
 }
+
+/** The program of a gossip member: only proconsul sets this tag, to its version. @param {{Tags: Texts}} member */
+export const programOf = ({ Tags }) => (Tags.proconsul ? `proconsul ${Tags.proconsul}` : "Consul");

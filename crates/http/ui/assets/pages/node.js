@@ -9,6 +9,7 @@ import { span } from "../tables.js";
 import {
   badge, blank, card, command, compare, facts, heading, instanceLink, link, named, notice, pending, serviceLink, table, tags,
 } from "../widgets.js";
+import { programOf } from "../words.js";
 
 /** @template T @typedef {import("../live.js").Feed<T>} Feed */
 /** @typedef {import("../live.js").Page} Page */
@@ -64,6 +65,7 @@ export default function open(page) {
       h("section", facts([
         ["Address", node.Address],
         ["Agent", member?.data ? (member.data.Tags.role === "consul" ? "server" : "client") : member?.data === null && "none"],
+        ["Program", member?.data && programOf(member.data)],
         ["Gossip", member?.data && MEMBER_STATES[member.data.Status]],
         ["Version", node.Meta?.["consul-version"] ?? member?.data?.Tags.build?.split(":")[0]],
         ["ID", node.ID && h("span.mono", node.ID)],

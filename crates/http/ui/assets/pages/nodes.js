@@ -1,10 +1,15 @@
-// The list of nodes, joined from the nodes without their services and from the failing checks.
+// The list of nodes, joined from the nodes without their services, the failing checks and the gossip members.
+import { agent, here } from "../address.js";
 import { h } from "../dom.js";
 import { HEALTH_FILTERS, assess, byHealth, followFailing, groupBy, summary } from "../health.js";
 import { List, lines } from "../list.js";
 import { badge, blank, command, count, heading, hiddenByAcls, named, nodeLink, pending, tags } from "../widgets.js";
+import { programOf } from "../words.js";
 
-/** @typedef {{node: Api.Node, services: number} & ReturnType<typeof assess>} Row `services` counts failing instances. */
+/** @typedef {{node: Api.Node, services: number, program: string} & ReturnType<typeof assess>} Row `services` counts failing instances. */
+
+/** The list of members has no blocking query, and is large in a large cluster. */
+const MEMBERS_INTERVAL_MS = 30_000;
 
 /** The metadata that users have set. @param {Api.Node} node */
 const ownMeta = (node) =>
@@ -15,18 +20,22 @@ export default function open(page) {
   /** @type {import("../live.js").Feed<Api.Node[]>} */
   const nodes = page.follow("catalog/nodes");
   const failing = followFailing(page);
+  /** The agent knows only the members of its own datacenter. @type {import("../live.js").Feed<Api.ListedMember[]> | undefined} */
+  const members = here.peer || here.dc !== agent.datacenter ? undefined
+    : page.follow("agent/members", { every: MEMBERS_INTERVAL_MS, optional: true });
   let isHealthKnown = false;
   /** @type {List<Row>} */
   const list = new List(page, {
     noun: "node",
     key: (row) => row.node.Node,
-    text: ({ node }) => `${node.Node} ${node.Address} ${ownMeta(node).join(" ")}`,
+    text: ({ node, program }) => `${node.Node} ${node.Address} ${program} ${ownMeta(node).join(" ")}`,
     filters: HEALTH_FILTERS,
     columns: [
       ["Node", "", (row) => lines(nodeLink(row.node.Node),
         summary(row.failing) ?? (row.services > 0 && `${count(row.services, "service")} failing`))],
       ["Health", "s", (row) => (isHealthKnown ? badge(row.health) : h("span.note", "…"))],
       ["Address", "m minor", (row) => named(row.node.Address)],
+      ["Program", "m wide-only", (row) => row.program],
       ["Metadata", "l wide-only", (row) => tags(ownMeta(row.node))],
     ],
   });
@@ -35,10 +44,11 @@ export default function open(page) {
   page.draw = () => {
     isHealthKnown = failing.checks() !== undefined;
     const checks = groupBy(failing.checks() ?? [], (check) => check.Node);
+    const programs = new Map(members?.data?.map((member) => [member.Name, programOf(member)]));
     const rows = nodes.data?.map((node) => {
       const own = checks.get(node.Node) ?? [];
       const services = new Set(own.map((check) => check.ServiceID).filter(Boolean)).size;
-      return { node, services, ...assess(own.filter((check) => !check.ServiceID)) };
+      return { node, services, program: programs.get(node.Node) ?? "", ...assess(own.filter((check) => !check.ServiceID)) };
     });
     // The agent has sorted the nodes by name, and this sort is stable.
     rows?.sort((a, b) => byHealth(a.health, b.health));
