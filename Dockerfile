@@ -5,10 +5,12 @@ COPY . .
 RUN cargo build --release --locked -p proconsul
 
 FROM debian:bookworm-slim
-# curl is for readiness probes and script checks; tini reaps the children of those scripts.
+# Probes and script checks find the tools of Consul's image, with BusyBox for those that Debian lacks: wget, nc, ip, ping, ps.
+# tini reaps the children of those scripts.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates curl tini \
+    && apt-get install -y --no-install-recommends busybox ca-certificates curl iptables jq openssl tini tzdata \
     && rm -rf /var/lib/apt/lists/* \
+    && for tool in $(busybox --list); do command -v "$tool" >/dev/null || ln -s busybox "/usr/bin/$tool"; done \
     && groupadd --gid 1000 consul \
     && useradd --uid 100 --non-unique --gid consul --no-create-home consul \
     && install -d -o consul -g consul /consul/data /consul/config

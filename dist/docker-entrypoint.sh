@@ -5,21 +5,46 @@ set -eu
 data=${CONSUL_DATA_DIR:-/consul/data}
 config=${CONSUL_CONFIG_DIR:-/consul/config}
 
+# Prints -FLAG=ADDRESS with the first IPv4 address of an interface, or nothing if no interface is named.
+interface_flag() {
+  [ -n "$2" ] || return 0
+  address=$(ip -o -4 address show dev "$2" | sed -n '1s|.* inet \([0-9.]*\).*|\1|p')
+  if [ -z "$address" ]; then
+    echo "The interface '$2' for -$1 has no IPv4 address: name another, or wait until it is up" >&2
+    return 1
+  fi
+  printf '%s\n' "-$1=$address"
+}
+
+[ -z "${CONSUL_LOCAL_CONFIG:-}" ] || printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
+
 case ${1:-} in
   agent)
     shift
-    [ -z "${CONSUL_LOCAL_CONFIG:-}" ] || printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
-    [ -z "${CONSUL_BIND_INTERFACE:-}" ] || set -- "-bind={{ GetInterfaceIP \"$CONSUL_BIND_INTERFACE\" }}" "$@"
-    [ -z "${CONSUL_CLIENT_INTERFACE:-}" ] || set -- "-client={{ GetInterfaceIP \"$CONSUL_CLIENT_INTERFACE\" }}" "$@"
-    set -- consul agent "-data-dir=$data" "-config-dir=$config" "$@"
+    bind=${CONSUL_BIND:-$(interface_flag bind "${CONSUL_BIND_INTERFACE:-}")}
+    client=${CONSUL_CLIENT:-$(interface_flag client "${CONSUL_CLIENT_INTERFACE:-}")}
+    # shellcheck disable=SC2086 # Each variable holds whole flags, such as `-bind 10.0.0.1`.
+    set -- consul agent "-data-dir=$data" "-config-dir=$config" $bind $client "$@"
     ;;
   '' | -*) set -- consul "$@" ;;
   *) if consul help "$1" >/dev/null 2>&1; then set -- consul "$@"; fi ;;
 esac
 
-if [ "$1" = consul ] && [ "$(id -u)" = 0 ] && [ -z "${CONSUL_DISABLE_PERM_MGMT+set}" ]; then
-  # A mounted volume belongs to root at first. A read-only one stays as it is.
-  chown -R consul:consul "$data" "$config" 2>/dev/null || true
-  set -- setpriv --reuid consul --regid consul --init-groups "$@"
+case $1 in
+  consul | proconsul) ;;
+  *) exec "$@" ;;
+esac
+if [ "$(id -u)" != 0 ] || [ -n "${CONSUL_DISABLE_PERM_MGMT+set}" ]; then exec "$@"; fi
+
+uid=${CONSUL_UID:-$(id -u consul)}
+gid=${CONSUL_GID:-$(id -g consul)}
+# A mounted volume belongs to root at first. Its files are often the host's, so they keep their owner, as does a read-only volume.
+for directory in "$data" "$config"; do
+  [ "$(stat -c %u "$directory" 2>/dev/null)" = "$uid" ] || chown "$uid:$gid" "$directory" 2>/dev/null || true
+done
+if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
+  set -- --inh-caps +net_bind_service --ambient-caps +net_bind_service "$@"
 fi
-exec "$@"
+home=$(getent passwd "$uid" | cut -d : -f 6)
+export HOME="${home:-/}"
+exec setpriv --reuid "$uid" --regid "$gid" --clear-groups "$@"

@@ -18,12 +18,15 @@ const USAGE: &str = "\
 cargo xtask dist [--binary PATH] [--out DIR]
 
 Builds the stripped release binary, and writes a .tar.gz and a .deb with it, its systemd unit, manual page and shell completions.
-Needs tar, gzip and dpkg-deb.
+Needs tar, gzip, readelf and dpkg-deb.
 
   --binary PATH  pack this binary, do not build one
   --out DIR      where to write; default: target/dist";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Maintainer scripts in `dist/debian`.
+const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// Files that the binary prints: their places below `usr`, and the arguments that print them.
 const GENERATED: [(&str, &[&str]); 4] = [
@@ -89,8 +92,11 @@ fn debian_package(root: &Path, out: &Path, gzip_level: u8) -> Result<PathBuf> {
     };
     let template = fs::read_to_string(workspace_root().join("dist/debian/control"))?;
     let control = template.replace("@VERSION@", VERSION).replace("@ARCHITECTURE@", architecture);
+    let control = control.replace("@LIBC@", &libc_version(&root.join("usr/bin/proconsul"))?);
     write(&root.join("DEBIAN/control"), control.as_bytes(), 0o644)?;
-    write(&root.join("DEBIAN/postinst"), &fs::read(workspace_root().join("dist/debian/postinst"))?, 0o755)?;
+    for script in SCRIPTS {
+        write(&root.join("DEBIAN").join(script), &fs::read(workspace_root().join("dist/debian").join(script))?, 0o755)?;
+    }
     succeed(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
     let package = out.join(format!("proconsul_{VERSION}_{architecture}.deb"));
     let level = format!("-z{gzip_level}");
@@ -98,6 +104,20 @@ fn debian_package(root: &Path, out: &Path, gzip_level: u8) -> Result<PathBuf> {
         Command::new("dpkg-deb").args(["--root-owner-group", "-Zgzip", &level, "--build"]).arg(root).arg(&package),
     )?;
     Ok(package)
+}
+
+/// Returns the oldest glibc with which a binary starts.
+fn libc_version(binary: &Path) -> Result<String> {
+    let output = Command::new("readelf").args(["--version-info", "--wide"]).arg(binary).output().context("readelf")?;
+    ensure!(output.status.success(), "readelf: {}", String::from_utf8_lossy(&output.stderr));
+    // A static binary needs none.
+    Ok(newest_glibc(&String::from_utf8_lossy(&output.stdout)).unwrap_or("2").to_owned())
+}
+
+fn newest_glibc(symbols: &str) -> Option<&str> {
+    let numbers = |version: &str| version.split('.').map(|number| number.parse().ok()).collect::<Option<Vec<u32>>>();
+    let versions = symbols.split_whitespace().filter_map(|word| word.strip_prefix("GLIBC_"));
+    versions.filter_map(|version| Some((numbers(version)?, version))).max().map(|(_, version)| version)
 }
 
 fn archive(root: &Path, out: &Path) -> Result<PathBuf> {
@@ -119,15 +139,32 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
 pub(crate) fn check() -> Result<()> {
     succeed(
         Command::new("shellcheck")
-            .args(["dist/docker-entrypoint.sh", "dist/debian/postinst"])
+            .arg("dist/docker-entrypoint.sh")
+            .args(SCRIPTS.map(|script| format!("dist/debian/{script}")))
             .current_dir(workspace_root()),
     )?;
     let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
     stage(&build_proconsul(Profile::Debug)?, &root.path().join("usr"))?;
     // The debug binary is large, and the best compression of it would take most of this step's time.
     let package = debian_package(root.path(), out.path(), 1)?;
+    for script in SCRIPTS {
+        let shown = Command::new("dpkg-deb").arg("--info").arg(&package).arg(script).output()?;
+        ensure!(shown.status.success(), "the package has no {script}");
+    }
     succeed(Command::new("dpkg-deb").arg("--extract").arg(package).arg(out.path()))?;
     let page = out.path().join("usr/share/man/man1/proconsul.1.gz");
     succeed(Command::new("zgrep").args(["-q", "^.TH proconsul"]).arg(page))?;
     succeed(Command::new(out.path().join("usr/bin/proconsul")).arg("version"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_glibc_is_found_by_its_numbers() {
+        let symbols =
+            "Name: GLIBC_2.9  Flags: none\nName: GLIBC_2.34\nName: GLIBC_2.2.5\nName: GLIBC_PRIVATE\nName: GCC_4.2.0";
+        assert_eq!((newest_glibc(symbols), newest_glibc("")), (Some("2.34"), None));
+    }
 }
