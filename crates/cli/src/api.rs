@@ -10,8 +10,12 @@ use anyhow::{Context, Result};
 
 pub(crate) use {
     client::Client,
-    flags::{ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings},
+    flags::{
+        ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings, TenancyFlags, flag_or_variable, switch,
+        variable, without_port,
+    },
     request::{Fields, HttpError, Request},
+    tls::TlsSettings,
 };
 
 /// Runs a command to its end on a new runtime.

@@ -37,10 +37,15 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     let _nowhere_to_report = error.print();
     ExitCode::from(match error.kind() {
         ErrorKind::DisplayHelp => 0,
-        ErrorKind::InvalidSubcommand => UNKNOWN_COMMAND,
+        ErrorKind::InvalidSubcommand if !names_a_command() => UNKNOWN_COMMAND,
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if std::env::args_os().len() == 1 => UNKNOWN_COMMAND,
         _ => 1,
     })
+}
+
+/// True if the first argument is a command, so that only its subcommand can be unknown.
+fn names_a_command() -> bool {
+    std::env::args_os().nth(1).is_some_and(|name| Cli::command().find_subcommand(name).is_some())
 }
 
 /// Prints the version in Consul's form. The revision tells an operator which program this is.

@@ -1,6 +1,7 @@
 //! The command line. Flags are named like Consul's.
 mod configuration; // files and flags of `server` and `agent`
 mod groups; // the commands in the help, by purpose
+mod words; // command lines as Consul reads them
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -11,6 +12,7 @@ pub(crate) use configuration::Configuration;
 /// Consul's servers and client agents, with their commands and diagnostic tools.
 #[derive(Debug, Parser)]
 #[command(name = "proconsul", disable_version_flag = true, arg_required_else_help = true, after_help = EXIT_CODES)]
+#[command(args_override_self = true)]
 pub(crate) struct Cli {
     /// Print JSON where the output is data.
     #[arg(long, global = true)]
@@ -27,8 +29,13 @@ impl Cli {
     /// work of a short command.
     pub(crate) fn from_words(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let root = groups::with_grouped_help(Self::command());
-        let words = with_two_dashes(&root, words);
+        let words = words::for_clap(&root, words);
         let mut matches = root.try_get_matches_from(words)?;
+        if matches.get_flag("version") && matches.subcommand_name().is_some_and(|name| name != "version") {
+            return Err(
+                Self::command().error(ErrorKind::ArgumentConflict, "--version takes no command: leave one of them out")
+            );
+        }
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut Self::command()))
     }
 
@@ -48,7 +55,8 @@ const EXIT_CODES: &str = "Exit codes:
   2  the command line is invalid
   3  the server returned an error
   4  no response: unreachable, connection closed, or timed out
-kv, catalog, services, lock, watch, info, monitor, reload, maint, login and logout have Consul's: 1 for every failure.";
+kv, catalog, services, lock, watch, info, monitor, reload, maint, login, logout, debug and resource have Consul's: 1 for
+every failure.";
 
 const SIGNALS: &str = "Signals:
   SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
@@ -83,7 +91,7 @@ pub(crate) enum Command {
     Top(crate::admin::TopArguments),
     #[command(flatten)]
     Gossip(crate::gossip::Command),
-    /// Manage the Raft peers and autopilot of a proconsul or Consul cluster.
+    /// Manage the Raft peers, autopilot and feature gates of a proconsul or Consul cluster.
     #[command(subcommand)]
     Operator(Box<crate::operator::Command>),
     /// Manage the ACL tokens, policies, roles and auth methods of a proconsul or Consul cluster.
@@ -117,7 +125,7 @@ pub(crate) enum Command {
     Bench(crate::bench::Arguments),
     /// Open a local plaintext port in front of a server's internal gRPC.
     GrpcProxy(crate::grpc_proxy::Arguments),
-    /// Save, restore and inspect snapshots in Consul's format.
+    /// Save, restore, inspect and decode snapshots in Consul's format.
     #[command(subcommand)]
     Snapshot(crate::snapshot::Command),
     /// Create a CA and certificates for tests.
@@ -129,6 +137,8 @@ pub(crate) enum Command {
     /// Print the manual page, for packages.
     #[command(hide = true)]
     ManualPage,
+    #[command(hide = true, about = crate::left_out::EXEC)]
+    Exec,
     /// Print the version.
     Version(VersionArguments),
 }
@@ -168,62 +178,7 @@ pub(crate) struct ServerArguments {
 /// Returns the words that the parser gets for a command line.
 #[cfg(test)]
 pub(crate) fn arguments(given: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    with_two_dashes(&Cli::command(), given)
-}
-
-/// Rewrites flags with one dash, as Consul's users write them, to flags with two.
-///
-/// Only names of the command's own long flags are changed, so `-d '{}'` stays as it is.
-fn with_two_dashes(root: &clap::Command, given: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let mut command = root;
-    let mut words = given.into_iter();
-    let mut changed: Vec<OsString> = words.next().into_iter().collect();
-    let mut is_daily = false;
-    while let Some(word) = words.next() {
-        if is_daily && !command.has_subcommands() {
-            changed.extend(crate::daily::go_arguments(command, std::iter::once(word).chain(words)));
-            return changed;
-        }
-        let text = word.to_str().unwrap_or_default();
-        if text == "--" {
-            changed.push(word);
-            changed.extend(words);
-            return changed;
-        }
-        if let Some((flag, is_on)) = switch_with_value(command, text) {
-            changed.extend(is_on.then(|| format!("--{flag}").into()));
-            continue;
-        }
-        let name = text.strip_prefix('-').map(|rest| rest.split('=').next().unwrap_or(rest));
-        let is_flag = |name: &str| {
-            let named =
-                |flag: &clap::Arg| flag.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name));
-            let known = |command: &clap::Command| command.get_arguments().any(named);
-            name == "help" || known(command) || known(root)
-        };
-        match name {
-            None => {
-                is_daily |= std::ptr::eq(command, root) && crate::daily::Command::has_subcommand(text);
-                is_daily |= command.get_name() == "connect" && text == "envoy";
-                command = command.find_subcommand(text).unwrap_or(command);
-                changed.push(word);
-            }
-            Some(name) if name.len() > 1 && is_flag(name) => {
-                let mut flag = OsString::from("-");
-                flag.push(&word);
-                changed.push(flag);
-            }
-            Some(_) => changed.push(word),
-        }
-    }
-    changed
-}
-
-/// Reads `-flag=true` or `-flag=false`, which Go's commands take for every flag without a value.
-fn switch_with_value<'w>(command: &clap::Command, word: &'w str) -> Option<(&'w str, bool)> {
-    let (name, value) = word.strip_prefix("--").or(word.strip_prefix('-'))?.split_once('=')?;
-    let flag = command.get_arguments().find(|flag| flag.get_long() == Some(name))?;
-    matches!(flag.get_action(), clap::ArgAction::SetTrue).then_some((name, crate::operator::boolean(value).ok()?))
+    words::for_clap(&Cli::command(), given)
 }
 
 #[cfg(test)]
@@ -238,11 +193,11 @@ mod tests {
     fn a_flag_may_have_one_dash_as_consuls_have() {
         for (given, meant) in [
             ("proconsul tls cert create -server -dc=dc2", "proconsul tls cert create --server --dc=dc2"),
-            ("proconsul -json tls ca create -days 3", "proconsul --json tls ca create --days 3"),
+            ("proconsul -json tls ca create -days 3", "proconsul --json tls ca create --days=3"),
             ("proconsul server -dev -json", "proconsul server --dev --json"),
             ("proconsul rpc call KVS.Get -d {} -server h:1", "proconsul rpc call KVS.Get -d {} --server h:1"),
-            ("proconsul rpc call KVS.Get -d{} -x -nonsense", "proconsul rpc call KVS.Get -d{} -x -nonsense"),
-            ("proconsul tls ca create -- -days", "proconsul tls ca create -- -days"),
+            ("proconsul rpc call KVS.Get -d{} -x -nonsense", "proconsul rpc call KVS.Get -d{} -x --nonsense"),
+            ("proconsul snapshot save -- -stale", "proconsul snapshot save -- -stale"),
             ("proconsul server --admin-port -1", "proconsul server --admin-port -1"),
             ("proconsul operator raft list-peers -datacenter=a", "proconsul operator raft list-peers --datacenter=a"),
             ("proconsul intention create -allow=false --deny=true a b", "proconsul intention create --deny a b"),

@@ -91,8 +91,8 @@ struct Change {
     /// Check-and-set: change the entry only if it is at --modify-index.
     #[arg(long)]
     cas: bool,
-    /// ModifyIndex that the entry must have; 0: it must not exist.
-    #[arg(long, value_name = "INDEX", default_value = "0", requires = "cas", value_parser = whole::<u64>)]
+    /// With --cas: ModifyIndex that the entry must have; 0: it must not exist.
+    #[arg(long, value_name = "INDEX", default_value = "0", value_parser = whole::<u64>)]
     modify_index: u64,
     #[command(flatten)]
     remote: Remote,
@@ -163,6 +163,7 @@ async fn list(List { kind, filter, remote }: &List) -> Result<Output> {
 }
 
 async fn delete(Delete { kind, name, filename, change }: &Delete) -> Result<Output> {
+    ensure!(change.cas || change.modify_index == 0, "Cannot specify -modify-index without -cas");
     ensure!(!change.cas || change.modify_index > 0, "Must specify a -modify-index greater than 0 with -cas");
     let entry = match filename.as_deref().map(load).transpose()? {
         Some(whole) => bare(&whole.kind(), whole.name().clone()),

@@ -32,6 +32,8 @@ pub(crate) enum Command {
     /// Start Envoy as a sidecar or a gateway, or print its bootstrap.
     #[command(after_help = envoy::HELP)]
     Envoy(Box<envoy::Arguments>),
+    #[command(hide = true, about = crate::left_out::PROXY)]
+    Proxy,
 }
 
 #[derive(Debug, Subcommand)]

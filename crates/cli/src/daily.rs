@@ -5,12 +5,15 @@
 mod agent; // info, monitor, reload and maint
 mod catalog; // catalog
 mod child; // child processes, and signals that stop a command
+mod debug; // debug
 pub(crate) mod envoy; // connect envoy
-mod go_flags; // command lines as Go's package flag reads them
+mod go_flags; // values as Go reads them
 mod kv; // kv
 mod lock; // lock
 mod login; // login and logout
+pub(crate) mod operator; // operator usage and operator feature
 mod output; // lines and columns
+pub(crate) mod resource; // resource
 mod services; // services
 mod watch; // watch
 
@@ -21,7 +24,7 @@ use clap::Subcommand;
 
 use crate::api::{ClientFlags, QueryFlags, block_on};
 
-pub(crate) use go_flags::{go_arguments, is_chosen};
+pub(crate) use go_flags::is_chosen;
 
 /// First words of an error of a read.
 const QUERYING: &str = "Error querying Consul agent";
@@ -55,6 +58,12 @@ pub(crate) enum Command {
     Login(Box<login::Arguments>),
     /// Delete the ACL token of a login.
     Logout(Box<QueryFlags>),
+    /// Record an agent's log, metrics, profiles and configuration in an archive.
+    #[command(after_help = debug::HELP)]
+    Debug(Box<debug::Arguments>),
+    /// Read, list, apply and delete the resources of Consul's v2 API.
+    #[command(subcommand)]
+    Resource(Box<resource::Command>),
 }
 
 pub(crate) fn run(command: &Command, json: bool) -> ExitCode {
@@ -66,12 +75,18 @@ pub(crate) fn run_envoy(arguments: &envoy::Arguments) -> ExitCode {
     block_on(Box::pin(envoy::run(arguments))).map_or_else(failure, |()| ExitCode::SUCCESS)
 }
 
+/// Runs `operator usage` or `operator feature`, whose siblings are no daily commands.
+pub(crate) fn run_operator(command: &operator::Command, json: bool) -> ExitCode {
+    block_on(Box::pin(operator::run(command, json))).map_or_else(failure, |()| ExitCode::SUCCESS)
+}
+
 fn failure(error: anyhow::Error) -> ExitCode {
     eprintln!("{error:#}");
     ExitCode::FAILURE
 }
 
 async fn dispatch(command: &Command, json: bool) -> Result<ExitCode> {
+    child::survive_idle_signals();
     match command {
         Command::Kv(command) => Box::pin(kv::run(command, json)).await,
         Command::Catalog(command) => Box::pin(catalog::run(command, json)).await,
@@ -84,6 +99,8 @@ async fn dispatch(command: &Command, json: bool) -> Result<ExitCode> {
         Command::Maint(arguments) => Box::pin(agent::maint(arguments, json)).await,
         Command::Login(arguments) => Box::pin(login::login(arguments)).await,
         Command::Logout(flags) => Box::pin(login::logout(flags)).await,
+        Command::Debug(arguments) => Box::pin(debug::run(arguments)).await,
+        Command::Resource(command) => Box::pin(resource::run(command, json)).await,
     }
     .map(|()| ExitCode::SUCCESS)
 }

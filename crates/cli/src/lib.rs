@@ -15,7 +15,7 @@ mod cli; // the command line
 mod completion; // proconsul completion
 mod config_entry; // proconsul config
 mod connect; // proconsul connect
-mod daily; // proconsul kv, catalog, services, lock, watch, info, monitor, reload, maint, login and logout
+mod daily; // proconsul kv, catalog, services, lock, watch, info, monitor, reload, maint, login, logout, debug and resource
 mod decode; // proconsul decode
 mod doctor; // proconsul doctor
 mod exit; // exit codes
@@ -24,6 +24,7 @@ mod gossip; // proconsul members, join, leave, force-leave, keygen, keyring, eve
 mod grpc_proxy; // proconsul grpc-proxy
 mod input; // texts from files, the standard input and flags
 mod intention; // proconsul intention
+mod left_out; // commands of Consul that only explain their absence
 mod memory; // return of freed memory
 mod migrate; // proconsul migrate
 mod number; // numbers on the command line
@@ -42,9 +43,14 @@ use std::process::ExitCode;
 use proconsul_config as config;
 use proconsul_telemetry as telemetry;
 
+/// For the fuzz target.
+#[doc(hidden)]
+pub use daily::resource::definition::parse as parse_resource_definition;
+
 /// Runs the command that the process's arguments name, and returns its exit code.
 #[doc(hidden)]
 pub fn run() -> ExitCode {
+    memory::avoid_huge_pages();
     if let Some(code) = proconsul_os::child::launch_if_requested() {
         return code;
     }
@@ -58,6 +64,9 @@ pub fn run() -> ExitCode {
     let json = cli.json;
     let mut success = ExitCode::SUCCESS;
     let command = cli.into_command();
+    if !matches!(command, cli::Command::Server(_) | cli::Command::Agent(_)) {
+        proconsul_os::huge_pages::restore();
+    }
     let consuls_failure = is_consul.then(|| exit::consuls_code(&command));
     let result = match command {
         cli::Command::Server(arguments) => server::run(arguments, json),
@@ -73,9 +82,14 @@ pub fn run() -> ExitCode {
         cli::Command::Connect(command) => match *command {
             connect::Command::Ca(command) => connect::run(&command, json),
             connect::Command::Envoy(arguments) => return daily::run_envoy(&arguments),
+            connect::Command::Proxy => Err(anyhow::anyhow!(left_out::PROXY)),
         },
+        cli::Command::Exec => Err(anyhow::anyhow!(left_out::EXEC)),
         cli::Command::Gossip(command) => gossip::run(&command, json),
-        cli::Command::Operator(command) => operator::run(&command, json),
+        cli::Command::Operator(command) => match *command {
+            operator::Command::Servers(command) => operator::run(&command, json),
+            operator::Command::Http(command) => return daily::run_operator(&command, json),
+        },
         cli::Command::Acl(command) => acl::run(&command, json),
         cli::Command::Config(command) => config_entry::run(&command, json),
         cli::Command::Intention(command) => intention::run(&command, json),
@@ -104,6 +118,7 @@ pub fn run() -> ExitCode {
         }
     };
     let code = match result {
+        Ok(()) if print::has_failed() => ExitCode::FAILURE,
         Ok(()) => success,
         Err(error) => {
             eprintln!("Error: {error:#}");

@@ -12,10 +12,11 @@ use serde_json::Value;
 use tokio::runtime;
 
 use crate::print;
-use arguments::{Autopilot, Raft};
+use arguments::{Autopilot, Raft, ServerCommand};
 
 pub(crate) use {
     arguments::{Command, boolean},
+    raft::peers,
     remote::Remote,
 };
 
@@ -32,16 +33,16 @@ impl Output {
     }
 }
 
-pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
+pub(crate) fn run(command: &ServerCommand, json: bool) -> Result<()> {
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let output = match command {
-            Command::Raft(Raft::ListPeers(remote)) => raft::list_peers(remote).await,
-            Command::Raft(Raft::RemovePeer(arguments)) => raft::remove_peer(arguments).await,
-            Command::Raft(Raft::TransferLeader(arguments)) => raft::transfer_leader(arguments).await,
-            Command::Autopilot(Autopilot::GetConfig(remote)) => autopilot::get_config(remote).await,
-            Command::Autopilot(Autopilot::SetConfig(arguments)) => autopilot::set_config(arguments).await,
-            Command::Autopilot(Autopilot::State(arguments)) => autopilot::state(arguments).await,
-            Command::Autopilot(Autopilot::Health(remote)) => return autopilot::health(remote, json).await,
+            ServerCommand::Raft(Raft::ListPeers(remote)) => raft::list_peers(remote).await,
+            ServerCommand::Raft(Raft::RemovePeer(arguments)) => raft::remove_peer(arguments).await,
+            ServerCommand::Raft(Raft::TransferLeader(arguments)) => raft::transfer_leader(arguments).await,
+            ServerCommand::Autopilot(Autopilot::GetConfig(remote)) => autopilot::get_config(remote).await,
+            ServerCommand::Autopilot(Autopilot::SetConfig(arguments)) => autopilot::set_config(arguments).await,
+            ServerCommand::Autopilot(Autopilot::State(arguments)) => autopilot::state(arguments).await,
+            ServerCommand::Autopilot(Autopilot::Health(remote)) => return autopilot::health(remote, json).await,
         };
         output?.print(json);
         Ok(())

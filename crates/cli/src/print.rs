@@ -1,10 +1,21 @@
 //! Tables for people, JSON for programs.
-use std::io::{self, IsTerminal, Write};
+use std::{
+    io::{self, IsTerminal, Write},
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use comfy_table::{Table, presets::NOTHING};
 pub(crate) use proconsul_go_json::marshal as go_json;
 use proconsul_server::CONSUL_VERSION;
 use serde_json::{Value, json};
+
+/// Set once a line could not be written.
+static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+
+/// Returns true if output was lost, for example on a full disk. The output may have been the only copy of a new secret.
+pub(crate) fn has_failed() -> bool {
+    HAS_FAILED.load(Ordering::Relaxed)
+}
 
 /// Prints a value as JSON, one line for programs, several for people.
 pub(crate) fn value(value: &Value, compact: bool) {
@@ -25,6 +36,7 @@ pub(crate) fn line(text: &str) {
 pub(crate) fn try_line(text: &str) -> bool {
     let Err(error) = writeln!(io::stdout(), "{text}") else { return true };
     if error.kind() != io::ErrorKind::BrokenPipe {
+        HAS_FAILED.store(true, Ordering::Relaxed);
         eprintln!("Error: failed to write the output: {error}");
     }
     false

@@ -1,4 +1,5 @@
-//! `proconsul snapshot`: saves, restores and inspects snapshot files, in Consul's format.
+//! `proconsul snapshot`: saves, restores, inspects and decodes snapshot files, in Consul's format.
+mod decode; // snapshot decode
 mod http; // snapshots over the HTTP API
 mod inspect; // snapshot inspect
 mod progress; // progress bar
@@ -7,7 +8,7 @@ mod save; // snapshot save
 pub(crate) mod stream; // client of the snapshot route (type byte 5)
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
 };
@@ -37,6 +38,12 @@ pub(crate) enum Command {
     /// Show the number and size of the records in a file, by type.
     #[command(after_help = INSPECT_HELP)]
     Inspect(InspectArguments),
+    /// Print every record of a file as a line of JSON, with its secrets.
+    #[command(after_help = DECODE_HELP)]
+    Decode {
+        /// File to decode.
+        file: PathBuf,
+    },
 }
 
 const SAVE_HELP: &str = "The file appears under its name once it is complete and verified. It has every secret of the cluster in it: tokens, keys of
@@ -59,8 +66,13 @@ Examples:
   proconsul snapshot inspect backup.snap
   proconsul snapshot inspect --kvdetails --kvdepth 3 --kvfilter config/ backup.snap";
 
+const DECODE_HELP: &str = "FILE may also be the state.bin of a server's data directory, with meta.json beside it.
+
+Example:
+  proconsul snapshot decode backup.snap | jq 'select(.Type == \"KVS\") | .Data.Key'";
+
 /// Server to call, with TLS flags and token.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ServerArguments {
     /// RPC address of a proconsul or Consul server; the default port is 8300. Default: 127.0.0.1, unless the HTTP API is used.
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::address::server)]
@@ -106,15 +118,15 @@ pub(crate) struct TokenArguments {
     /// ACL token, which for snapshots needs acl:write. Other users can see a command line, so prefer CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "SECRET", value_parser = crate::rpc::secret)]
     pub(crate) token: Option<Token>,
-    /// File with the ACL token.
-    #[arg(long, value_name = "FILE", value_parser = token_in_file, conflicts_with = "token")]
+    /// File with the ACL token. It takes precedence over --token.
+    #[arg(long, value_name = "FILE", value_parser = token_in_file)]
     pub(crate) token_file: Option<Token>,
 }
 
 impl TokenArguments {
     /// Token of the flags, or else of the environment.
     pub(crate) fn token(&self) -> Token {
-        let given = self.token.as_ref().or(self.token_file.as_ref());
+        let given = self.token_file.as_ref().filter(|token| !token.reveal().is_empty()).or(self.token.as_ref());
         given.cloned().unwrap_or_else(|| match crate::input::token_from_environment() {
             Ok(token) => token.map(Token::new).unwrap_or_default(),
             // The same exit as for a --token-file that cannot be read.
@@ -137,6 +149,9 @@ pub(crate) struct SaveArguments {
     /// Allow a stale read: any server may respond from its local state, however old.
     #[arg(long)]
     pub(crate) stale: bool,
+    /// Add the leader's version, the datacenter or both to the name of the file, before its extension.
+    #[arg(long, value_name = "version,dc", default_value = "", hide_default_value = true)]
+    pub(crate) append_filename: String,
 }
 
 /// Arguments of `proconsul snapshot restore`.
@@ -146,6 +161,9 @@ pub(crate) struct RestoreArguments {
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
+    /// Has no effect on a write.
+    #[arg(long = "stale", hide = true)]
+    _stale: bool,
 }
 
 /// Arguments of `proconsul snapshot inspect`.
@@ -156,11 +174,11 @@ pub(crate) struct InspectArguments {
     /// Show the size of the KV store by key prefix, too.
     #[arg(long)]
     pub(crate) kvdetails: bool,
-    /// Number of parts of a key, split at /, that form a prefix.
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = crate::number::whole::<usize>, requires = "kvdetails")]
+    /// With --kvdetails: number of parts of a key, split at /, that form a prefix.
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = crate::number::whole::<usize>)]
     pub(crate) kvdepth: usize,
-    /// Count only keys with this prefix.
-    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true, requires = "kvdetails")]
+    /// With --kvdetails: count only keys with this prefix.
+    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) kvfilter: String,
     /// Format of the output.
     #[arg(long, value_name = "FORMAT", default_value = "pretty")]
@@ -181,6 +199,7 @@ pub(crate) fn run(command: Command, json: bool) -> Result<()> {
         Command::Save(arguments) => block_on(save::run(&arguments, json)),
         Command::Restore(arguments) => block_on(restore::run(&arguments, json)),
         Command::Inspect(arguments) => inspect::run(&arguments, json),
+        Command::Decode { file } => decode::run(&file),
     }
 }
 
@@ -208,6 +227,29 @@ fn verify(file: &Path, what: &'static str) -> Result<Meta> {
     bar.done();
     let checked = checked.map_err(failure).and_then(|meta| records.end().map(|()| meta).map_err(Into::into));
     checked.with_context(|| format!("{} is not a restorable snapshot", file.display()))
+}
+
+/// Returns the metadata beside a `state.bin` of a server's data directory. `None`: the file has another name, so it is an archive.
+fn meta_beside(file: &Path) -> Result<Option<Meta>> {
+    if !file.file_name().is_some_and(|name| name.eq_ignore_ascii_case("state.bin")) {
+        return Ok(None);
+    }
+    let beside = file.with_file_name("meta.json");
+    let text = fs::read(&beside).with_context(|| format!("failed to read {}", beside.display()))?;
+    serde_json::from_slice(&text)
+        .with_context(|| format!("{} is not the metadata of a snapshot", beside.display()))
+        .map(Some)
+}
+
+/// Hands the bytes of a `state.bin` to `take`, piece by piece.
+fn read_state(mut state: impl Read, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let mut piece = vec![0; READ_BYTES];
+    loop {
+        match state.read(&mut piece).context("failed to read the file")? {
+            0 => return Ok(()),
+            length => take(&piece[..length])?,
+        }
+    }
 }
 
 /// Opens a file, with a progress bar that follows the reading.

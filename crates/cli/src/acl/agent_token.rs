@@ -20,9 +20,15 @@ pub(crate) struct Arguments {
     secret: Token,
     #[command(flatten)]
     access: AdminAccess,
+    /// Has no effect, as in Consul: the token belongs to the agent that is called.
+    #[arg(long = "datacenter", value_name = "NAME", hide = true)]
+    _datacenter: Option<String>,
+    /// Has no effect on a write.
+    #[arg(long = "stale", hide = true)]
+    _stale: bool,
 }
 
-pub(super) async fn run(Arguments { kind, secret, access }: &Arguments) -> Result<Output> {
+pub(super) async fn run(Arguments { kind, secret, access, .. }: &Arguments) -> Result<Output> {
     let key = if kind == "recovery" { "agent_recovery" } else { kind };
     let request = AgentTokenRequest { kind: key.to_owned(), secret: secret.reveal().to_string() };
     let answer = access.set_agent_token(&request).await?;

@@ -26,8 +26,8 @@ pub(crate) struct AdminListener {
     /// CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN.
     #[arg(long, value_name = "TOKEN", global = true, value_parser = |text: &str| Ok::<_, String>(Token::told(text)))]
     token: Option<Token>,
-    /// File with the token, such as admin-token in the server's data directory.
-    #[arg(long, value_name = "FILE", global = true, conflicts_with = "token")]
+    /// File with the token, such as admin-token in the server's data directory. It takes precedence over --token.
+    #[arg(long, value_name = "FILE", global = true)]
     token_file: Option<PathBuf>,
 }
 
@@ -63,9 +63,10 @@ impl AdminListener {
 
     /// Token of the flags, or else the admin token, or else the ACL token of the environment.
     fn token(&self, admin_token: Option<String>) -> Result<Option<Token>> {
-        let text = match (&self.token, &self.token_file, admin_token) {
-            (Some(token), ..) => token.reveal().to_owned(),
-            (None, Some(path), _) => file_or_stdin(path)?,
+        let in_file = self.token_file.as_deref().map(file_or_stdin).transpose()?.filter(|text| !text.trim().is_empty());
+        let text = match (in_file, &self.token, admin_token) {
+            (Some(text), ..) => text,
+            (None, Some(token), _) => token.reveal().to_owned(),
             (None, None, Some(token)) => token,
             (None, None, None) => token_from_environment()?.unwrap_or_default(),
         };

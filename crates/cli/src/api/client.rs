@@ -26,7 +26,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Settings,
+    Settings, TenancyFlags,
     request::{Body, HttpError, Request, Response},
 };
 
@@ -75,6 +75,12 @@ impl Client {
     /// Limits the time of each request of [`send`](Self::send).
     pub(crate) fn within(self, limit: Duration) -> Self {
         Self { time_limit: Some(limit), ..self }
+    }
+
+    /// Adds the namespace and the partition to every request.
+    pub(crate) fn in_tenancy(mut self, tenancy: &TenancyFlags) -> Self {
+        self.settings.scope.extend(tenancy.scope());
+        self
     }
 
     /// Returns a query parameter that every request has.

@@ -40,9 +40,8 @@ pub(crate) struct ConnectionFlags {
     pub(crate) tls_server_name: Option<String>,
 }
 
-/// Flags of a command that talks to one agent. As in Go, a flag may be repeated and the last value counts.
+/// Flags of a command that talks to one agent.
 #[derive(Debug, Args)]
-#[command(args_override_self = true)]
 pub(crate) struct ClientFlags {
     #[command(flatten)]
     pub(crate) connection: ConnectionFlags,
@@ -65,6 +64,13 @@ pub(crate) struct QueryFlags {
     /// Allow stale reads, which any server serves from its local state even without a leader.
     #[arg(long)]
     pub(crate) stale: bool,
+    #[command(flatten)]
+    pub(crate) tenancy: TenancyFlags,
+}
+
+/// Flags for Consul Enterprise. Scripts often give them with empty values.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct TenancyFlags {
     /// Namespace, for an agent of Consul Enterprise. Default: CONSUL_NAMESPACE.
     #[arg(long, value_name = "NAME")]
     namespace: Option<String>,
@@ -193,13 +199,33 @@ impl QueryFlags {
     /// As [`client`](Self::client), with another token than the flags give.
     pub(crate) fn client_with(&self, token: Token) -> Result<Client> {
         let mut settings = self.agent.connection.settings(token).context(CONNECTING)?;
+        settings.scope.extend(Some(("dc", self.datacenter.clone())).filter(|(_, name)| !name.is_empty()));
+        Ok(Client::new(settings).context(CONNECTING)?.in_tenancy(&self.tenancy))
+    }
+}
+
+impl TenancyFlags {
+    /// Returns the query parameters of the flags and the environment.
+    pub(super) fn scope(&self) -> impl Iterator<Item = (&'static str, String)> {
         let scope = [
-            ("dc", Some(self.datacenter.clone()).filter(|name| !name.is_empty())),
             ("ns", flag_or_variable(&self.namespace, "CONSUL_NAMESPACE")),
             ("partition", flag_or_variable(&self.partition, "CONSUL_PARTITION")),
         ];
-        settings.scope = scope.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        Client::new(settings).context(CONNECTING)
+        scope.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    /// Applies the flags to the client of a command with two transports.
+    ///
+    /// # Errors
+    /// There is no client of the HTTP API, and a flag has another value than `default`.
+    pub(crate) fn apply(&self, client: Option<Client>) -> Result<Option<Client>> {
+        let is_default =
+            [&self.namespace, &self.partition].into_iter().flatten().all(|name| name.is_empty() || name == "default");
+        ensure!(
+            client.is_some() || is_default,
+            "--namespace and --partition work over the HTTP API only: give --http-addr"
+        );
+        Ok(client.map(|client| client.in_tenancy(self)))
     }
 }
 
@@ -248,7 +274,7 @@ impl Endpoint {
 }
 
 /// Splits `HOST[:PORT]`, and removes the brackets of an IPv6 address.
-pub(super) fn without_port(authority: &str) -> (&str, Option<&str>) {
+pub(crate) fn without_port(authority: &str) -> (&str, Option<&str>) {
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => (host, Some(port)),
         _ => (authority, None),
@@ -256,16 +282,16 @@ pub(super) fn without_port(authority: &str) -> (&str, Option<&str>) {
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }
 
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn flag_or_variable(flag: &Option<String>, name: &str) -> Option<String> {
+pub(crate) fn flag_or_variable(flag: &Option<String>, name: &str) -> Option<String> {
     flag.clone().filter(|value| !value.is_empty()).or_else(|| variable(name))
 }
 
 /// Reads a variable that is true or false. Consul takes any other value for false, which turns off TLS or its verification.
-fn switch(name: &str) -> Result<Option<bool>> {
+pub(crate) fn switch(name: &str) -> Result<Option<bool>> {
     let parse = |text: String| parse_bool(&text).with_context(|| format!("{name} is {text:?}: write true or false"));
     variable(name).map(parse).transpose()
 }

@@ -120,6 +120,11 @@ pub(crate) struct Response {
 }
 
 impl Response {
+    /// Turns every status but 204 into an error.
+    pub(crate) fn no_content(self) -> Result<(), HttpError> {
+        if self.status == 204 { Ok(()) } else { Err(self.into_error()) }
+    }
+
     /// Turns every status but 200 into an error.
     pub(crate) fn success(self) -> Result<Self, HttpError> {
         if self.status == 200 { Ok(self) } else { Err(self.into_error()) }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use proconsul_tls::{Pool, ServerVerifier, provider, read_certificates, read_pair};
+use proconsul_tls::{Dial, Pool, ServerVerifier, provider, read_certificates, read_pair};
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, ServerName},
@@ -18,18 +18,23 @@ use super::flags::without_port;
 
 /// Files and names for HTTPS.
 #[derive(Debug, Default)]
-pub(super) struct TlsSettings {
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) ca_path: Option<PathBuf>,
-    pub(super) cert_file: Option<PathBuf>,
-    pub(super) key_file: Option<PathBuf>,
-    pub(super) server_name: Option<String>,
-    pub(super) skip_verify: bool,
+pub(crate) struct TlsSettings {
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) ca_path: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
+    pub(crate) server_name: Option<String>,
+    pub(crate) skip_verify: bool,
 }
 
 impl TlsSettings {
     /// Loads the files, and returns a connector with the name that the certificate of `host` must have.
     pub(super) fn connector(&self, host: &str) -> Result<(TlsConnector, ServerName<'static>)> {
+        self.dial(host).map(|Dial { config, name }| (config.into(), name))
+    }
+
+    /// As [`connector`](Self::connector), for a transport that makes its own connector.
+    pub(crate) fn dial(&self, host: &str) -> Result<Dial> {
         let name = self.server_name.as_deref().map_or(host, |name| without_port(name).0);
         let name = ServerName::try_from(name.to_owned()).with_context(|| format!("{name:?} is not a valid name"))?;
         let verifier =
@@ -46,7 +51,7 @@ impl TlsSettings {
             }
             _ => bail!("both client cert and client key must be provided"),
         };
-        Ok((TlsConnector::from(Arc::new(config)), name))
+        Ok(Dial { config: Arc::new(config), name })
     }
 
     fn pool(&self) -> Result<Pool> {

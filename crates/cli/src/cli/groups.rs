@@ -4,9 +4,9 @@ use clap::Command;
 /// Each heading, with its commands in their order.
 const GROUPS: [(&str, &str); 5] = [
     ("Run a node", "agent server validate reload maint join leave migrate"),
-    ("Use a cluster", "kv catalog services watch lock event config intention connect login logout"),
+    ("Use a cluster", "kv catalog services watch lock event config intention connect resource login logout"),
     ("Administer a cluster", "operator acl peering snapshot keyring force-leave"),
-    ("Inspect", "doctor explain members servers info monitor top conns streams proxies slow rtt routes"),
+    ("Inspect", "doctor explain members servers info monitor debug top conns streams proxies slow rtt routes"),
     ("Tools", "rpc decode bench grpc-proxy tls keygen completion version"),
 ];
 

@@ -52,6 +52,32 @@ pub(super) fn signal(child: &Child, signal: Signal) {
     }
 }
 
+/// Makes the signals harmless that Go's runtime discards. Otherwise a `SIGUSR1` for log rotation would terminate `lock`, and its
+/// program would continue without the lock. The signals are caught, because a program would inherit that they are ignored.
+pub(super) fn survive_idle_signals() {
+    let named = [
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ALARM,
+        Signal::VTALARM,
+        Signal::PROF,
+        Signal::IO,
+        Signal::XCPU,
+        Signal::XFSZ,
+    ];
+    let numbers = named.into_iter().map(Signal::as_raw);
+    #[cfg(target_os = "linux")]
+    let numbers = numbers.chain([Signal::POWER.as_raw()]).chain(REAL_TIME_SIGNALS);
+    for number in numbers {
+        // The handler stays installed without its receiver.
+        let _unsupported = unix::signal(SignalKind::from_raw(number));
+    }
+}
+
+/// Linux's real-time signals, without those that a C library reserves.
+#[cfg(target_os = "linux")]
+const REAL_TIME_SIGNALS: std::ops::RangeInclusive<i32> = 35..=64;
+
 /// Receives SIGINT and SIGTERM, which no longer end the process.
 pub(super) struct StopSignals {
     interrupt: unix::Signal,

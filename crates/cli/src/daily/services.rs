@@ -143,8 +143,17 @@ fn of_flags(flags: &Register) -> Result<Value> {
 /// Reads the services of configuration files, as bodies of a registration.
 fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
     let loaded = crate::config::load(files, proconsul_server::Config::dev()).context("Error")?;
-    for warning in &loaded.warnings {
+    // The loader leaves out a definition that is not valid, and only warns of it.
+    let (dropped, warnings): (Vec<_>, Vec<_>) = loaded
+        .warnings
+        .iter()
+        .partition(|warning| warning.harmful && warning.key.to_ascii_lowercase().starts_with("service"));
+    for warning in warnings {
         eprintln!("{warning}");
+    }
+    ensure!(dropped.is_empty(), "Error: {}", dropped.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    if loaded.agent.services.is_empty() {
+        eprintln!("Warning: the files have no `service` block, so nothing is changed");
     }
     let body = |service| {
         let mut body = shaped::payload(ServiceDefinition::shape(), &to_vec(service)?)?;

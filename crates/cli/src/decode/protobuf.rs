@@ -1,9 +1,15 @@
 //! Protobuf messages as JSON, by the descriptors in the crates of messages.
-use std::sync::OnceLock;
+use std::{collections::BTreeMap, sync::OnceLock};
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_structs::json::{Protobuf, same_name};
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, MessageDescriptor, SerializeOptions};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FieldDescriptor, MapKey, MessageDescriptor, SerializeOptions, Value as Field,
+};
 use serde_json::{Map, Value};
+
+/// Full name of the message of a resource.
+pub(crate) const RESOURCE: &str = "hashicorp.consul.resource.Resource";
 
 /// Conversion of all known messages.
 #[derive(Debug)]
@@ -32,6 +38,46 @@ pub(crate) fn json(message: &DynamicMessage) -> Result<Value, serde_json::Error>
     // Maps have no defined order; other structures are sorted, too.
     json.sort_all_objects();
     Ok(json)
+}
+
+/// Converts a resource to protobuf's JSON mapping, with its fields in the order of their declaration.
+///
+/// # Errors
+/// The type of its data is unknown.
+pub(crate) fn resource_json(resource: &DynamicMessage) -> Result<Value, serde_json::Error> {
+    let mut json = serde_json::to_value(resource)?;
+    for map in ["metadata", "status"] {
+        json.get_mut(map).and_then(Value::as_object_mut).into_iter().for_each(Map::sort_keys);
+    }
+    Ok(json)
+}
+
+/// Converts a message as Go's `encoding/json` writes its generated structure: with the declared names, without empty fields, and
+/// with numbers for enums.
+pub(crate) fn as_go_struct(message: &DynamicMessage) -> Value {
+    message.fields().map(|(field, value)| (field.name().to_owned(), as_go_value(value))).collect()
+}
+
+fn as_go_value(value: &Field) -> Value {
+    match value {
+        Field::Bool(value) => (*value).into(),
+        Field::I32(number) | Field::EnumNumber(number) => (*number).into(),
+        Field::I64(number) => (*number).into(),
+        Field::U32(number) => (*number).into(),
+        Field::U64(number) => (*number).into(),
+        Field::F32(number) => (*number).into(),
+        Field::F64(number) => (*number).into(),
+        Field::String(text) => text.as_str().into(),
+        Field::Bytes(bytes) => STANDARD.encode(bytes).into(),
+        Field::Message(message) => as_go_struct(message),
+        Field::List(items) => items.iter().map(as_go_value).collect(),
+        Field::Map(entries) => {
+            let key =
+                |key: &MapKey| key.as_str().map_or_else(|| as_go_value(&key.clone().into()).to_string(), str::to_owned);
+            let sorted: BTreeMap<_, _> = entries.iter().map(|(name, value)| (key(name), as_go_value(value))).collect();
+            sorted.into_iter().collect()
+        }
+    }
 }
 
 /// Corrects the names of fields in a message's JSON, which may be in any case, with or without underscores. An exact name wins.

@@ -21,6 +21,9 @@ const ALL_SEGMENTS: &str = "_all";
 /// Partition of members that name none.
 const DEFAULT_PARTITION: &str = "default";
 
+/// Gossip tag of proconsul's nodes; its value is their version.
+const PROGRAM_TAG: &str = "proconsul";
+
 const HEADER: [&str; 9] = ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"];
 
 pub(super) fn run(arguments: &MembersArguments, json: bool) -> Result<()> {
@@ -35,7 +38,7 @@ pub(super) fn run(arguments: &MembersArguments, json: bool) -> Result<()> {
         }
         bail!("no member matches; without --status and --segment, `proconsul members` lists all");
     }
-    print::line(&text(members, arguments));
+    print::line(&text(members, arguments, !is_named_consul()));
     Ok(())
 }
 
@@ -56,15 +59,16 @@ fn order(member: &MemberView) -> (bool, bool, &str, &str, &str) {
     (!is_server(member), !is_default, tag(member, "segment"), partition, &member.name)
 }
 
-/// Everything that is printed about these members.
-fn text(mut members: Vec<MemberView>, arguments: &MembersArguments) -> String {
+/// Everything that is printed about these members. Scripts cut the columns of `consul members`, so that name does not show the program.
+fn text(mut members: Vec<MemberView>, arguments: &MembersArguments, shows_program: bool) -> String {
     let in_all_segments = arguments.segment.as_deref().is_none_or(|segment| segment == ALL_SEGMENTS);
     members.iter_mut().for_each(|member| complete(member, in_all_segments));
     let rows: Vec<Vec<String>> = if arguments.detailed {
         let header = ["Node", "Address", "Status", "Tags"].map(str::to_owned).into();
         iter::once(header).chain(members.iter().map(detailed_cells)).collect()
     } else {
-        iter::once(HEADER.map(str::to_owned).into()).chain(members.iter().map(cells)).collect()
+        let header = HEADER.into_iter().chain(shows_program.then_some("Program")).map(str::to_owned).collect();
+        iter::once(header).chain(members.iter().map(|member| cells(member, shows_program))).collect()
     };
     let why = members.iter().filter(|member| arguments.why && !member.why.is_empty()).map(why);
     iter::once(columns(&rows)).chain(why).collect::<Vec<_>>().join("\n\n")
@@ -96,7 +100,7 @@ fn complete(member: &mut MemberView, in_all_segments: bool) {
 }
 
 /// Row of a member. Only the tags of Consul's agents have a meaning that is known.
-fn cells(member: &MemberView) -> Vec<String> {
+fn cells(member: &MemberView, shows_program: bool) -> Vec<String> {
     let mut cells = common_cells(member);
     let kind = match tag(member, "role") {
         "consul" => "server",
@@ -112,6 +116,10 @@ fn cells(member: &MemberView) -> Vec<String> {
     };
     let tags = ["vsn", "dc", "ap", "segment"].map(|name| tag(member, name));
     cells.extend([kind, build].into_iter().chain(tags).map(printable));
+    cells.extend(shows_program.then(|| match tag(member, PROGRAM_TAG) {
+        "" => "consul".to_owned(),
+        version => format!("proconsul-{}", printable(version)),
+    }));
     cells
 }
 
@@ -200,7 +208,18 @@ c     10.0.0.1:8301  alive   ap=default,build=1.21.4:4ddd23a3,dc=dc1,role=node,s
             ),
         ] {
             let line = Line::parse_from(["members"].into_iter().chain(flags.split_whitespace()));
-            assert_eq!(text(chosen(members(), &line.arguments), &line.arguments), expected, "{flags}");
+            assert_eq!(text(chosen(members(), &line.arguments), &line.arguments, false), expected, "{flags}");
         }
+    }
+
+    #[test]
+    fn the_last_column_shows_the_program() {
+        let tags = [("role", "consul"), ("build", "1.21.4"), ("vsn", "2"), ("dc", "dc1"), ("proconsul", "0.1.3")];
+        let members = vec![member("a", MemberStatus::Alive, &tags), member("b", MemberStatus::Alive, &tags[..4])];
+        let expected = "\
+Node  Address        Status  Type    Build   Protocol  DC   Partition  Segment  Program
+a     10.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>    proconsul-0.1.3
+b     10.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>    consul";
+        assert_eq!(text(members, &Line::parse_from(["members"]).arguments, true), expected);
     }
 }

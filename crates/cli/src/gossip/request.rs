@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{arguments::MembersArguments, http};
 use crate::admin::listener::AdminListener;
-use crate::api::{Client, ConnectionFlags, NativeChoice, Request, block_on};
+use crate::api::{Client, ConnectionFlags, NativeChoice, Request, TenancyFlags, block_on};
 use crate::exit::{ANSWERED_WITH_ERROR, NO_ANSWER};
 
 /// Flags for the admin listener or the HTTP API, and for the token.
@@ -19,13 +19,16 @@ pub(crate) struct AdminAccess {
     listener: AdminListener,
     #[command(flatten)]
     connection: ConnectionFlags,
+    #[command(flatten)]
+    tenancy: TenancyFlags,
 }
 
 impl AdminAccess {
     /// Returns a client of the HTTP API, or `None` if the command uses the admin listener.
     fn http(&self, choice: NativeChoice) -> Result<Option<Client>> {
         let is_http = choice.uses_http(self.connection.http_addr.as_deref())?;
-        is_http.then(|| Client::new(self.connection.settings(self.listener.acl_token()?)?)).transpose()
+        let client = is_http.then(|| Client::new(self.connection.settings(self.listener.acl_token()?)?));
+        self.tenancy.apply(client.transpose()?)
     }
 
     /// Sends a request.

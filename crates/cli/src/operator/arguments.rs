@@ -13,6 +13,15 @@ use crate::{
 /// Subcommands of `proconsul operator`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Servers(Box<ServerCommand>),
+    #[command(flatten)]
+    Http(Box<crate::daily::operator::Command>),
+}
+
+/// Subcommands of `proconsul operator` that have two transports.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServerCommand {
     /// List and change the Raft peers.
     #[command(subcommand)]
     Raft(Raft),

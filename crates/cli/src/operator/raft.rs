@@ -61,7 +61,7 @@ async fn transfer(remote: &Remote, id: String) -> Result<bool> {
     Ok(reply.map_err(|status| remote.grpc_error("TransferLeader", &status))?.get_ref().success)
 }
 
-fn peers(servers: &[RaftServer]) -> String {
+pub(crate) fn peers(servers: &[RaftServer]) -> String {
     let leader = servers.iter().find(|server| server.leader);
     let row = |server: &RaftServer| {
         // Indexes are fetched at different moments, so a follower can seem to be ahead.

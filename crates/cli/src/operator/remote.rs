@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::boolean;
 use crate::{
-    api::{self, Client},
+    api::{self, Client, TenancyFlags},
     config::parse_duration,
     rpc::Session,
     snapshot::ServerArguments,
@@ -31,9 +31,16 @@ pub(crate) struct Remote {
     /// Timeout for each response.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = time_limit)]
     pub(crate) timeout: Duration,
+    #[command(flatten)]
+    tenancy: TenancyFlags,
 }
 
 impl Remote {
+    /// Creates the options for the side calls of a command that has other flags.
+    pub(crate) fn new(at: ServerArguments, stale: bool, timeout: Duration) -> Self {
+        Self { at, stale: Some(stale), timeout, tenancy: TenancyFlags::default() }
+    }
+
     /// Datacenter of requests; empty: the server's own.
     pub(crate) fn datacenter(&self) -> GoStr {
         self.at.tls.dc().unwrap_or_default().into()
@@ -53,7 +60,7 @@ impl Remote {
 
     /// Returns a client of the HTTP API, or `None` if the command uses the server port.
     pub(crate) fn http(&self) -> Result<Option<Client>> {
-        Ok(self.at.http()?.map(|client| client.within(self.timeout)))
+        self.tenancy.apply(self.at.http()?.map(|client| client.within(self.timeout)))
     }
 
     /// Makes one call over the transport that the command line chooses, and never repeats it.

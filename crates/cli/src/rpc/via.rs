@@ -28,14 +28,14 @@ pub(crate) struct TlsArguments {
     /// CA certificates to verify the server's certificate with (PEM).
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Directory of CA certificates (PEM).
-    #[arg(long, value_name = "DIR", conflicts_with = "ca_file")]
+    /// Directory of CA certificates (PEM), unless --ca-file is given.
+    #[arg(long, value_name = "DIR")]
     ca_path: Option<PathBuf>,
     /// Client certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "client_key")]
+    #[arg(long, value_name = "FILE")]
     client_cert: Option<PathBuf>,
     /// Key of the client certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "client_cert")]
+    #[arg(long, value_name = "FILE")]
     client_key: Option<PathBuf>,
     /// Datacenter that serves the call. In TLS the server's certificate must have the name server.DC.DOMAIN, with dc1 by default;
     /// --tls-server-name sets another name.
@@ -124,6 +124,9 @@ impl TlsArguments {
     /// # Errors
     /// Flags contradict each other, or a file cannot be used.
     pub(crate) fn via_to(&self, route: Route) -> Result<Via> {
+        if self.client_cert.is_some() != self.client_key.is_some() {
+            bail!("a client certificate needs both --client-cert and --client-key");
+        }
         let certificates = self.ca_file.is_some() || self.ca_path.is_some() || self.client_cert.is_some();
         if self.is_plain() {
             if certificates || self.tls_server_name.is_some() || self.any_name {
@@ -138,7 +141,7 @@ impl TlsArguments {
         let settings = Settings {
             internal_rpc: Policy {
                 ca_file: self.ca_file.clone(),
-                ca_path: self.ca_path.clone(),
+                ca_path: self.ca_path.clone().filter(|_| self.ca_file.is_none()),
                 cert_file: self.client_cert.clone(),
                 key_file: self.client_key.clone(),
                 verify_outgoing: true,

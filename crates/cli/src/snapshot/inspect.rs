@@ -1,6 +1,6 @@
 //! `proconsul snapshot inspect`, with the same output as Consul's command.
 
-use std::{collections::BTreeMap, fs, io::Read, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result};
 use proconsul_msgpack::from_slice;
@@ -10,13 +10,8 @@ use proconsul_structs::{kvs::DirEntry, raft::MessageType};
 use proconsul_types::ColdSort;
 use serde_json::{Value, json};
 
-use super::{Format, InspectArguments, READ_BYTES, failure, open};
+use super::{Format, InspectArguments, failure, meta_beside, open, read_state};
 use crate::print;
-
-/// Name of a state without an archive, as in a server's data directory.
-const BARE_STATE: &str = "state.bin";
-/// Name of the metadata beside such a state.
-const BARE_META: &str = "meta.json";
 
 pub(super) fn run(arguments: &InspectArguments, json: bool) -> Result<()> {
     let mut counts = Counts::new(arguments);
@@ -32,19 +27,10 @@ pub(super) fn run(arguments: &InspectArguments, json: bool) -> Result<()> {
 
 /// Reads a file, or a state with its metadata beside it.
 fn read(file: &Path, counts: &mut Counts<'_>) -> Result<Meta> {
-    let (mut opened, bar) = open(file, "Reading")?;
-    let meta = if file.file_name().is_some_and(|name| name.eq_ignore_ascii_case(BARE_STATE)) {
-        let beside = file.with_file_name(BARE_META);
-        let text = fs::read(&beside).with_context(|| format!("failed to read {}", beside.display()))?;
-        let mut piece = vec![0; READ_BYTES];
-        loop {
-            let read = opened.read(&mut piece).with_context(|| format!("failed to read {}", file.display()))?;
-            if read == 0 {
-                break;
-            }
-            counts.take(&piece[..read])?;
-        }
-        serde_json::from_slice(&text).with_context(|| format!("{} is not what it should be", beside.display()))?
+    let (opened, bar) = open(file, "Reading")?;
+    let meta = if let Some(meta) = meta_beside(file)? {
+        read_state(opened, |piece| Ok(counts.take(piece)?))?;
+        meta
     } else {
         let read = read_archive(opened, |piece| counts.take(piece)).map_err(failure);
         read.with_context(|| format!("{} is not a complete snapshot", file.display()))?
@@ -139,7 +125,7 @@ fn sorted(sums: &BTreeMap<String, Sum>) -> Vec<(&str, Sum)> {
 }
 
 /// Name that Consul's command gives to records of a type.
-fn name(kind: MessageType) -> &'static str {
+pub(super) fn name(kind: MessageType) -> &'static str {
     match kind {
         MessageType::AclTokenSet => "ACLToken",
         MessageType::AclPolicySet => "ACLPolicy",

@@ -3,7 +3,12 @@
 //! The files `daily/*.txt` are transcripts of Consul's command, which ours must reproduce. A line with `$` is a script for `sh`. The
 //! lines after it are its standard output (`|`), its standard error (`!`) and an exit code other than 0 (`?`). `[..]` stands for any
 //! text.
+#[cfg(target_os = "linux")]
+mod inheritance; // what child programs inherit, and signals
 mod locks; // locks that are lost
+mod operations; // debug, resource, operator usage and operator feature
+#[cfg(target_os = "linux")]
+mod package; // the scripts and the unit in dist
 mod transports; // addresses, HTTPS, and the choice of a transport
 
 use std::{
@@ -73,13 +78,14 @@ impl Shell {
         self.agent.announced["listening"][port].as_str().unwrap_or_else(|| panic!("{}", self.agent.announced))
     }
 
-    /// Returns a shell for a script, with `$RPC` and `$ADMIN` for the agent's other listeners.
+    /// Returns a shell for a script, with `$RPC`, `$GRPC` and `$ADMIN` for the agent's other listeners.
     fn command(&self, script: &str) -> Command {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("{PRELUDE}\n{script}")).current_dir(&self.folder).stdin(Stdio::null()).env_clear();
         shell.env("PATH", format!("{}/bin:{}", self.folder.path().display(), std::env::var("PATH").unwrap()));
         shell.env("CONSUL_HTTP_ADDR", self.listening("http")).env("CONSUL_HTTP_TOKEN", "root").env("LC_ALL", "C");
         shell.env("RPC", self.listening("rpc")).env("ADMIN", self.listening("admin"));
+        shell.env("GRPC", self.agent.announced["listening"]["grpc"].as_str().unwrap_or_default());
         shell
     }
 

@@ -105,3 +105,36 @@ fn what_fails_says_why_and_leaves_nothing() {
     assert_eq!(code(&never), Some(1), "{}", out(&never));
     assert!(err(&never).contains("cannot be restored"), "{}", err(&never));
 }
+
+#[test]
+fn every_record_is_decoded_with_its_content() {
+    let decoded = run(&["snapshot", "decode", RICH]);
+    assert_eq!(code(&decoded), Some(0), "{}", err(&decoded));
+    let lines: Vec<Value> = out(&decoded).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!((lines.len(), lines[0]["Type"].as_str()), (148, Some("SnapshotHeader")));
+    for (kind, field, expected) in [
+        ("KVS", "/Key", "app/0/key10"),
+        ("KVS", "/Value", "dmFsdWUtMTA="),
+        ("Session", "/Name", "del"),
+        ("Tombstone", "/Key", "app/1/key1"),
+        ("PreparedQuery", "/Name", "near-web"),
+        ("ServiceVirtualIP", "/IP", "0.0.0.2"),
+        ("ConfigEntry", "/Entry/Kind", "api-gateway"),
+    ] {
+        let has_it =
+            |line: &Value| line["Type"] == kind && line["Data"].pointer(field).is_some_and(|found| found == expected);
+        assert!(lines.iter().any(has_it), "{kind} {field}");
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", script, crate::support::BINARY, RICH]).current_dir(&folder).output().unwrap()
+    };
+    for script in [r#"cat "$1" | "$0" snapshot decode /dev/stdin"#, r#"tar xzf "$1" && "$0" snapshot decode state.bin"#]
+    {
+        assert_eq!(out(&shell(script)), out(&decoded), "{script}");
+    }
+    let cut = shell(r#"head -c 8900 "$1" > cut.snap; "$0" snapshot decode cut.snap"#);
+    assert_eq!((code(&cut), out(&cut).as_str()), (Some(1), ""), "nothing of a damaged archive is printed");
+}
