@@ -1,1 +1,57 @@
-//! Cloud auto-join.
+//! Cloud auto-join: the addresses that an entry `provider=…` of `retry_join` stands for.
+//!
+//! [`Entry::parse`] reads an entry, and [`Entry::addresses`] asks its provider. A lookup keeps nothing, not even credentials, and is
+//! limited in time, requests and bytes. No error and no `Debug` output has a secret of the entry, or text of a response other than an
+//! error code. Not here: retries, logs and metrics.
+//!
+//! Source: go-discover 1.0.0 for the arguments, and the clouds' SDKs for the environment variables.
+#[doc(hidden)]
+pub mod aws; // EC2 and ECS; credentials and signatures, which `login` uses too
+mod azure; // network interfaces of a subscription or a scale set
+mod entry; // the `key=value` pairs, and the table of providers
+mod environment; // variables, files and helper programs
+mod gce; // instances of Google Compute Engine
+mod http; // requests within the limits of one lookup
+mod k8s; // pods of Kubernetes
+mod srv; // SRV records
+mod tls; // the certificates that a server may present
+
+pub use {
+    entry::{ADDRESSES_MAX, Entry, LOOKUP_TIME_MAX},
+    environment::Environment,
+};
+
+/// Failure of a lookup, or fault of an entry. The text may be logged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    fn new(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+
+    /// Puts the step that failed before the cause.
+    fn during(self, step: &str) -> Self {
+        Self(format!("{step}: {self}"))
+    }
+}
+
+/// Gives bytes to every parser of this crate, and returns how many accept them. For fuzzing.
+#[doc(hidden)]
+pub fn parse_untrusted(bytes: &[u8]) -> usize {
+    let text = String::from_utf8_lossy(bytes);
+    let accepted = [
+        Entry::parse(&text).is_ok(),
+        aws::xml(&text).is_ok(),
+        k8s::yaml::parse(&text).is_ok(),
+        srv::message::records(bytes).is_some(),
+        http::error_code(&text).is_some(),
+    ];
+    accepted.into_iter().filter(|is_ok| *is_ok).count()
+}
+
+#[cfg(test)]
+mod tests;
