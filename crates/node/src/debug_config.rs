@@ -14,7 +14,7 @@ use std::{
 use proconsul_config::{ClientSettings, Loaded};
 use proconsul_dns::RecursorStrategy;
 use proconsul_http::{Address, Endpoint};
-use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, LocalNode, PoolConfig};
+use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, LocalNode, PoolConfig, RetryJoin};
 use proconsul_services::acl::DownPolicy;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Policy;
@@ -225,7 +225,7 @@ impl Fields {
         let gossip = &config.gossip;
         self.set("DisableKeyringFile", gossip.disable_keyring_file || gossip.data_dir.is_none());
         self.set("RejoinAfterLeave", gossip.rejoin_after_leave);
-        self.set("PrimaryGateways", texts(gossip.mesh_gateways.iter().flat_map(|gateways| &gateways.primary_gateways)));
+        self.set("PrimaryGateways", hosts(gossip.mesh_gateways.as_ref().map_or(&[], |all| &all.primary_gateways)));
         self.set("StaticRuntimeConfig.EncryptVerifyIncoming", gossip.lan.verify_incoming);
         self.set("StaticRuntimeConfig.EncryptVerifyOutgoing", gossip.lan.verify_outgoing);
     }
@@ -402,9 +402,9 @@ fn texts(items: impl IntoIterator<Item: Display>) -> Value {
     items.into_iter().map(|item| item.to_string()).collect()
 }
 
-/// Lists hosts to join or to ask. The arguments of a discovery tool may hold credentials.
+/// Lists hosts to join or to ask, without credentials.
 fn hosts(entries: &[String]) -> Value {
-    texts(entries.iter().map(|entry| if entry.starts_with("exec=") { "exec=hidden" } else { entry.as_str() }))
+    RetryJoin::without_secrets(entries).into()
 }
 
 fn policy_name(allows: bool) -> &'static str {

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use proconsul_discover::Entry;
+
 use crate::PortAt;
 
 /// Default of `ports.serf_lan`.
@@ -41,11 +43,11 @@ pub struct GossipConfig {
 }
 
 /// Way through mesh gateways to other datacenters. It needs the certificates of `tls.internal_rpc`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct MeshGateways {
     /// `primary_datacenter`: the datacenter that the others join.
     pub primary_datacenter: String,
-    /// `primary_gateways`: gateways of that datacenter, `HOST:PORT`, for a datacenter that has no gateway yet.
+    /// `primary_gateways`: gateways of that datacenter, `HOST:PORT` or `provider=…`, for a datacenter that has no gateway yet.
     pub primary_gateways: Vec<String>,
 }
 
@@ -83,15 +85,49 @@ pub struct PoolConfig {
 }
 
 /// Members that a server joins when it starts, until a member responds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct RetryJoin {
     /// `retry_join` or `retry_join_wan`: host names or addresses, each with a port if it is not the pool's default. An entry
-    /// `exec=COMMAND` is run at every attempt, and prints IP addresses.
+    /// `exec=COMMAND` is run at every attempt, and prints IP addresses; an entry `provider=…` is looked up at every attempt.
     pub addresses: Vec<String>,
     /// `retry_interval` or `retry_interval_wan`.
     pub interval: Duration,
     /// `retry_max` or `retry_max_wan`: attempts after which the server gives up and stops; 0: it never does.
     pub attempts_max: u32,
+}
+
+impl RetryJoin {
+    /// Returns members to join as they may be shown: without the arguments of a command, and without the secrets of a provider.
+    #[doc(hidden)]
+    pub fn without_secrets(entries: &[String]) -> Vec<String> {
+        let shown = |text: &String| match text {
+            _ if text.starts_with("exec=") => "exec=hidden".to_owned(),
+            _ if Entry::is_meant(text) => {
+                Entry::parse(text).map_or("provider=hidden".to_owned(), |entry| entry.to_string())
+            }
+            _ => text.clone(),
+        };
+        entries.iter().map(shown).collect()
+    }
+}
+
+impl fmt::Debug for RetryJoin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RetryJoin")
+            .field("addresses", &Self::without_secrets(&self.addresses))
+            .field("interval", &self.interval)
+            .field("attempts_max", &self.attempts_max)
+            .finish()
+    }
+}
+
+impl fmt::Debug for MeshGateways {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MeshGateways")
+            .field("primary_datacenter", &self.primary_datacenter)
+            .field("primary_gateways", &RetryJoin::without_secrets(&self.primary_gateways))
+            .finish()
+    }
 }
 
 /// A network, as `10.0.0.0/8`.

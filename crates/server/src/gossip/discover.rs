@@ -1,4 +1,4 @@
-//! Entries `exec=COMMAND` of `retry_join`: a discovery tool prints the addresses to join.
+//! Entries of `retry_join` that stand for addresses: `provider=…` asks a cloud, and `exec=COMMAND` runs a discovery tool.
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use proconsul_discover::{Entry, Environment};
+use proconsul_types::metric;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::AsyncReadExt,
@@ -19,10 +21,14 @@ const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
 /// Most bytes that a command may print.
 const OUTPUT_BYTES_MAX: u64 = 64 * 1024;
 
-/// Replaces each `exec=` entry by the addresses that its command prints. A command that fails is logged, and contributes none.
+/// Replaces each `provider=` and `exec=` entry by its addresses. An entry that fails is logged, and contributes none.
 pub async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
     let mut addresses = Vec::new();
     for entry in entries {
+        if Entry::is_meant(entry) {
+            addresses.extend(of_provider(entry, pool).await);
+            continue;
+        }
         let Some(command) = entry.strip_prefix("exec=") else {
             addresses.push(entry.clone());
             continue;
@@ -41,6 +47,22 @@ pub async fn addresses(entries: &[String], pool: &'static str) -> Vec<String> {
         }
     }
     addresses
+}
+
+async fn of_provider(text: &str, pool: &'static str) -> Vec<String> {
+    let (provider, found) = match Entry::parse(text) {
+        Ok(entry) => (entry.provider(), entry.addresses(&Environment::of_process()).await),
+        Err(error) => ("invalid", Err(error)),
+    };
+    match &found {
+        Ok(found) if found.is_empty() => tracing::warn!(pool, provider, "nothing matches a cloud auto-join entry"),
+        Ok(found) => tracing::info!(pool, provider, addresses = found.join(" "), "discovered members to join"),
+        Err(error) => {
+            metrics::counter!(metric::DISCOVER_FAILED.name, "provider" => provider).increment(1);
+            tracing::error!(pool, provider, %error, "a cloud auto-join entry supplied no addresses");
+        }
+    }
+    found.unwrap_or_default()
 }
 
 /// Runs a program with its arguments, which white space separates. No shell is involved, as in go-netaddrs.
@@ -98,6 +120,7 @@ mod tests {
             "exec=echo 10.0.0.1 [fd00::1]:8301",
             "exec=echo 10.0.0.2 $HOME",
             "exec=false",
+            "provider=none",
             "exec=yes 10.0.0.3",
             "exec=/no/such/program",
             "exec=",

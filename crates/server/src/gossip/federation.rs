@@ -87,6 +87,7 @@ impl Dialler {
     /// Connects to a member, which the server name tells the gateways.
     async fn dial(&self, member: &str, route: Route) -> io::Result<InWords<Dialled>> {
         let (node, dc) = member.rsplit_once('.').unwrap_or((member, &self.datacenter));
+        self.locator.discover(dc).await;
         let dialled = dial_through_from(Some(self.source), &self.locator, &self.tls, dc, node, route).await;
         dialled.map(InWords).map_err(|error| io::Error::other(format!("{error}: {}", error.cause)))
     }

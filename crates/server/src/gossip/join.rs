@@ -31,7 +31,12 @@ async fn join(pool: &Pool, label: &'static str, retry: &RetryJoin) -> bool {
     let mut attempts: u32 = 0;
     loop {
         let addresses = discover::addresses(&retry.addresses, label).await;
-        match pool.join(&addresses, true).await {
+        let joined = if addresses.is_empty() {
+            Err("no entry supplied an address".to_owned())
+        } else {
+            pool.join(&addresses, true).await.map_err(|error| error.to_string())
+        };
+        match joined {
             Ok(members) => {
                 tracing::info!(pool = label, members, "joined the cluster");
                 return true;

@@ -127,3 +127,31 @@ fn an_address_of_version_6_has_brackets() {
     assert_eq!(address(&gateway, false).as_deref(), Some("[fd00::1]:8443"));
     assert_eq!(address(&gateway, true).as_deref(), Some("wan.example:8443"));
 }
+
+#[tokio::test]
+async fn a_cloud_auto_join_entry_supplies_the_gateways_of_the_primary_datacenter() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let ec2 = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // With a region, a key and an endpoint, the lookup calls nothing else.
+    let entry = format!(
+        "provider=aws tag_key=a tag_value=b region=r access_key_id=i secret_access_key=s endpoint=http://{}",
+        ec2.local_addr().unwrap()
+    );
+    let serve = async {
+        let (mut stream, _) = ec2.accept().await.unwrap();
+        let body = "<DescribeInstancesResponse><reservationSet><item><instancesSet><item><privateIpAddress>127.0.0.9\
+                    </privateIpAddress></item></instancesSet></item></reservationSet></DescribeInstancesResponse>";
+        stream.read_u8().await.unwrap();
+        let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    };
+    let config = MeshGateways { primary_datacenter: "dc1".into(), primary_gateways: vec![entry] };
+    assert!(format!("{config:?}").contains("secret_access_key=hidden"));
+    let locator = Arc::new(Locator::new(Arc::new(Store::new()), config));
+    locator.discover("dc3").await;
+    assert_eq!(locator.pick("dc1"), None, "only a dial of the primary datacenter asks the cloud");
+    tokio::join!(locator.discover("dc1"), serve);
+    assert_eq!(every_choice(&locator, "dc1"), ["127.0.0.9:8443"]);
+}
