@@ -45,20 +45,22 @@ pub(crate) struct NewService {
     pub(crate) central: Option<Arc<ServiceConfig>>,
 }
 
-/// Validates what Consul validates before it resolves the request's token.
+/// Validates what Consul validates before it resolves the token of an API request. A file's service may have a wildcard address.
 pub(crate) fn validate_name_and_address(definition: &ServiceDefinition) -> Result<(), RegistrationError> {
-    if definition.name.is_empty() {
-        return Err(Invalid("Missing service name".into()));
-    }
+    validate_name(definition)?;
     if WILDCARD_ADDRESSES.iter().any(|wildcard| definition.address == *wildcard) {
         return Err(Invalid("Invalid service address".into()));
     }
     Ok(())
 }
 
+fn validate_name(definition: &ServiceDefinition) -> Result<(), RegistrationError> {
+    if definition.name.is_empty() { Err(Invalid("Missing service name".into())) } else { Ok(()) }
+}
+
 /// Validates a definition, and returns its service followed by its sidecar proxy, if it defines one.
 pub(crate) fn new_services(definition: &ServiceDefinition) -> Result<Vec<NewService>, RegistrationError> {
-    validate_name_and_address(definition)?;
+    validate_name(definition)?;
     let mut service = node_service(definition);
     service.weights.map_or(Ok(()), validate_weights).map_err(|why| Invalid(format!("Invalid Weights: {why}")))?;
     validate_meta(&service).map_err(|why| Invalid(format!("Invalid Service Meta: {why}")))?;
@@ -85,7 +87,7 @@ fn node_service(definition: &ServiceDefinition) -> NodeService {
         tagged_addresses: definition.tagged_addresses,
         meta: definition.meta,
         port: definition.port,
-        socket_path: definition.socket_path,
+        socket_path: definition.socket_path, // the named ports are attached to it
         weights: definition.weights,
         enable_tag_override: definition.enable_tag_override,
         locality: definition.locality,
@@ -182,7 +184,7 @@ pub(crate) fn check_kind(check: &CheckType) -> &'static str {
 /// Fills in the default weights, and the tagged addresses of the service's address family. Call it once the port is known.
 pub(crate) fn complete_service(service: &mut NodeService) -> Result<(), RegistrationError> {
     service.weights.get_or_insert(Weights { passing: 1, warning: 1 });
-    let own = ServiceAddress { address: service.address.clone(), port: service.port };
+    let own = ServiceAddress { address: service.address.clone(), port: service.default_port() };
     let tagged = service.tagged_addresses.get_or_insert_default();
     // Consul does not validate `wan_ipv6`, so existing registrations may have a host name there.
     for (tag, family, is_validated) in [

@@ -41,7 +41,8 @@ impl fmt::Display for Invalid {
 impl std::error::Error for Invalid {}
 
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
-    let flags = Flags { mode: Mode::Validate, format: arguments.config_format, ..Flags::default() };
+    let mut flags = Flags { mode: Mode::Validate, format: arguments.config_format, ..Flags::default() };
+    flags.read_environment(std::env::var_os);
     let (mut loaded, errors) = config::examine(&arguments.files, &flags, Config::dev());
     let problems = errors.iter().flat_map(ConfigError::problems);
     let (of_servers, mut problems): (Vec<_>, Vec<_>) =

@@ -1,6 +1,7 @@
 //! Setters for the node's own services, checks and watches, and the defaults and rules of the command `agent`.
 use std::{path::Path, time::Duration};
 
+use proconsul_msgpack::GoStr;
 use proconsul_server::PortAt;
 
 use super::{
@@ -109,6 +110,23 @@ impl Settings {
         }
     }
 
+    /// Returns the errors of definitions with which the node does not start, whatever else its configuration and its data may have.
+    fn fatal_definition_errors(&self) -> Vec<String> {
+        if self.is_lenient() {
+            return Vec::new();
+        }
+        let mut agent = self.agent.clone();
+        // For `validate`, another file or a flag may allow scripts, and another file may have the service of a check.
+        let is_partial = self.cluster.mode == Mode::Validate;
+        agent.enable_local_script_checks |= is_partial;
+        // So may the data directory, if the service was registered through the HTTP API.
+        let saved = agent.data_dir.as_ref().and_then(|directory| directory.join("services").read_dir().ok());
+        if is_partial || saved.is_some_and(|mut files| files.next().is_some()) {
+            agent.checks.iter_mut().for_each(|check| check.service_id = GoStr::EMPTY);
+        }
+        agent.definition_errors()
+    }
+
     /// Copies the values that the agent shares with the server, and checks those that depend on several keys.
     pub(super) fn finish_agent(&mut self, problems: &mut Vec<PlacedProblem>, warnings: &mut Vec<Warning>) {
         let data_dir = self.admin.data_dir.clone().filter(|_| self.cluster.mode != Mode::Dev || self.is_client());
@@ -124,11 +142,11 @@ impl Settings {
                 self.refuse(&format!("ports.{name}_"), text, problems, warnings);
             }
         }
+        let fatal = self.fatal_definition_errors();
         for error in self.agent.definition_errors() {
             let place = Place { file: Path::new("the configuration").into(), line: 0 };
             let problem = PlacedProblem::new(&place, "a definition", format!("cannot be registered: {error}"));
-            // For `validate`, another file may have the service of a check, or allow scripts.
-            if self.is_agent && self.cluster.mode != Mode::Validate {
+            if fatal.contains(&error) {
                 problems.push(problem);
             } else {
                 warnings.push(Warning::not_in_effect(problem));

@@ -4,12 +4,13 @@
 mod received; // the configuration that `auto_config` has received
 
 use std::{
+    fmt,
     net::IpAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use proconsul_server::PortAt;
+use proconsul_server::{PortAt, RetryJoin};
 use proconsul_structs::Token;
 
 pub(super) use self::received::Received;
@@ -49,17 +50,28 @@ pub struct Enrollment {
 }
 
 /// The keys of `auto_config` by which an agent reaches the servers and proves its name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct AutoConfig {
     /// `CONSUL_INTRO_TOKEN`, or else `auto_config.intro_token`; empty: the file has the token.
     pub intro_token: Token,
     /// `auto_config.intro_token_file`.
     pub intro_token_file: Option<PathBuf>,
-    /// `auto_config.server_addresses`: `HOST`, `HOST:PORT` or `exec=COMMAND`.
+    /// `auto_config.server_addresses`: `HOST`, `HOST:PORT`, `provider=…` or `exec=COMMAND`.
     pub server_addresses: Vec<String>,
     /// File in which the agent persists what it has received.
     pub file: PathBuf,
+}
+
+impl fmt::Debug for AutoConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AutoConfig")
+            .field("intro_token", &self.intro_token)
+            .field("intro_token_file", &self.intro_token_file)
+            .field("server_addresses", &RetryJoin::without_secrets(&self.server_addresses))
+            .field("file", &self.file)
+            .finish()
+    }
 }
 
 /// The keys of a client agent while they are being loaded.
@@ -107,6 +119,13 @@ impl Settings {
         self.is_client() || self.cluster.mode == Mode::Validate && !self.is_server
     }
 
+    /// True if the files that are being validated can start nothing but a client agent. They count as complete if they have `data_dir`,
+    /// without which Consul validates no files.
+    fn is_validated_as_client(&self) -> bool {
+        let denies_server = self.set.iter().any(|(_, key)| key.eq_ignore_ascii_case("server"));
+        self.may_be_client() && self.admin.data_dir.is_some() && (denies_server || self.is_enrolled())
+    }
+
     /// True if the servers issue this node's certificate.
     pub(super) fn is_enrolled(&self) -> bool {
         self.may_be_client() && (self.client.has_auto_encrypt || self.client.has_auto_config)
@@ -138,7 +157,7 @@ impl Settings {
         if !self.may_be_client() {
             self.refuse_client_keys(problems, warnings);
         }
-        if !self.is_client() {
+        if !self.is_client() && !self.is_validated_as_client() {
             return None;
         }
         self.refuse_server_keys(problems);
@@ -147,6 +166,9 @@ impl Settings {
         }
         self.client.intro.server_addresses = std::mem::take(&mut self.ports.addresses.auto_config_servers);
         self.check_enrollment(problems, warnings);
+        if !self.is_client() {
+            return None;
+        }
         let Some(data_dir) = self.admin.data_dir.clone() else {
             let place = Place { file: Path::new("the configuration").into(), line: 0 };
             let text = "cannot be empty: give -data-dir DIR, where the client agent keeps its ID and its services, or -dev for a server \

@@ -136,7 +136,7 @@ impl Settings {
     }
 
     /// Records the reason why no cluster runs with the value that is being set; `None`: there is none.
-    fn invalid(&mut self, reason: Option<String>) {
+    pub(super) fn invalid(&mut self, reason: Option<String>) {
         record(&mut self.cluster.invalid, &self.place, &self.key, reason);
     }
 

@@ -8,7 +8,7 @@ use proconsul_structs::{
     GoDuration, Token,
     check::CheckType,
     json::{Form, Json},
-    service::{NodeService, ServiceDefinition},
+    service::{NodeService, ServiceDefinition, ServicePort},
 };
 use serde_json::{Value as JsonValue, json};
 
@@ -30,7 +30,23 @@ const KINDS: [&str; 5] = ["connect-proxy", "mesh-gateway", "terminating-gateway"
 pub(super) fn service(definition: &Value) -> Result<ServiceDefinition, String> {
     let mut service = json(definition, ServiceDefinition::shape());
     complete_service(&mut service)?;
-    decode(&service)
+    let mut service = decode(&service)?;
+    attach_ports(&mut service, definition)?;
+    Ok(service)
+}
+
+/// Adds the named ports, for which the released structure has no field. They are attached to its `socket_path`, as in a `NodeService`.
+fn attach_ports(service: &mut ServiceDefinition, definition: &Value) -> Result<(), String> {
+    let Some(Entry { node, .. }) = entries(definition).iter().find(|entry| is_same(&entry.name, "ports")) else {
+        return Ok(());
+    };
+    let ports: Vec<ServicePort> = decode(&json(&node.value, Vec::<ServicePort>::shape()))?;
+    if !ports.is_empty() {
+        let mut carrier = NodeService { socket_path: service.socket_path.clone(), ..NodeService::default() };
+        carrier.set_ports(&ports).map_err(|_| "has too many ports")?;
+        service.socket_path = carrier.socket_path;
+    }
+    Ok(())
 }
 
 /// Converts a check of a file, with the defaults that Consul gives it there.
@@ -108,7 +124,10 @@ fn complete_service(service: &mut JsonValue) -> Result<(), String> {
 /// key.
 pub(super) fn faults(table: &str, definition: &Value) -> Vec<String> {
     match table {
-        "service" | "services" => read(definition).map(service_faults).unwrap_or_default(),
+        "service" | "services" => {
+            let faults = |mut service| attach_ports(&mut service, definition).ok().map(|()| service_faults(service));
+            read(definition).and_then(faults).unwrap_or_default()
+        }
         "check" | "checks" | "service.check" | "service.checks" | "services.check" | "services.checks" => {
             read(definition).and_then(|definition| check_fault(&definition)).into_iter().map(str::to_owned).collect()
         }

@@ -105,12 +105,30 @@ pub static FLAGS: &[Flag] = &[
         "ROLE",
         "Highest role in a cluster with Consul servers: non-voter, voter or leader. Default: PROCONSUL_MIXED_CLUSTER_ROLE, or voter",
     ),
+    flag(
+        "restart-grace",
+        "restart_grace",
+        "DURATION",
+        "Time for which this node stays healthy after a planned stop, at most 5m. Default: PROCONSUL_RESTART_GRACE, or 0s",
+    ),
+    flag(
+        "check-state-max-age",
+        "check_state_max_age",
+        "DURATION",
+        "Highest age of a check's status that is restored at a start. Default: PROCONSUL_CHECK_STATE_MAX_AGE, or 5m",
+    ),
+    flag(
+        "token-dirs",
+        "token_dirs",
+        "DIRS",
+        "Comma-separated directories from which the Vault CA provider may read credentials",
+    ),
     flag("raft-protocol", "raft_protocol", "NUMBER", "Version of Raft's protocol: 3"),
     flag(
         "retry-join",
         "retry_join",
         "HOST",
-        "Member to join at the start, or exec=COMMAND that prints members; may be given more than once",
+        "Member to join at the start, provider=... for cloud auto-join, or exec=COMMAND that prints members; may be given more than once",
     ),
     flag("retry-interval", "retry_interval", "DURATION", "Time between two attempts to join"),
     flag("retry-max", "retry_max", "NUMBER", "Attempts to join after which the server stops; 0: no limit"),
@@ -210,7 +228,11 @@ pub static FLAGS: &[Flag] = &[
 
 /// Environment variables, each with the flag that it stands for. They let Consul and this server share their files: Consul refuses keys
 /// that it does not know.
-const VARIABLES: &[(&str, &str)] = &[("PROCONSUL_MIXED_CLUSTER_ROLE", "mixed-cluster-role")];
+const VARIABLES: &[(&str, &str)] = &[
+    ("PROCONSUL_MIXED_CLUSTER_ROLE", "mixed-cluster-role"),
+    ("PROCONSUL_RESTART_GRACE", "restart-grace"),
+    ("PROCONSUL_CHECK_STATE_MAX_AGE", "check-state-max-age"),
+];
 
 impl Flag {
     /// Form of the value, by the kind of the key.

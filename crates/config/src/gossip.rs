@@ -8,6 +8,7 @@ use base64::{
     alphabet::STANDARD,
     engine::{GeneralPurpose, GeneralPurposeConfig},
 };
+use proconsul_discover::Entry;
 use proconsul_server::{
     Config, EncryptionKey, GossipConfig, Network, PoolConfig, PortAt, RECONNECT_TIMEOUT_DEFAULT, RECONNECT_TIMEOUT_MIN,
     RETRY_INTERVAL_DEFAULT, SERF_LAN_PORT_DEFAULT,
@@ -46,7 +47,7 @@ pub(super) struct Gossip {
     pub(super) leave: LeaveOn,
     /// Way through mesh gateways to other datacenters.
     pub(super) gateways: Gateways,
-    /// Cloud auto-join strings, which are skipped.
+    /// Faults of cloud auto-join entries.
     pub(super) cloud_joins: Vec<PlacedProblem>,
     pub(super) bootstrap_expect: u32,
     /// `encrypt`, if it was set; `None` inside: the text is no key.
@@ -74,6 +75,14 @@ impl Gossip {
             encrypt: None,
             lan_port: None,
             wan_port: None,
+        }
+    }
+
+    /// Removes the cloud auto-join entries that would stop a server which released versions ran, as these skipped every such entry: an
+    /// invalid one, which uses up `retry_max`, and any for the WAN pool if mesh gateways lead there.
+    pub(super) fn skip_unusable_joins(&mut self) {
+        for (pool, is_joined) in [(&mut self.lan, true), (&mut self.wan, !self.gateways.is_enabled())] {
+            pool.retry_join.addresses.retain(|text| !Entry::is_meant(text) || is_joined && Entry::parse(text).is_ok());
         }
     }
 
@@ -138,7 +147,7 @@ pub(super) fn encrypt(to: &mut Settings, value: &Value) -> Result<(), String> {
     let text: String = text(value).chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     let key = BASE64.decode(&text).ok().and_then(EncryptionKey::new);
     let reason = "is no gossip key: a key has 16, 24 or 32 bytes in base64; `proconsul keygen` makes one";
-    to.dev_only((key.is_none() && !text.is_empty()).then_some(reason));
+    to.invalid((key.is_none() && !text.is_empty()).then(|| reason.to_owned()));
     to.gossip.encrypt = (!text.is_empty()).then(|| Placed { value: key, place: to.place.clone(), key: to.key.clone() });
     Ok(())
 }

@@ -26,6 +26,7 @@ mod gossip; // gossip: setters, and the configuration of the pools
 mod http; // setters for the keys of the HTTP API
 mod keys; // the table of keys, which defines loading, errors, warnings and the reference pages
 mod nearest; // the known key nearest to a misspelt one
+mod newer; // setters for the keys of Consul 1.22 and later
 mod node; // the keys about this node
 mod peering; // the `peering` and `locality` blocks
 mod ports; // the HTTP, HTTPS and DNS ports
@@ -35,6 +36,7 @@ mod start; // from a loaded configuration to the arguments that start a server
 mod telemetry; // setters for the log and the metrics
 mod tls; // the tls stanza
 mod tree; // a file's content, in any language
+mod weak; // the conversions that Consul's decoder makes
 
 use std::{
     path::{Path, PathBuf},
@@ -53,6 +55,7 @@ pub use {
     error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning},
     files::{FILE_BYTES_MAX, Format},
     gossip::LeaveOn,
+    newer::{CertificateTelemetry, EcdhCurves, HttpTimeouts},
     node::NodeSettings,
     ports::{DNS_PORT_DEFAULT, HTTP_PORT_DEFAULT},
 };
@@ -114,7 +117,7 @@ pub struct Loaded {
     pub is_server: bool,
     /// Values of the `tls` stanza with their places in the files.
     tls: tls::Stanza,
-    /// Cloud auto-join strings.
+    /// Faults of cloud auto-join entries.
     cloud_joins: Vec<PlacedProblem>,
     fingerprints: reload::Fingerprints,
     source: Source,
@@ -169,8 +172,8 @@ impl std::fmt::Debug for Source {
 
 /// Reads a server's configuration as `proconsul server` does, and checks that a server can start with it.
 ///
-/// Each path is a file or a directory of files; later files win. In [`Mode::Clustered`] the environment variable
-/// `PROCONSUL_MIXED_CLUSTER_ROLE` wins over the files. Nothing is written.
+/// Each path is a file or a directory of files; later files win. The environment variables `PROCONSUL_RESTART_GRACE`,
+/// `PROCONSUL_CHECK_STATE_MAX_AGE` and, in [`Mode::Clustered`], `PROCONSUL_MIXED_CLUSTER_ROLE` win over the files. Nothing is written.
 ///
 /// # Errors
 /// Any error of [`load`] or [`Loaded::check_certificates`].
@@ -189,8 +192,9 @@ pub fn read_agent(paths: &[PathBuf]) -> Result<Loaded, ConfigError> {
 /// Does the same as [`read`], with flags, which win over every file.
 #[doc(hidden)]
 pub fn read_with(paths: &[PathBuf], mut flags: Flags) -> Result<Loaded, ConfigError> {
-    if flags.mode == Mode::Clustered {
-        flags.read_environment(std::env::var_os);
+    flags.read_environment(std::env::var_os);
+    if flags.mode != Mode::Clustered {
+        flags.variables.retain(|(_, flag, _)| flag.key != "mixed_cluster_role");
     }
     Source { paths: paths.to_vec(), flags, received: Arc::default() }.read()
 }
@@ -258,6 +262,7 @@ fn examine_over(
     flags.apply(&mut settings, &mut warnings, &mut errors);
     let mut problems = Vec::new();
     settings.server.tls = settings.tls.build(&mut problems);
+    settings.node.ecdh_curves = settings.tls.ecdh_curves();
     if settings.is_agent {
         settings.finish_agent_command();
     }
@@ -319,11 +324,11 @@ impl Loaded {
         &self.source
     }
 
-    /// Checks that `retry_join` and `retry_join_wan` have no cloud auto-join strings, which proconsul cannot resolve. [`load`] and
-    /// [`read`] only warn about such strings, and a server joins the other entries.
+    /// Checks that every cloud auto-join entry is well-formed and has a supported provider. [`load`] and [`read`] only warn about the
+    /// others, because Consul starts with them, and a server joins the remaining entries. No cloud is asked.
     ///
     /// # Errors
-    /// There are cloud auto-join strings. The error lists them all.
+    /// There are entries that can supply no addresses. The error lists them all.
     pub fn check_joins(&self) -> Result<(), ConfigError> {
         if self.cloud_joins.is_empty() {
             return Ok(());
@@ -401,7 +406,8 @@ fn apply(
         Format::Hcl => from_hcl::parse(text),
         Format::Json => from_json::parse(text),
     };
-    let root = parsed.map_err(|syntax| ConfigError::Syntax { file: file.to_owned(), syntax })?;
+    let mut root = parsed.map_err(|syntax| ConfigError::Syntax { file: file.to_owned(), syntax })?;
+    weak::convert(&keys::TOP, &mut root.value);
     let mut checker = check::Checker::new(file, settings);
     checker.object(&keys::TOP, "", "", &root);
     warnings.append(&mut checker.warnings);

@@ -2,13 +2,16 @@
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
+    time::Duration,
 };
 
 use proconsul_structs::Token;
 use proconsul_types::is_uuid;
 
 use super::{
-    settings::{Settings, entries, float, int, text},
+    duration,
+    newer::{CertificateTelemetry, EcdhCurves, HttpTimeouts},
+    settings::{Settings, entries, float, int, named, text},
     tree::Value,
 };
 
@@ -16,6 +19,9 @@ use super::{
 const PAIRS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 512;
+
+/// Longest `restart_grace`.
+const RESTART_GRACE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Settings of a node that belong to none of its parts.
 #[derive(Clone, Debug)]
@@ -51,6 +57,20 @@ pub struct NodeSettings {
     pub entry_fetch_rate: Option<f64>,
     /// `cache.entry_fetch_max_burst`.
     pub entry_fetch_max_burst: u32,
+    /// `restart_grace`: time for which the leader holds back this node's critical `serfHealth` after a planned stop; zero: off.
+    pub restart_grace: Duration,
+    /// `check_state_max_age`: highest age at which a check's saved status is restored at a start; zero: none is restored.
+    pub check_state_max_age: Duration,
+    /// The timeouts of `http_config`.
+    pub http_timeouts: HttpTimeouts,
+    /// `tls.*.tls_ecdh_curves`.
+    pub ecdh_curves: EcdhCurves,
+    /// `telemetry.certificate`.
+    pub certificate_telemetry: CertificateTelemetry,
+    /// `token_dirs`: directories from which the Vault CA provider may read credentials; empty: the key is not set.
+    pub token_dirs: Vec<PathBuf>,
+    /// `disable_kv_key_validation`. Unlike in Consul 1.22 the default is true, as programs rely on the keys that Consul 1.21 accepts.
+    pub disable_kv_key_validation: bool,
 }
 
 impl Default for NodeSettings {
@@ -71,8 +91,32 @@ impl Default for NodeSettings {
             xds_update_rate: None,
             entry_fetch_rate: None,
             entry_fetch_max_burst: 2,
+            restart_grace: Duration::ZERO,
+            check_state_max_age: Duration::from_secs(5 * 60),
+            http_timeouts: HttpTimeouts::default(),
+            ecdh_curves: EcdhCurves::default(),
+            certificate_telemetry: CertificateTelemetry::default(),
+            token_dirs: Vec::new(),
+            disable_kv_key_validation: true,
         }
     }
+}
+
+pub(super) fn restart_grace(to: &mut Settings, value: &Value) -> Result<(), String> {
+    let grace = named(text(value), duration::parse(text(value)))?;
+    if grace > RESTART_GRACE_MAX {
+        return Err(format!(
+            "is {:?}: it can be at most 5m, as the node's services look healthy for this long",
+            text(value)
+        ));
+    }
+    to.node.restart_grace = grace;
+    Ok(())
+}
+
+pub(super) fn check_state_max_age(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.node.check_state_max_age = named(text(value), duration::parse(text(value)))?;
+    Ok(())
 }
 
 pub(super) fn rpc_rate(to: &mut Settings, value: &Value) -> Result<(), String> {

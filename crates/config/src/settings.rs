@@ -139,6 +139,9 @@ impl Settings {
             }
         };
         self.ports.addresses = self.addresses.take(&machine, &mut self.server, &mut self.gossip, problems, warnings);
+        if self.is_lenient() {
+            self.gossip.skip_unusable_joins();
+        }
         self.warn_of_grpc_ports(warnings);
     }
 

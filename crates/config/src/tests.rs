@@ -23,7 +23,9 @@ mod files; // files and directories
 mod flags; // flags beside files
 mod gossip; // the gossip pools
 mod hcl; // both versions of HCL
+mod newer; // keys of Consul 1.22 and later, and of restarts
 mod tls; // the tls stanza
+mod weak; // nulls, numbers with a point, and lists of one
 
 /// Loads files, each a pair of name and text.
 fn load_texts(files: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
@@ -226,6 +228,7 @@ fn every_key_in_effect_is_set_from_either_language() {
         agent::AGENT_HCL,
         agent::XDS_HCL,
         client::CLIENT_HCL,
+        newer::NEWER_HCL,
     ]
     .concat();
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
@@ -386,7 +389,6 @@ fn values_that_cannot_be_are_told_with_what_they_should_be() {
         ("rpc = { http2_preface = \"no\" }", "rpc.http2_preface is a text: it must be true or false"),
         ("ports = { server = 65536 }", "ports.server is 65536: a port is between 1 and 65535"),
         ("ports = { server = \"8300\" }", "ports.server is a text: it must be a whole number"),
-        ("ports = { server = 8300.5 }", "ports.server is 8300.5: it must be a whole number"),
         ("ports = { server = 1e300 }", "it must be a whole number"),
         ("ports = { server = 99999999999999999999 }", "it must be a whole number"),
         ("ports = [1, 2]", "ports is a list: it must be one object or block"),

@@ -7,6 +7,7 @@ use proconsul_tls::{BadMinVersion, Fault, LoadError, MinVersion, Policy, Setting
 
 use super::{
     error::{Place, PlacedProblem},
+    newer::{self, EcdhCurves, POST_QUANTUM_CURVE},
     settings::{Settings, text},
     tree::Value,
 };
@@ -29,6 +30,7 @@ pub(super) struct Listener {
     pub(super) key_file: Option<Placed<String>>,
     pub(super) tls_min_version: Option<Placed<MinVersion>>,
     pub(super) tls_cipher_suites: Option<Placed<Vec<String>>>,
+    pub(super) tls_ecdh_curves: Option<Placed<Vec<&'static str>>>,
     pub(super) verify_incoming: Option<Placed<bool>>,
     pub(super) verify_outgoing: Option<Placed<bool>>,
     pub(super) verify_server_hostname: Option<Placed<bool>>,
@@ -61,6 +63,7 @@ impl Listener {
             key_file: self.key_file.or(fallback.key_file),
             tls_min_version: self.tls_min_version.or(fallback.tls_min_version),
             tls_cipher_suites: self.tls_cipher_suites.or(fallback.tls_cipher_suites),
+            tls_ecdh_curves: self.tls_ecdh_curves.or(fallback.tls_ecdh_curves),
             verify_incoming: self.verify_incoming.or(fallback.verify_incoming),
             verify_outgoing: self.verify_outgoing.or(fallback.verify_outgoing),
             verify_server_hostname: self.verify_server_hostname.or(fallback.verify_server_hostname),
@@ -146,6 +149,19 @@ impl Stanza {
     /// Builds the policy of the HTTPS port.
     pub(super) fn https(&self) -> Policy {
         self.policy(&self.https)
+    }
+
+    /// Returns the key exchanges of each listener. One that requires TLS 1.3 always offers the post-quantum exchange.
+    pub(super) fn ecdh_curves(&self) -> EcdhCurves {
+        let [internal_rpc, grpc, https] = [&self.internal_rpc, &self.grpc, &self.https].map(|own| {
+            let mut curves = value(&own.tls_ecdh_curves, &self.defaults.tls_ecdh_curves).unwrap_or_default();
+            let requires_1_3 = value(&own.tls_min_version, &self.defaults.tls_min_version) == Some(MinVersion::Tls13);
+            if requires_1_3 && !curves.is_empty() && !curves.contains(&POST_QUANTUM_CURVE) {
+                curves.insert(0, POST_QUANTUM_CURVE);
+            }
+            curves
+        });
+        EcdhCurves { internal_rpc, grpc, https }
     }
 
     /// Builds the part of a policy that all listeners have.
@@ -289,6 +305,12 @@ pub(super) fn cipher_suites(to: &mut Settings, value: &Value, field: Field<Vec<S
     let names: Vec<String> =
         text(value).split(',').map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
     store(to, field, names);
+    Ok(())
+}
+
+/// Setter of `tls_ecdh_curves`.
+pub(super) fn ecdh_curves(to: &mut Settings, value: &Value, field: Field<Vec<&'static str>>) -> Result<(), String> {
+    store(to, field, newer::curves(value)?);
     Ok(())
 }
 

@@ -63,10 +63,10 @@ fn inherit(sidecar: &mut NodeService, parent: &NodeService) {
     if parent.socket_path.is_empty() {
         fill(&mut proxy.local_service_address, &"127.0.0.1".into());
         if proxy.local_service_port < 1 {
-            proxy.local_service_port = parent.port;
+            proxy.local_service_port = parent.default_port();
         }
     } else {
-        proxy.local_service_socket_path.clone_from(&parent.socket_path);
+        proxy.local_service_socket_path.set_text(parent.socket_path.clone());
     }
 }
 

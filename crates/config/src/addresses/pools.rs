@@ -1,4 +1,5 @@
 //! Addresses of the gossip pools.
+use proconsul_discover::Entry;
 use proconsul_server::Config;
 use proconsul_sockaddr::expand;
 
@@ -43,8 +44,8 @@ impl Expansion<'_> {
         config.primary_gateways = addresses;
     }
 
-    /// Expands the members to join, which may be host names. An `exec=` entry stays as it is, for the server runs it at each
-    /// attempt. Cloud auto-join strings are put into `cloud`.
+    /// Expands the members to join, which may be host names. Entries with `exec=` or `provider=` stay as they are, because
+    /// they are resolved at each attempt. The faults of cloud auto-join entries are put into `cloud`.
     pub(super) fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
         let (mut members, takes_commands) = (Vec::new(), key.starts_with("retry_join") || key == AUTO_CONFIG_SERVERS);
         for placed in self.lists.get(key).into_iter().flatten() {
@@ -60,17 +61,14 @@ impl Expansion<'_> {
                 }
                 continue;
             }
-            if placed.value.contains("provider=") {
-                // The string may have credentials, so it is not shown.
-                let remedy = if takes_commands {
-                    "write \"exec=COMMAND\" with a discovery tool that prints the addresses, or DNS names or addresses"
-                } else {
-                    "write DNS names or addresses"
-                };
-                let skipped =
-                    problem(format!("has a cloud auto-join string (provider=...), which is skipped: {remedy}"));
-                self.warnings.push(Warning::not_in_effect(skipped.clone()));
-                cloud.push(PlacedProblem { fits_client: true, ..skipped });
+            if Entry::is_meant(&placed.value) {
+                if let Err(fault) = Entry::parse(&placed.value) {
+                    // The entry may have credentials, so it is not shown.
+                    let unusable = problem(format!("has a cloud auto-join entry that supplies no addresses: {fault}"));
+                    self.warnings.push(Warning::not_in_effect(unusable.clone()));
+                    cloud.push(PlacedProblem { fits_client: true, ..unusable });
+                }
+                members.push(placed.value.clone());
                 continue;
             }
             match expand(&placed.value, self.machine) {

@@ -6,8 +6,8 @@ use super::{
     acl::{ACL, older},
     blocks::{
         ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
-        DNS_CONFIG, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE, REPORTING, RPC,
-        SEGMENT, XDS,
+        DNS_CONFIG, FEATURE_GATES, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE,
+        REPORTING, RPC, SEGMENT, XDS,
     },
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
     http::{HTTP_CONFIG, UNIX_SOCKETS},
@@ -17,7 +17,7 @@ use super::{
     tls::TLS,
     ui::UI_CONFIG,
 };
-use crate::{acl, addresses, agent, cluster, dns, fields, gossip, node, settings as set, telemetry, tls};
+use crate::{acl, addresses, agent, cluster, dns, fields, gossip, newer, node, settings as set, telemetry, tls};
 
 /// Meaning, in the docs, of a deprecated key.
 const OLD_NAME: &str = "deprecated";
@@ -74,6 +74,10 @@ pub(crate) static TOP: Keys = Keys(&[
         agent::check_output_max_size,
         "size in bytes at which the output of a check is truncated",
     ),
+    key("check_state_max_age", Duration).default("5m").sets(
+        node::check_state_max_age,
+        "proconsul only: highest age at which a check's saved status is restored at a start; 0: none is restored",
+    ),
     key("check_update_interval", Duration).default("5m").applies(
         |to, value| fields::time(to, value, |all| &mut all.agent.check_update_interval),
         "time for which a change of a check's output alone is not written to the catalog; 0: it is written at once",
@@ -128,6 +132,10 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| gossip::switch(to, value, |all| &mut all.disable_keyring_file),
         "do not persist gossip keys that are installed at run time; `--dev` never persists them",
     ),
+    key("disable_kv_key_validation", Bool).default("true").sets(
+        |to, value| fields::switch(to, value, |all| &mut all.node.disable_kv_key_validation),
+        "false: the HTTP API rejects writes of [unsafe keys](run/newer-consul.md#key-validation)",
+    ),
     key("disable_remote_exec", Bool).default("true").harmful("proconsul never runs the commands of `consul exec`"),
     key("disable_update_check", Bool).needless(NO_UPDATE_CHECK),
     key("discard_check_output", Bool).default("false").applies(
@@ -171,6 +179,9 @@ pub(crate) static TOP: Keys = Keys(&[
         .default("true")
         .sets(gossip::verify_outgoing, "encrypt outgoing gossip if a key is set"),
     key("experiments", Texts).harmful("proconsul has none of Consul's experimental features"),
+    key("feature_gates", Table(&FEATURE_GATES)).harmful("proconsul has none of the gated features"),
+    key("federation_state_anti_entropy_sync_interval", Duration)
+        .needless("the leader reports its mesh gateways only when they change, at a limited rate"),
     key("gossip_lan", Table(&GOSSIP_LAN)),
     key("gossip_wan", Table(&GOSSIP_WAN)),
     key("http_config", Table(&HTTP_CONFIG)),
@@ -233,10 +244,10 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("primary_gateways", Texts).sets(
         |to, value| addresses::store_all(to, "primary_gateways", value),
-        "mesh gateways of the primary datacenter, each with its port; a secondary datacenter joins through them",
+        "mesh gateways of the primary datacenter, each with its port, or [`provider=…`](run/gossip.md#cloud-auto-join); a secondary datacenter joins through them",
     ),
     key("primary_gateways_interval", Duration).default("30s")
-        .needless("`primary_gateways` are fixed addresses, so there is nothing to refresh"),
+        .needless("`primary_gateways` are looked up again when a connection to them has failed"),
     key("protocol", Int).default("2").harmful("members see version 2, which works with every supported Consul"),
     key("raft_protocol", Int).default("3").sets(
         cluster::raft_protocol,
@@ -277,6 +288,10 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config),
         "[reload](run/running.md#reloading) when a configuration file changes",
     ),
+    key("restart_grace", Duration).default("0s").sets(
+        node::restart_grace,
+        "proconsul only: time for which the leader holds back this node's critical `serfHealth` after a planned stop, at most 5m; 0: off",
+    ),
     key("retry_interval", Duration).default("30s").sets(
         |to, value| gossip::retry_interval(to, value, |all| &mut all.lan),
         "time between attempts to join the LAN pool; 0: the default",
@@ -286,7 +301,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(|to, value| gossip::retry_interval(to, value, |all| &mut all.wan), "time between attempts to join the WAN pool; 0: the default"),
     key("retry_join", Texts).sets(
         |to, value| addresses::store_all(to, "retry_join", value),
-        "LAN members to join at the start, or [`exec=COMMAND`](run/running.md#joining); retried until one responds",
+        "LAN members to join at the start, [`provider=…`](run/gossip.md#cloud-auto-join) or [`exec=COMMAND`](run/running.md#joining); retried until one responds",
     ),
     key("retry_max", Int).default("0").sets(
         |to, value| gossip::factor(to, value, |all| &mut all.lan.retry_join.attempts_max),
@@ -343,6 +358,8 @@ pub(crate) static TOP: Keys = Keys(&[
     key("tagged_addresses", TextMap)
         .sets(addresses::tagged, "additional addresses of this node in the catalog, under names that you choose"),
     key("telemetry", Table(&TELEMETRY)),
+    key("token_dirs", Text)
+        .sets(newer::token_dirs, "comma-separated directories from which the Vault CA provider may read credentials"),
     key("translate_wan_addrs", Bool).default("false").applies(
         |to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs),
         "give the WAN addresses of nodes and services in other datacenters",

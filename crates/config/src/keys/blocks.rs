@@ -46,7 +46,7 @@ pub(super) static AUTO_CONFIG: Keys = Keys(&[
     ),
     key("server_addresses", Texts).applies(
         |to, value| addresses::store_all(to, addresses::AUTO_CONFIG_SERVERS, value),
-        "servers to ask: `HOST`, `HOST:PORT` or `exec=COMMAND`; the default port is `ports.server`",
+        "servers to ask: `HOST`, `HOST:PORT`, `provider=…` or `exec=COMMAND`; the default port is `ports.server`",
     ),
     key("dns_sans", Texts).applies(
         |to, value| fields::list(to, value, |to| &mut to.client.auto_config.dns_sans),
@@ -136,6 +136,8 @@ pub(super) static CONNECT: Keys = Keys(&[
     key("enable_mesh_gateway_wan_federation", Bool)
         .default("false")
         .sets(gateways::enable, "send WAN gossip through mesh gateways; needs the certificates of `tls.internal_rpc`"),
+    key("virtual_ip_cidr_v4", Text).default("240.0.0.0/4").harmful("virtual IPs are assigned from 240.0.0.0/4"),
+    key("virtual_ip_cidr_v6", Text).harmful("proconsul assigns no IPv6 virtual IPs"),
     key("test_ca_leaf_root_change_spread", Duration).obsolete(),
 ]);
 
@@ -352,7 +354,17 @@ pub(super) static AUDIT: Keys =
 pub(super) static SEGMENT: Keys =
     Keys(&[key("advertise", Text), key("bind", Text), key("name", Text), key("port", Int), key("rpc_listener", Bool)]);
 
-pub(super) static REPORTING: Keys = Keys(&[key("license", Table(&LICENSE))]);
+pub(super) static REPORTING: Keys =
+    Keys(&[key("license", Table(&LICENSE)), key("snapshot_retention_time", Text).enterprise()]);
+
+pub(super) static FEATURE_GATES: Keys = Keys(&[key("bootstrap", Table(&GATES))]);
+
+static GATES: Keys = Keys(&[
+    key("api-gateway-upstream-routing", Bool),
+    key("consul-ai", Bool),
+    key("localized-dns", Bool),
+    key("peering-multiport-upstreams", Bool),
+]);
 
 pub(super) static OLD_RAFT_BOLTDB: Keys = Keys(&[key("nofreelistsync", Bool)]);
 

@@ -1,12 +1,13 @@
 //! Keys of the blocks `http_config` and `unix_sockets`.
 use super::{
     Keys,
-    Kind::{Bool, Int, Text, TextMap, Texts},
+    Kind::{Bool, Duration, Int, Text, TextMap, Texts},
     key,
 };
 use crate::{
     fields::{count, list, string, switch},
     http,
+    newer::{optional_timeout, timeout},
 };
 
 pub(super) static HTTP_CONFIG: Keys = Keys(&[
@@ -26,6 +27,22 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
     key("max_header_bytes", Int).applies(
         |to, value| count(to, value, |all| &mut all.http.max_header_bytes),
         "largest size of the head of an HTTP request. Default: 1 MiB",
+    ),
+    key("read_timeout", Duration).default("15m").sets(
+        |to, value| optional_timeout(to, value, |all| &mut all.read),
+        "time in which a client must send a whole request, at least 1s; 0: no limit",
+    ),
+    key("write_timeout", Duration).default("15m").sets(
+        |to, value| optional_timeout(to, value, |all| &mut all.write),
+        "time in which a response must be sent, including a blocking query's wait, at least 1s; 0: no limit",
+    ),
+    key("read_header_timeout", Duration).default("10s").sets(
+        |to, value| timeout(to, value, 1, |all| &mut all.read_header),
+        "time in which a client must send the head of a request, at least 1s",
+    ),
+    key("idle_timeout", Duration).default("120s").sets(
+        |to, value| timeout(to, value, 10, |all| &mut all.idle),
+        "time after which an idle HTTP connection is closed, at least 10s",
     ),
 ]);
 

@@ -53,6 +53,7 @@ pub(super) static SERVICE: Keys = Keys(&[
     key("tagged_addresses", Named(&SERVICE_ADDRESS)),
     key("meta", TextMap),
     key("port", Int),
+    key("ports", Tables(&SERVICE_PORT)),
     key("socket_path", Text),
     key("check", Table(&CHECK)),
     key("checks", Tables(&CHECK)),
@@ -62,7 +63,10 @@ pub(super) static SERVICE: Keys = Keys(&[
     key("proxy", Table(&PROXY)),
     key("connect", Table(&CONNECT)),
     key("locality", Table(&LOCALITY)),
+    key("ai", Free).harmful("proconsul has none of Consul's features for AI workloads"),
 ]);
+
+static SERVICE_PORT: Keys = Keys(&[key("name", Text), key("port", Int), key("default", Bool)]);
 
 static SERVICE_ADDRESS: Keys = Keys(&[key("address", Text), key("port", Int)]);
 
@@ -92,6 +96,7 @@ static UPSTREAM: Keys = Keys(&[
     key("destination_partition", Text),
     key("destination_peer", Text),
     key("destination_name", Text),
+    key("destination_port", Text).harmful("the upstream leads to the default port of its destination"),
     key("datacenter", Text),
     key("local_bind_address", Text),
     key("local_bind_port", Int),

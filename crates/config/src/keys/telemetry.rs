@@ -1,11 +1,11 @@
 //! Keys of the `telemetry` block.
 use super::{
     Key, Keys,
-    Kind::{Bool, Duration, Text, Texts},
+    Kind::{Bool, Duration, Int, Table, Text, Texts},
     key,
 };
 use crate::{
-    fields::{list, optional, string, switch, time},
+    fields::{count, list, optional, string, switch, time},
     telemetry,
 };
 
@@ -14,6 +14,7 @@ const fn circonus(name: &'static str) -> Key {
 }
 
 pub(super) static TELEMETRY: Keys = Keys(&[
+    key("certificate", Table(&CERTIFICATE)),
     circonus("circonus_api_app"),
     circonus("circonus_api_token"),
     circonus("circonus_api_url"),
@@ -73,3 +74,23 @@ pub(super) static TELEMETRY: Keys = Keys(&[
         "statsite server that receives the metrics over TCP, `HOST:PORT`",
     ),
 ]);
+
+static CERTIFICATE: Keys = Keys(&[
+    key("enabled", Bool).default("true").sets(
+        |to, value| switch(to, value, |all| &mut all.node.certificate_telemetry.enabled),
+        "report when certificates expire",
+    ),
+    key("critical_threshold_days", Int).default("7").sets(
+        |to, value| count(to, value, |all| &mut all.node.certificate_telemetry.critical_threshold_days),
+        "days before a certificate's expiry from which it is logged as an error",
+    ),
+    key("warning_threshold_days", Int).default("30").sets(
+        |to, value| count(to, value, |all| &mut all.node.certificate_telemetry.warning_threshold_days),
+        "days before a certificate's expiry from which it is logged as a warning",
+    ),
+    key("info_threshold_days", Int).default("90").needless(ONLY_STORED),
+    key("cache_duration", Duration).default("5m").needless(ONLY_STORED),
+    key("exclude_auto_renewable", Bool).default("false").needless(ONLY_STORED),
+]);
+
+const ONLY_STORED: &str = "Consul only stores it";

@@ -1,7 +1,7 @@
 //! Keys of the `tls` stanza.
 use super::{
     Key, Keys,
-    Kind::{Bool, Table, Text},
+    Kind::{Bool, Free, Table, Text},
     key,
 };
 use crate::tls;
@@ -58,6 +58,12 @@ macro_rules! row {
             "comma-separated TLS 1.2 cipher suites, by Go's or rustls's names. Default: all supported suites",
         )
     };
+    ($listener:ident, tls_ecdh_curves) => {
+        key("tls_ecdh_curves", Free).sets(
+            |to, value| tls::ecdh_curves(to, value, |from| &mut from.file.$listener.tls_ecdh_curves),
+            "allowed key exchanges, comma-separated or as a list: `X25519MLKEM768`, `X25519`, `P-256`, `P-384`, `P-521`",
+        )
+    };
     ($listener:ident, verify_incoming, $meaning:literal) => {
         key("verify_incoming", Bool)
             .default("false")
@@ -83,6 +89,7 @@ static DEFAULTS: Keys = Keys(&[
     row!(defaults, key_file),
     MIN_VERSION_OF_ALL,
     row!(defaults, tls_cipher_suites),
+    row!(defaults, tls_ecdh_curves),
     row!(defaults, verify_incoming, "require mTLS: clients must present a certificate from a trusted CA"),
     row!(defaults, verify_outgoing, "use TLS for outgoing connections, and verify the peer's certificate"),
     row!(
@@ -103,6 +110,7 @@ static INTERNAL_RPC: Keys = Keys(&[
     row!(internal_rpc, key_file),
     row!(internal_rpc, tls_min_version),
     row!(internal_rpc, tls_cipher_suites),
+    row!(internal_rpc, tls_ecdh_curves),
     row!(internal_rpc, verify_incoming, "require mTLS on the server port, and reject plaintext connections"),
     row!(internal_rpc, verify_outgoing, "use TLS for connections to other servers, and verify their certificates"),
     row!(
@@ -122,6 +130,7 @@ static GRPC: Keys = Keys(&[
     row!(grpc, key_file),
     row!(grpc, tls_min_version),
     row!(grpc, tls_cipher_suites),
+    row!(grpc, tls_ecdh_curves),
     row!(grpc, verify_incoming, "require mTLS on the gRPC TLS port"),
     key("verify_outgoing", Bool).refused(NO_OUTGOING_GRPC),
     key("verify_server_hostname", Bool).refused(HOSTNAME_IS_RPC),
@@ -139,6 +148,7 @@ static HTTPS: Keys = Keys(&[
     row!(https, key_file).formerly_ignored(),
     row!(https, tls_min_version).formerly_ignored(),
     row!(https, tls_cipher_suites).formerly_ignored(),
+    row!(https, tls_ecdh_curves),
     row!(https, verify_incoming, "require mTLS on the HTTPS port").formerly_ignored(),
     key("verify_outgoing", Bool).needless("watches call the HTTP API within the process"),
     key("verify_server_hostname", Bool).refused(HOSTNAME_IS_RPC),

@@ -126,8 +126,9 @@ fn promises_that_are_not_kept_stop_a_server_without_dev() {
     for (text, words) in [("encrypt = \"x\"", "encrypt is no gossip key"), ("server = false", "server is false")] {
         let error = read(Mode::Clustered, &[BASE, text]).unwrap_err();
         assert!(error.contains(words), "{text}: {error}");
-        assert_eq!(read(Mode::Validate, &[text]).unwrap().warnings.len(), 1, "{text}");
     }
+    assert_eq!(read(Mode::Validate, &["server = false"]).unwrap().warnings.len(), 1, "it starts a client agent");
+    assert!(read(Mode::Validate, &["encrypt = \"x\""]).unwrap_err().contains("encrypt is no gossip key"));
     assert!(read(Mode::Clustered, &[]).unwrap_err().contains("data_dir cannot be empty"));
 }
 

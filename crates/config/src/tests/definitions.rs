@@ -76,3 +76,15 @@ fn services_are_held_to_consuls_rules() {
         }
     }
 }
+
+#[test]
+fn a_check_of_a_file_may_belong_to_a_service_in_the_data_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("a.hcl");
+    let check = r#"check { name = "a", service_id = "web", ttl = "1s" }"#;
+    std::fs::write(&file, format!("data_dir = {:?}\nbind_addr = \"127.0.0.1\"\n{check}", folder.path())).unwrap();
+    assert!(crate::read_agent(std::slice::from_ref(&file)).is_err(), "no service is saved");
+    std::fs::create_dir(folder.path().join("services")).unwrap();
+    std::fs::write(folder.path().join("services/a"), "").unwrap();
+    crate::read_agent(&[file]).unwrap();
+}

@@ -83,7 +83,7 @@ fn members_of_flags_and_files_are_joined() {
     assert_eq!(loaded.gossip.lan.retry_join.addresses, ["a", "b", "c"]);
     assert_eq!(loaded.gossip.wan.unwrap().retry_join.addresses, ["d"]);
     let told = with_flags(&[], &["retry-join provider=aws"]).unwrap().check_joins().unwrap_err().to_string();
-    assert!(told.starts_with("--retry-join: retry_join has a cloud auto-join string"), "{told}");
+    assert!(told.starts_with("--retry-join: retry_join has a cloud auto-join entry"), "{told}");
 }
 
 #[test]

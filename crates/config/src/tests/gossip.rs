@@ -150,15 +150,19 @@ fn members_and_networks_of_all_files_are_joined() {
 }
 
 #[test]
-fn a_cloud_auto_join_string_is_skipped_and_a_command_is_kept() {
-    let text = "retry_join = [\n  \"10.0.0.1\",\n  \"provider=aws secret_access_key=s3cret\",\n  \"exec=discover provider=aws\",\n]\n";
-    let loaded = hcl(text).unwrap();
-    assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.1", "exec=discover provider=aws"]);
+fn cloud_auto_join_entries_and_commands_are_kept_and_an_unusable_one_is_reported() {
+    const VALID: &str = "provider=aws tag_key=a secret_access_key=s3cret";
+    let text = format!(
+        "retry_join = [\n  \"10.0.0.1\",\n  \"provider=linode api_token=s3cret\",\n  \"exec=discover provider=aws\",\n  {VALID:?},\n]\n"
+    );
+    let loaded = hcl(&text).unwrap();
+    assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.1", "exec=discover provider=aws", VALID]);
+    assert!(!format!("{loaded:?}").contains("s3cret"));
     assert_eq!(warned(&loaded), [(3, "retry_join", true)]);
     let problems = loaded.check_joins().expect_err("nobody looks it up").problems();
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    assert!(told.len() == 1 && told[0].contains("a.hcl:3: retry_join has a cloud auto-join string"), "{told:?}");
-    assert!(told[0].contains("exec=COMMAND") && !told[0].contains("s3cret"), "{told:?}");
+    assert!(told.len() == 1 && told[0].contains("a.hcl:3: retry_join has a cloud auto-join entry"), "{told:?}");
+    assert!(told[0].contains("linode is not supported") && !told[0].contains("s3cret"), "{told:?}");
     assert!(problems[0].fits_client);
     assert!(hcl("retry_join = [\"10.0.0.1\"]").unwrap().check_joins().is_ok());
 }

@@ -85,7 +85,7 @@ fn secrets_are_not_told_of_broken_files() {
         "encrypt = c2VjcmV0.c2VjcmV0",
         "encrypt = <<E\nc2VjcmV0",
         "encrypt = \"a\"c2VjcmV0\"",
-        "node_meta = { a = [\"c2VjcmV0\"] }",
+        "node_meta = { a = [\"c2VjcmV0\", \"b\"] }",
     ] {
         let error = hcl(text).unwrap_err().to_string();
         assert!(!error.contains("c2VjcmV0"), "{error}");

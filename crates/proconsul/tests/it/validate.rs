@@ -19,7 +19,7 @@ fn validate(files: &[(&str, &str)], flags: &[&str]) -> (TempDir, Output) {
 
 #[test]
 fn what_is_right_is_said_to_be_so_with_its_warnings() {
-    let files = [("conf/a.hcl", "node_name = \"a\"\nencrypt = \"x\"\n"), ("conf/ignored.txt", "no configuration")];
+    let files = [("conf/a.hcl", "node_name = \"a\"\nprotocol = 3\n"), ("conf/ignored.txt", "no configuration")];
     let (_folder, output) = validate(&files, &["conf"]);
     assert_eq!(code(&output), Some(0), "{}", err(&output));
     let said = out(&output);
@@ -28,7 +28,7 @@ fn what_is_right_is_said_to_be_so_with_its_warnings() {
         lines[0].starts_with("warning: conf/ignored.txt: the file is not read: its name ends neither in"),
         "{said}"
     );
-    assert!(lines[1].starts_with("warning: conf/a.hcl:2: encrypt is NOT IN EFFECT"), "{said}");
+    assert!(lines[1].starts_with("warning: conf/a.hcl:2: protocol is NOT IN EFFECT"), "{said}");
     assert_eq!(lines[2..], ["Configuration is valid!"]);
     let (_folder, output) = validate(&files, &["conf/a.hcl", "--quiet"]);
     assert_eq!((code(&output), out(&output)), (Some(0), String::new()));
@@ -170,4 +170,23 @@ fn what_only_clients_have_is_valid_unless_the_files_are_a_servers() {
     assert!(code(&output) == Some(0) && !out(&output).contains(told), "{}", err(&output));
     let (_folder, output) = validate(&[client, ("b.hcl", "server = true")], &["a.hcl", "b.hcl"]);
     assert!(code(&output) == Some(1) && err(&output).contains(told), "{}", out(&output));
+}
+
+#[test]
+fn files_that_start_no_agent_are_invalid_unless_another_file_could_complete_them() {
+    for (text, fault) in [
+        (r#"encrypt = "CHANGE ME""#, "encrypt is no gossip key"),
+        ("service { port = 1 }", "Missing service name"),
+        (r#"service { name = "a", tagged_addresses { lan_ipv4 { address = "b" } } }"#, "valid ipv4 address"),
+        (r#"check { name = "a", ttl = "1s", status = "fine" }"#, "cannot be registered"),
+        ("data_dir = \"a\"\nserver = false\nbootstrap = true", "requires 'server = true'"),
+        ("data_dir = \"a\"\nauto_config { enabled = true }", "needs auto_config.server_addresses"),
+        ("auto_config { enabled = true }", ""),
+        (r#"check { name = "a", ttl = "1s", service_id = "elsewhere" }"#, ""),
+        (r#"check { name = "a", interval = "1s", args = ["true"] }"#, ""),
+    ] {
+        let (_folder, output) = validate(&[("a.hcl", text)], &["a.hcl"]);
+        assert_eq!(code(&output), Some(i32::from(!fault.is_empty())), "{text}: {}", err(&output));
+        assert!(err(&output).contains(fault), "{text}: {}", err(&output));
+    }
 }
