@@ -16,6 +16,7 @@ mod health; // health checks in the catalog
 mod intentions; // intentions
 mod internal; // federation states, ACL authorization and virtual IPs
 mod kv; // the key/value store
+mod newer; // routes of Consul 2.0 and 2.1
 mod operator; // Raft, autopilot, the gossip keyring and usage
 pub(crate) mod peering; // cluster peering
 mod query; // prepared queries
@@ -54,6 +55,7 @@ pub(crate) static AREAS: &[(&str, &[Route])] = &[
     ("Snapshots", snapshot::ROUTES),
     ("Status", status::ROUTES),
     ("Transactions", txn::ROUTES),
+    ("Since Consul 2.0", newer::ROUTES),
     ("Data for the UI", ui::ROUTES),
     ("Diagnostics, only in proconsul", diagnostics::ROUTES),
 ];

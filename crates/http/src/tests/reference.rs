@@ -47,10 +47,10 @@ fn the_reference_is_that_of_the_route_table() {
 }
 
 #[test]
-fn the_table_has_the_127_paths_of_consul_and_each_row_once() {
+fn the_table_has_the_127_paths_of_consul_1_21_and_3_newer_ones_and_each_row_once() {
     let is_consuls = |pattern: &&str| pattern.starts_with("/v1/") && !pattern.starts_with("/v1/proconsul/");
     let patterns: HashSet<_> = routes().map(Route::pattern).filter(is_consuls).collect();
-    assert_eq!(patterns.len(), 127);
+    assert_eq!(patterns.len(), 127 + 3);
     let mut seen = HashSet::new();
     for route in routes() {
         assert!(seen.insert((route.verb, route.pattern(), route.suffix())), "{route:?} is there twice");

@@ -72,7 +72,9 @@ fn every_route_has_a_recording_and_refuses_a_caller_without_its_permission() {
     let steps: Vec<_> = scenarios.flat_map(|scenario| scenario.steps).map(|step| (route_of(&step), step)).collect();
     let mut missing = Vec::new();
     // Consul does not have the routes under `/v1/proconsul/`. The browser tests check their permissions.
-    for route in proconsul_http::routes().filter(|route| !route.path.starts_with("/v1/proconsul/")) {
+    // Consul 1.21 does not have the others either; `startup.rs` checks their permissions.
+    let unrecorded = ["/v1/proconsul/", "/v1/operator/feature", "/v1/internal/rpc/"];
+    for route in proconsul_http::routes().filter(|route| !unrecorded.iter().any(|path| route.path.starts_with(path))) {
         let mut own = steps.iter().filter(|(its, _)| its.is_some_and(|its| std::ptr::eq(its, route)));
         let shows_refusal = |step: &Step| {
             let is_refused = step.expected.first().is_some_and(|status| !status.starts_with('2'));

@@ -57,9 +57,13 @@ impl Installation {
 
 /// Sends a request without a body, and returns the status and the body of the response.
 fn request(address: &str, line: &str) -> (u16, String) {
+    send(address, line, "")
+}
+
+fn send(address: &str, line: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PROMPTLY)).unwrap();
-    write!(stream, "{line} HTTP/1.0\r\nContent-Length: 0\r\n\r\n").unwrap();
+    write!(stream, "{line} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
@@ -108,7 +112,7 @@ fn the_configuration_is_shown_without_its_secrets() {
     let folder = Installation::new(
         r#"encrypt = "czNjcmV0czNjcmV0czNjcg=="
            acl { tokens { agent = "s3cret" } }
-           retry_join = ["exec=false s3cret"]
+           retry_join = ["exec=false s3cret", "provider=none token=s3cret"]
            check { name = "a", ttl = "1h", token = "s3cret", header { Authorization = ["s3cret"] } }"#,
     );
     let server = Running::of(&mut folder.command("agent"));
@@ -254,6 +258,83 @@ fn a_command_supplies_the_members_to_join() {
     let second = Running::of(&mut folder.command("agent"));
     assert!(second.logged("NOT IN EFFECT").contains("exec=COMMAND"));
     eventually("both are members", || get(&first, "/v1/agent/members").as_array().unwrap().len() == 2);
+}
+
+/// The entry names the region, a key and a mock on the loopback, so the agent calls nothing else.
+#[test]
+fn a_cloud_is_asked_at_each_attempt_until_it_supplies_a_member() {
+    let first = Running::dev();
+    let gossip = first.announced["listening"]["serf_lan"].as_str().unwrap();
+    let ec2 = TcpListener::bind("127.0.0.1:0").unwrap();
+    let folder = Installation::new(&format!(
+        r#"node_name = "second"
+           retry_interval = "10ms"
+           telemetry {{ prometheus_retention_time = "1h" }}
+           retry_join = ["provider=aws tag_key=a tag_value=b region=r access_key_id=i secret_access_key=s3cret endpoint=http://{}"]"#,
+        ec2.local_addr().unwrap()
+    ));
+    // EC2 gives no ports, but this test's member does not have the default one.
+    let found = format!(
+        "<DescribeInstancesResponse><reservationSet><item><instancesSet><item><privateIpAddress>{gossip}</privateIpAddress>\
+         </item></instancesSet></item></reservationSet></DescribeInstancesResponse>"
+    );
+    thread::spawn(move || {
+        for (status, body) in [(403, "<Code>AuthFailure</Code>"), (200, found.as_str())] {
+            let (mut stream, _) = ec2.accept().unwrap();
+            stream.read_exact(&mut [0]).unwrap();
+            write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+                .unwrap();
+            stream.read_to_end(&mut Vec::new()).unwrap();
+        }
+    });
+    let second = Running::of(&mut folder.command("agent"));
+    let failure = second.logged("a cloud auto-join entry supplied no addresses");
+    assert!(failure.contains("status 403 (AuthFailure)") && !failure.contains("s3cret"), "{failure}");
+    eventually("both are members", || get(&first, "/v1/agent/members").as_array().unwrap().len() == 2);
+    let shown = get(&second, "/v1/agent/self")["DebugConfig"]["RetryJoinLAN"].to_string();
+    assert!(shown.contains("secret_access_key=hidden tag_key=a"), "{shown}");
+    let (_, metrics) = request(http(&second), "GET /v1/agent/metrics?format=prometheus");
+    assert!(metrics.contains("consul_discover_failed{provider=\"aws\"} 1"), "{metrics}");
+}
+
+#[test]
+fn a_service_of_a_file_may_have_a_wildcard_address_and_named_ports() {
+    let folder = Installation::new(
+        r#"service {
+             name = "web", address = "0.0.0.0", connect { sidecar_service {} }
+             ports = [{ name = "admin", port = 81 }, { name = "http", port = 80, default = true }]
+           }"#,
+    );
+    let server = Running::of(&mut folder.command("agent"));
+    let services = get(&server, "/v1/agent/services");
+    let ports = json!([{"Name": "admin", "Port": 81, "Default": false}, {"Name": "http", "Port": 80, "Default": true}]);
+    assert_eq!((&services["web"]["Ports"], &services["web"]["Port"]), (&ports, &json!(80)));
+    assert_eq!(services["web-sidecar-proxy"]["Proxy"]["LocalServicePort"], 80);
+    let (status, _) = send(http(&server), "PUT /v1/agent/service/register", r#"{"Name": "a", "Address": "0.0.0.0"}"#);
+    assert_eq!(status, 400, "the API rejects a wildcard address, as Consul's does");
+}
+
+#[test]
+fn the_routes_of_newer_consul_need_their_permissions_and_report_every_gate_as_off() {
+    let folder =
+        Installation::new(r#"acl { enabled = true, default_policy = "deny", tokens { initial_management = "root" } }"#);
+    let server = Running::of(&mut folder.command("agent"));
+    eventually("ACLs are ready", || request(http(&server), "GET /v1/acl/token/self?token=root").0 == 200);
+    let (off, on) = (r#"{"Enabled": false}"#, r#"{"Enabled": true}"#);
+    for (line, body, status, text) in [
+        ("GET /v1/internal/rpc/methods?", "", 200, r#""KVS.Apply""#),
+        ("GET /v1/operator/features?index=1&wait=1ms", "", 200, r#""Name": "localized-dns""#),
+        ("GET /v1/operator/feature/consul-ai?", "", 200, r#""EffectiveEnabled": false"#),
+        ("GET /v1/operator/feature/other?", "", 500, r#"unknown feature gate "other""#),
+        ("PUT /v1/operator/feature/consul-ai?cas=1", off, 200, r#""Applied": true"#),
+        ("PUT /v1/operator/feature/consul-ai?cas=2", off, 200, r#""Applied": false"#),
+        ("PUT /v1/operator/feature/consul-ai?cas=a", off, 400, "error parsing cas value"),
+        ("PUT /v1/operator/feature/consul-ai?", on, 501, "cannot be turned on"),
+    ] {
+        assert_eq!(send(http(&server), line, body).0, 403, "{line}");
+        let response = send(http(&server), &format!("{line}&token=root"), body);
+        assert!(response.0 == status && response.1.contains(text), "{line}: {response:?}");
+    }
 }
 
 #[test]

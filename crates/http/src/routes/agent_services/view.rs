@@ -2,7 +2,7 @@
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     proxy::{AccessLogsConfig, ConnectProxyConfig, ExposePath, MeshGatewayConfig, TransparentProxyConfig, Upstream},
-    service::{NodeService, ServiceAddress, ServiceKind},
+    service::{NodeService, ServiceAddress, ServiceKind, ServicePort},
 };
 
 use super::content::{
@@ -27,13 +27,13 @@ pub(super) fn service_with_hash<'a>(service: &'a NodeService, datacenter: &'a Go
     let native = || Struct("AgentServiceConnect", vec![optional("Native", true), optional("SidecarService", Nil)]);
     let locality = service.locality.as_ref();
     let locality = locality.map(|it| Struct("Locality", vec![always("Region", &it.region), always("Zone", &it.zone)]));
-    let fields = vec![
+    let mut fields = vec![
         optional("Kind", word(&service.kind)),
         always("ID", &service.id),
         always("Service", &service.service),
         always("Tags", Content::list(&service.tags, Content::from)),
         always("Meta", Content::map(&service.meta, Content::from)),
-        always("Port", service.port),
+        always("Port", service.default_port()),
         always("Address", &service.address),
         optional("SocketPath", &service.socket_path),
         optional("TaggedAddresses", Content::map(&service.tagged_addresses, address)),
@@ -48,7 +48,17 @@ pub(super) fn service_with_hash<'a>(service: &'a NodeService, datacenter: &'a Go
         optional("Datacenter", datacenter).unhashed(),
         optional("Locality", locality).unhashed(),
     ];
+    // Consul 1.21 does not have the field, so a service without named ports keeps its hash.
+    let ports: Vec<_> = service.ports().iter().map(named_port).collect();
+    fields.extend((!ports.is_empty()).then(|| always("Ports", Content::List(ports))));
     Struct("AgentService", fields)
+}
+
+fn named_port(port: &ServicePort) -> Content<'static> {
+    Struct(
+        "ServicePort",
+        vec![always("Name", word(&port.name)), always("Port", port.port), always("Default", port.default)],
+    )
 }
 
 /// A word of a closed set, such as a service's kind.
