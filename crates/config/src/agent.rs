@@ -16,6 +16,9 @@ use super::{
 /// Gossip and probe interval, and probe timeout, of `agent -dev`.
 const DEV_GOSSIP_TIME: Duration = Duration::from_millis(100);
 
+/// Consul's words in the error of a sidecar whose proxy settings are invalid.
+const INVALID_SIDECAR: &str = "Failed Validation:";
+
 /// Definitions in the value of `service`, `services`, `check`, `checks` or `watches`.
 fn each(value: &Value) -> Vec<&Value> {
     match value {
@@ -110,6 +113,24 @@ impl Settings {
         }
     }
 
+    /// Removes the sidecars whose proxy settings are invalid, and returns their faults. Consul starts with such a sidecar and registers
+    /// its service; only the servers reject the sidecar.
+    fn remove_invalid_sidecars(&mut self) -> Vec<String> {
+        let mut faults = Vec::new();
+        for service in &mut self.agent.services {
+            if service.connect.as_ref().is_none_or(|connect| connect.sidecar_service.is_none()) {
+                continue;
+            }
+            let mut alone = proconsul_agent::Settings::default();
+            alone.services.push(service.clone());
+            if let Some(fault) = alone.definition_errors().into_iter().find(|error| error.contains(INVALID_SIDECAR)) {
+                faults.push(fault);
+                service.connect.iter_mut().for_each(|connect| connect.sidecar_service = None);
+            }
+        }
+        faults
+    }
+
     /// Returns the errors of definitions with which the node does not start, whatever else its configuration and its data may have.
     fn fatal_definition_errors(&self) -> Vec<String> {
         if self.is_lenient() {
@@ -142,9 +163,13 @@ impl Settings {
                 self.refuse(&format!("ports.{name}_"), text, problems, warnings);
             }
         }
+        let place = Place { file: Path::new("the configuration").into(), line: 0 };
+        if !self.is_lenient() {
+            let left_out = |fault| PlacedProblem::new(&place, "a sidecar_service", format!("is left out: {fault}"));
+            warnings.extend(self.remove_invalid_sidecars().into_iter().map(left_out).map(Warning::not_in_effect));
+        }
         let fatal = self.fatal_definition_errors();
         for error in self.agent.definition_errors() {
-            let place = Place { file: Path::new("the configuration").into(), line: 0 };
             let problem = PlacedProblem::new(&place, "a definition", format!("cannot be registered: {error}"));
             if fatal.contains(&error) {
                 problems.push(problem);

@@ -186,7 +186,7 @@ impl Settings {
         Some(ClientSettings { data_dir, advertise_reconnect_timeout: keys.reconnect_timeout, enrollment })
     }
 
-    fn problem_at(&self, key: &str, text: &str) -> Option<PlacedProblem> {
+    pub(super) fn problem_at(&self, key: &str, text: &str) -> Option<PlacedProblem> {
         let (place, key) = self.set.iter().rfind(|(_, set)| set.eq_ignore_ascii_case(key))?;
         Some(PlacedProblem::new(place, key, text.to_owned()))
     }

@@ -6,7 +6,7 @@ use proconsul_msgpack::{Shape, Shaped, from_slice};
 use proconsul_state::validate_metadata;
 use proconsul_structs::{
     GoDuration, Token,
-    check::CheckType,
+    check::{CRITICAL, CheckType, PASSING, WARNING},
     json::{Form, Json},
     service::{NodeService, ServiceDefinition, ServicePort},
 };
@@ -97,7 +97,13 @@ fn complete_service(service: &mut JsonValue) -> Result<(), String> {
     fields.retain(|name, value| name != "Kind" || value.as_str().is_some_and(|kind| KINDS.contains(&kind)));
     let mut checks = fields.remove("Checks").and_then(|checks| checks.as_array().cloned()).unwrap_or_default();
     checks.extend(fields.remove("Check").filter(JsonValue::is_object));
-    checks.iter_mut().for_each(complete_check);
+    for check in &mut checks {
+        complete_check(check);
+        // Consul's API rejects an unknown initial status, but a file may have one. The check then starts as critical.
+        if check["Status"].as_str().is_some_and(|status| ![PASSING, WARNING, CRITICAL].contains(&status)) {
+            check["Status"] = "".into();
+        }
+    }
     if !checks.is_empty() {
         fields.insert("Checks".to_owned(), checks.into());
     }

@@ -63,7 +63,7 @@ pub(super) fn service_ttl(to: &mut Settings, value: &Value) -> Result<(), String
 }
 
 fn ttl(written: &str) -> Result<Duration, String> {
-    duration::parse(written).map_err(|error| format!("is {written:?}, which {error}"))
+    duration::parse_or_zero(written).map_err(|error| format!("is {written:?}, which {error}"))
 }
 
 pub(super) fn only_passing(to: &mut Settings, value: &Value) -> Result<(), String> {

@@ -24,6 +24,11 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     u64::try_from(nanos).map(Duration::from_nanos).map_err(|_| DurationError::Negative)
 }
 
+/// As [`parse`], for a key of which Consul accepts a negative value, with the effect of zero.
+pub(super) fn parse_or_zero(text: &str) -> Result<Duration, DurationError> {
+    parse(text).or_else(|error| if error == DurationError::Negative { Ok(Duration::ZERO) } else { Err(error) })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

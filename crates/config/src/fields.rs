@@ -2,7 +2,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use super::{
-    duration::{self, DurationError},
+    duration,
     settings::{Settings, int, named, text},
     tree::Value,
 };
@@ -52,10 +52,7 @@ pub(super) fn integer(to: &mut Settings, value: &Value, field: Field<i64>) -> Re
 
 /// Stores a duration. A negative one means zero, as in Consul.
 pub(super) fn time(to: &mut Settings, value: &Value, field: Field<Duration>) -> Result<(), String> {
-    *field(to) = match duration::parse(text(value)) {
-        Err(DurationError::Negative) => Duration::ZERO,
-        time => named(text(value), time)?,
-    };
+    *field(to) = named(text(value), duration::parse_or_zero(text(value)))?;
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use proconsul_server::{
 };
 
 use super::{
-    duration::{self, DurationError},
+    duration,
     error::{PlacedProblem, Warning},
     gateways::Gateways,
     settings::{Settings, int, named, port, text},
@@ -262,8 +262,5 @@ fn count<N: TryFrom<i64>>(value: &Value) -> Result<N, String> {
 
 /// Reads a time. One below zero means zero, as in Consul.
 fn duration(value: &Value) -> Result<Duration, String> {
-    match duration::parse(text(value)) {
-        Err(DurationError::Negative) => Ok(Duration::ZERO),
-        time => named(text(value), time),
-    }
+    named(text(value), duration::parse_or_zero(text(value)))
 }

@@ -275,6 +275,7 @@ fn examine_over(
     connect::finish(&mut settings, &mut problems, &mut warnings);
     gateways::check(&settings, &mut problems);
     settings.finish_ports();
+    settings.check_listeners(&mut problems);
     settings.finish_http(&mut warnings);
     settings.finish_agent(&mut problems, &mut warnings);
     settings.log.level.clone_from(&settings.log_level);

@@ -124,6 +124,11 @@ pub(super) fn rpc_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
     Ok(())
 }
 
+pub(super) fn rpc_max_burst(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.node.rpc_max_burst = u32::try_from(int(value)?.max(0)).unwrap_or(u32::MAX);
+    Ok(())
+}
+
 pub(super) fn xds_update_rate(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.node.xds_update_rate = Some(float(value)?).filter(|rate| *rate > 0.0);
     Ok(())

@@ -5,6 +5,7 @@ use proconsul_http::{Address, Endpoint};
 use proconsul_server::{ListenAt, PortAt};
 
 use super::{
+    error::PlacedProblem,
     settings::{Settings, int},
     tree::Value,
 };
@@ -118,6 +119,49 @@ impl Settings {
             self.dns.is_optional = is_default;
         }
     }
+
+    /// Reports a port of HTTP, HTTPS, DNS or gRPC that was set to the number of another TCP port at the same address. `server` finds that
+    /// out when it listens, as released versions did.
+    pub(super) fn check_listeners(&self, problems: &mut Vec<PlacedProblem>) {
+        if self.is_lenient() {
+            return;
+        }
+        let (server, gossip) = (&self.server, &self.gossip);
+        let mut all: Vec<(&str, SocketAddr)> = Vec::new();
+        for endpoint in self.http.endpoints.iter().filter(|endpoint| !endpoint.is_optional) {
+            if let Address::Tcp(address) = endpoint.address {
+                all.push((if endpoint.is_tls { "ports.https" } else { "ports.http" }, address));
+            }
+        }
+        all.extend(self.dns.addresses.iter().filter(|_| !self.dns.is_optional).map(|address| ("ports.dns", *address)));
+        let required =
+            |(key, ip, port)| if let PortAt::At(port) = port { Some((key, SocketAddr::new(ip, port))) } else { None };
+        let grpc = [
+            (("ports.grpc", server.grpc_addr, server.grpc), &server.grpc_listen),
+            (("ports.grpc_tls", server.grpc_tls_addr, server.grpc_tls), &server.grpc_tls_listen),
+        ];
+        all.extend(grpc.into_iter().filter(|(_, several)| several.is_empty()).filter_map(|(one, _)| required(one)));
+        let for_clients = all.len();
+        all.extend(required(("ports.serf_lan", gossip.lan.bind, gossip.lan.port)));
+        if self.is_server {
+            all.push(("ports.server", SocketAddr::new(server.bind_addr, server.server_port)));
+            all.extend(required(("ports.serf_wan", gossip.wan.bind, gossip.wan.port)));
+        }
+        for (at, (key, own)) in all.iter().enumerate().take(for_clients) {
+            let mut later = all.iter().skip(at + 1);
+            let Some((other, _)) = later.find(|(other, address)| other != key && overlap(*own, *address)) else {
+                continue;
+            };
+            let text =
+                format!("is {}, and so is {other} at the same address: give one of them another port", own.port());
+            return problems.extend(self.problem_at(key, &text));
+        }
+    }
+}
+
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let has_wildcard = one.is_ipv4() == other.is_ipv4() && (one.ip().is_unspecified() || other.ip().is_unspecified());
+    one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || has_wildcard)
 }
 
 /// Number of a port that is on, and whether it is a default that nobody asked for.

@@ -341,12 +341,12 @@ pub(super) fn rpc_handshake_timeout(to: &mut Settings, value: &Value) -> Result<
 }
 
 pub(super) fn rpc_client_timeout(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.server.rpc_client_timeout = named(text(value), duration::parse(text(value)))?;
+    to.server.rpc_client_timeout = named(text(value), duration::parse_or_zero(text(value)))?;
     Ok(())
 }
 
 pub(super) fn rpc_hold_timeout(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.server.rpc_hold_timeout = named(text(value), duration::parse(text(value)))?;
+    to.server.rpc_hold_timeout = named(text(value), duration::parse_or_zero(text(value)))?;
     Ok(())
 }
 
@@ -387,17 +387,17 @@ pub(super) fn request_limits_write_rate(to: &mut Settings, value: &Value) -> Res
 }
 
 pub(super) fn default_query_time(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.server.query_times.default = named(text(value), duration::parse(text(value)))?;
+    to.server.query_times.default = named(text(value), duration::parse_or_zero(text(value)))?;
     Ok(())
 }
 
 pub(super) fn max_query_time(to: &mut Settings, value: &Value) -> Result<(), String> {
-    to.server.query_times.max = named(text(value), duration::parse(text(value)))?;
+    to.server.query_times.max = named(text(value), duration::parse_or_zero(text(value)))?;
     Ok(())
 }
 
 pub(super) fn session_ttl_min(to: &mut Settings, value: &Value) -> Result<(), String> {
-    let min = named(text(value), duration::parse(text(value)))?;
+    let min = named(text(value), duration::parse_or_zero(text(value)))?;
     // 0 means the default, as in Consul.
     to.server.session_ttl_min = if min.is_zero() { Config::dev().session_ttl_min } else { min };
     Ok(())

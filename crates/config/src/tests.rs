@@ -398,7 +398,6 @@ fn values_that_cannot_be_are_told_with_what_they_should_be() {
         ),
         ("limits = { rpc_handshake_timeout = \"2\" }", "is \"2\", which has a number without a unit"),
         ("default_query_time = \"2 s\"", "default_query_time is \"2 s\", which is not a duration"),
-        ("max_query_time = \"-1s\"", "max_query_time is \"-1s\", which is negative"),
         ("max_query_time = \"3000000h\"", "which is longer than a duration can be (292 years)"),
         ("log_level = \"loud\"", "log_level is \"loud\": use one of trace, debug, info, warn, error"),
         ("retry_join = \"a\"", "retry_join is a text: it must be a list of texts"),

@@ -8,7 +8,7 @@ use proconsul_tls::{BadMinVersion, Fault, LoadError, MinVersion, Policy, Setting
 use super::{
     error::{Place, PlacedProblem},
     newer::{self, EcdhCurves, POST_QUANTUM_CURVE},
-    settings::{Settings, text},
+    settings::{Note, Settings, text},
     tree::Value,
 };
 
@@ -281,17 +281,30 @@ pub(super) fn min_version(to: &mut Settings, value: &Value, field: Field<MinVers
     let known = if version.starts_with("tls") {
         Err(BadMinVersion::Unknown(version.to_owned()))
     } else {
-        MinVersion::parse(version)
+        supported_version(to, version)
     };
     let least = known.map_err(|error| format!("is {version:?}: {error}"))?;
     store(to, field, least);
     Ok(())
 }
 
+/// Parses a minimum version. Consul starts with one before TLS 1.2, so that is raised, with a warning.
+fn supported_version(to: &mut Settings, version: &str) -> Result<MinVersion, BadMinVersion> {
+    match MinVersion::parse(version) {
+        Err(BadMinVersion::TooOld(_)) => {
+            let text =
+                format!("is NOT IN EFFECT: {version} is older than TLS 1.2, which proconsul requires of every peer");
+            to.notes.push(Note { text, harmful: true });
+            Ok(MinVersion::Tls12)
+        }
+        parsed => parsed,
+    }
+}
+
 /// Setter of the deprecated `tls_min_version` at the top level, which has different names for versions.
 pub(super) fn old_min_version(to: &mut Settings, value: &Value, field: Field<MinVersion>) -> Result<(), String> {
     let version = text(value);
-    let least = MinVersion::parse(version).map_err(|error| format!("is {version:?}: {error}"))?;
+    let least = supported_version(to, version).map_err(|error| format!("is {version:?}: {error}"))?;
     store(to, field, least);
     if version.starts_with("tls") {
         let now = least.as_str();

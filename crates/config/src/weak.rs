@@ -30,6 +30,8 @@ fn convert_value(kind: Kind, value: &mut Value) {
         (Kind::Int | Kind::Uint, Value::Float(number)) if number.abs() < WHOLE_MAX => {
             *value = Value::Int(*number as i64)
         }
+        // The conversion saturates, which keeps the meaning of a limit that is never reached.
+        (Kind::Uint, Value::Float(number)) => *value = Value::Int(*number as i64),
         (Kind::Texts, Value::List(items)) => items.iter_mut().for_each(convert_text),
         (Kind::TextMap, Value::Map(entries)) => entries.iter_mut().for_each(|entry| convert_text(&mut entry.node)),
         (Kind::TextMap | Kind::Named(_), Value::Blocks(blocks)) => {

@@ -210,10 +210,9 @@ pub(super) static LIMITS: Keys = Keys(&[
         set::rpc_handshake_timeout,
         "time in which a new connection to the server port must select its protocol; 0: no limit",
     ),
-    key("rpc_max_burst", Int).default("1000").applies(
-        |to, value| fields::count(to, value, |all| &mut all.node.rpc_max_burst),
-        "RPCs that may be made at once within `limits.rpc_rate`",
-    ),
+    key("rpc_max_burst", Int)
+        .default("1000")
+        .applies(node::rpc_max_burst, "RPCs that may be made at once within `limits.rpc_rate`"),
     key("rpc_max_conns_per_client", Int).default("100").sets(
         set::rpc_max_conns_per_client,
         "connections to the server port that one client address may hold; 0: no limit",

@@ -162,7 +162,7 @@ fn values_that_released_versions_ignored_stop_agent_and_not_server() {
         ("ports { http = 70000 }", "is 70000", dns),
         ("http_config { allow_write_http_from = [\"10.0.0.1\"] }", "an invalid cidr", dns),
         ("unix_sockets { mode = \"rw\" }", "in octal", dns),
-        ("tls { https { tls_min_version = \"TLSv1_0\" } }", "older than TLS 1.2", dns),
+        ("tls { https { tls_min_version = \"TLSv9\" } }", "no matching TLS version", dns),
         ("ports { https = 1 }\ntls { https { verify_incoming = true } }", "cannot be used for HTTPS", both),
         ("check_output_max_size = 0", "must be positive", both),
         ("ports { sidecar_max_port = 1 }", "smaller than ports.sidecar_min_port", both),

@@ -118,8 +118,9 @@ fn versions_are_consuls_and_those_that_are_not_spoken_are_an_error() {
         assert_eq!(settings(&with(version)).internal_rpc.min_version, expected, "{version}");
     }
     for version in ["TLSv1_0", "TLSv1_1"] {
-        let told = problem(&with(version));
-        assert!(told.contains("is older than TLS 1.2") && told.contains("TLSv1_2"), "{told}");
+        let Loaded { server, warnings, .. } = hcl(&with(version)).unwrap();
+        assert_eq!(server.tls.internal_rpc.min_version, MinVersion::Tls12);
+        assert!(warnings[0].harmful && warnings[0].text.contains("is older than TLS 1.2"), "{warnings:?}");
     }
     for version in ["tls12", "1.2", "TLSv1_4"] {
         let told = problem(&with(version));
@@ -164,7 +165,7 @@ fn old_names_work_and_say_their_new_ones() {
 
     let rpc = settings("verify_incoming_rpc = true\nverify_incoming_https = true\n");
     assert!(rpc.internal_rpc.verify_incoming && !rpc.grpc.verify_incoming);
-    assert!(problem("tls_min_version = \"tls10\"\n").contains("is older than TLS 1.2"));
+    assert!(hcl("tls_min_version = \"tls10\"\n").unwrap().warnings[0].text.contains("is older than TLS 1.2"));
 }
 
 #[test]

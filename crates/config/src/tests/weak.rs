@@ -54,3 +54,20 @@ fn what_consul_does_not_convert_is_an_error() {
         assert!(of(&content).is_err(), "{content}");
     }
 }
+
+#[test]
+fn an_agent_starts_on_odd_values_that_consul_starts_on() {
+    let folder = TempDir::new().unwrap();
+    let sidecar = json!({"proxy": {"upstreams": [{"destination_name": "without-a-port"}]}});
+    let content = json!({
+        "data_dir": folder.path(), "bind_addr": "127.0.0.1", "max_query_time": "-1s", "dns_config": {"node_ttl": "-1s"},
+        "limits": {"rpc_client_timeout": "-1s", "rpc_max_burst": 1e10, "kv_max_value_size": u64::MAX},
+        "service": {"name": "web", "check": {"ttl": "1s", "status": "fine"}, "connect": {"sidecar_service": sidecar}},
+    });
+    let file = folder.path().join("a.json");
+    fs::write(&file, content.to_string()).unwrap();
+    let loaded = read_agent(&[file]).unwrap();
+    assert_eq!((loaded.server.rpc_client_timeout, loaded.node.rpc_max_burst), (Duration::ZERO, u32::MAX));
+    assert_eq!(warned(&loaded), [(0, "a sidecar_service", true)]);
+    assert!(loaded.agent.services.len() == 1 && loaded.agent.definition_errors().is_empty());
+}
