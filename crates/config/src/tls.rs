@@ -315,8 +315,15 @@ pub(super) fn old_min_version(to: &mut Settings, value: &Value, field: Field<Min
 
 /// Setter of `tls_cipher_suites`: names with commas between them.
 pub(super) fn cipher_suites(to: &mut Settings, value: &Value, field: Field<Vec<String>>) -> Result<(), String> {
-    let names: Vec<String> =
+    let mut names: Vec<String> =
         text(value).split(',').map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
+    // Consul starts with such a list. If nothing else is in it, it stays an error, as the default would allow suites that it does not name.
+    let is_cbc = |name: &String| name.contains("_CBC_");
+    if names.iter().any(is_cbc) && !names.iter().all(is_cbc) {
+        names.retain(|name| !is_cbc(name));
+        let text = "has CBC cipher suites, which are NOT IN EFFECT: peers must support one of the others".to_owned();
+        to.notes.push(Note { text, harmful: true });
+    }
     store(to, field, names);
     Ok(())
 }

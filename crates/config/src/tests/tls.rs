@@ -313,3 +313,12 @@ fn a_plain_grpc_port_beside_a_certificate_is_told_unless_the_tls_port_is_set() {
         assert_eq!(told, is_told, "{ports}");
     }
 }
+
+#[test]
+fn cbc_suites_beside_others_are_skipped_with_a_warning() {
+    let (cbc, gcm) = ("TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256");
+    let of = |names: &str| hcl(&format!("tls {{ defaults {{ tls_cipher_suites = {names:?} }} }}")).unwrap();
+    let mixed = of(&format!("{cbc},{gcm}"));
+    assert!(mixed.server.tls.internal_rpc.cipher_suites == [gcm] && mixed.warnings[0].harmful);
+    assert!(mixed.check_certificates().is_ok() && of(cbc).check_certificates().is_err());
+}

@@ -13,7 +13,10 @@ use super::{Reply, Seen, World, ok};
 
 fn google(seen: &Seen) -> Reply {
     let is_first = seen.parameter("pageToken").is_empty();
-    let instance = |ip: String, tag: &str, label: &str| json!({"tags": {"items": ["a", tag]}, "labels": {"role": label}, "networkInterfaces": [{"networkIP": ip}, {"networkIP": "10.9.9.9"}]});
+    let instance = |ip: String, tag: &str, label: &str| {
+        let interfaces = [json!({"networkIP": ip}), json!({"networkIP": "10.9.9.9"})];
+        json!({"tags": {"items": ["a", tag]}, "labels": {"role": label}, "networkInterfaces": interfaces})
+    };
     let is_metadata = seen.header("metadata-flavor") == "Google";
     match seen.line.split('/').skip(1).collect::<Vec<_>>()[..] {
         ["computeMetadata", "v1", "project", "project-id"] if is_metadata => ok("shop"),
