@@ -7,7 +7,8 @@ use proconsul_tls::{BadMinVersion, Fault, LoadError, MinVersion, Policy, Setting
 
 use super::{
     error::{Place, PlacedProblem},
-    settings::{Settings, text},
+    newer::{self, EcdhCurves, POST_QUANTUM_CURVE},
+    settings::{Note, Settings, text},
     tree::Value,
 };
 
@@ -29,6 +30,7 @@ pub(super) struct Listener {
     pub(super) key_file: Option<Placed<String>>,
     pub(super) tls_min_version: Option<Placed<MinVersion>>,
     pub(super) tls_cipher_suites: Option<Placed<Vec<String>>>,
+    pub(super) tls_ecdh_curves: Option<Placed<Vec<&'static str>>>,
     pub(super) verify_incoming: Option<Placed<bool>>,
     pub(super) verify_outgoing: Option<Placed<bool>>,
     pub(super) verify_server_hostname: Option<Placed<bool>>,
@@ -61,6 +63,7 @@ impl Listener {
             key_file: self.key_file.or(fallback.key_file),
             tls_min_version: self.tls_min_version.or(fallback.tls_min_version),
             tls_cipher_suites: self.tls_cipher_suites.or(fallback.tls_cipher_suites),
+            tls_ecdh_curves: self.tls_ecdh_curves.or(fallback.tls_ecdh_curves),
             verify_incoming: self.verify_incoming.or(fallback.verify_incoming),
             verify_outgoing: self.verify_outgoing.or(fallback.verify_outgoing),
             verify_server_hostname: self.verify_server_hostname.or(fallback.verify_server_hostname),
@@ -146,6 +149,19 @@ impl Stanza {
     /// Builds the policy of the HTTPS port.
     pub(super) fn https(&self) -> Policy {
         self.policy(&self.https)
+    }
+
+    /// Returns the key exchanges of each listener. One that requires TLS 1.3 always offers the post-quantum exchange.
+    pub(super) fn ecdh_curves(&self) -> EcdhCurves {
+        let [internal_rpc, grpc, https] = [&self.internal_rpc, &self.grpc, &self.https].map(|own| {
+            let mut curves = value(&own.tls_ecdh_curves, &self.defaults.tls_ecdh_curves).unwrap_or_default();
+            let requires_1_3 = value(&own.tls_min_version, &self.defaults.tls_min_version) == Some(MinVersion::Tls13);
+            if requires_1_3 && !curves.is_empty() && !curves.contains(&POST_QUANTUM_CURVE) {
+                curves.insert(0, POST_QUANTUM_CURVE);
+            }
+            curves
+        });
+        EcdhCurves { internal_rpc, grpc, https }
     }
 
     /// Builds the part of a policy that all listeners have.
@@ -265,17 +281,30 @@ pub(super) fn min_version(to: &mut Settings, value: &Value, field: Field<MinVers
     let known = if version.starts_with("tls") {
         Err(BadMinVersion::Unknown(version.to_owned()))
     } else {
-        MinVersion::parse(version)
+        supported_version(to, version)
     };
     let least = known.map_err(|error| format!("is {version:?}: {error}"))?;
     store(to, field, least);
     Ok(())
 }
 
+/// Parses a minimum version. Consul starts with one before TLS 1.2, so that is raised, with a warning.
+fn supported_version(to: &mut Settings, version: &str) -> Result<MinVersion, BadMinVersion> {
+    match MinVersion::parse(version) {
+        Err(BadMinVersion::TooOld(_)) => {
+            let text =
+                format!("is NOT IN EFFECT: {version} is older than TLS 1.2, which proconsul requires of every peer");
+            to.notes.push(Note { text, harmful: true });
+            Ok(MinVersion::Tls12)
+        }
+        parsed => parsed,
+    }
+}
+
 /// Setter of the deprecated `tls_min_version` at the top level, which has different names for versions.
 pub(super) fn old_min_version(to: &mut Settings, value: &Value, field: Field<MinVersion>) -> Result<(), String> {
     let version = text(value);
-    let least = MinVersion::parse(version).map_err(|error| format!("is {version:?}: {error}"))?;
+    let least = supported_version(to, version).map_err(|error| format!("is {version:?}: {error}"))?;
     store(to, field, least);
     if version.starts_with("tls") {
         let now = least.as_str();
@@ -286,9 +315,22 @@ pub(super) fn old_min_version(to: &mut Settings, value: &Value, field: Field<Min
 
 /// Setter of `tls_cipher_suites`: names with commas between them.
 pub(super) fn cipher_suites(to: &mut Settings, value: &Value, field: Field<Vec<String>>) -> Result<(), String> {
-    let names: Vec<String> =
+    let mut names: Vec<String> =
         text(value).split(',').map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
+    // Consul starts with such a list. If nothing else is in it, it stays an error, as the default would allow suites that it does not name.
+    let is_cbc = |name: &String| name.contains("_CBC_");
+    if names.iter().any(is_cbc) && !names.iter().all(is_cbc) {
+        names.retain(|name| !is_cbc(name));
+        let text = "has CBC cipher suites, which are NOT IN EFFECT: peers must support one of the others".to_owned();
+        to.notes.push(Note { text, harmful: true });
+    }
     store(to, field, names);
+    Ok(())
+}
+
+/// Setter of `tls_ecdh_curves`.
+pub(super) fn ecdh_curves(to: &mut Settings, value: &Value, field: Field<Vec<&'static str>>) -> Result<(), String> {
+    store(to, field, newer::curves(value)?);
     Ok(())
 }
 
