@@ -169,7 +169,8 @@ impl LocalState {
             }
             _ => entry.merged(),
         };
-        if !old.as_ref().is_some_and(|old| old.service == service && old.token == entry.token) {
+        let is_same = |old: &LocalService| old.service == service && old.service.ports() == service.ports();
+        if !old.as_ref().is_some_and(|old| is_same(old) && old.token == entry.token) {
             self.pending_services.insert(change.id.clone());
         }
         let local = LocalService { service: Arc::clone(&service), token: entry.token.clone(), source: entry.source };

@@ -86,6 +86,7 @@ impl Settings {
     pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
         let is_enrolled = self.is_enrolled();
         let http = &mut self.http;
+        http.disable_kv_key_validation = self.node.disable_kv_key_validation;
         http.always_pretty = self.cluster.mode == Mode::Dev;
         http.ui_enabled = self.ui_enabled.unwrap_or(self.cluster.mode == Mode::Dev);
         let domains = [&self.server.domain, &self.server.alt_domain];

@@ -5,8 +5,8 @@
 //! costs far less than skipping over msgpack to find the fields first. Maps are sorted by key in the same way.
 use std::ops::Range;
 
-use proconsul_msgpack::{OneOf, Time};
-use proconsul_structs::GoDuration;
+use proconsul_msgpack::{OneOf, Shaped, Time, from_slice};
+use proconsul_structs::{GoDuration, service::ServicePort};
 
 use crate::{
     EncodeError,
@@ -161,12 +161,16 @@ impl<'a> Transcoder<'a> {
         let (start, base) = (self.out.len(), self.pieces.len());
         self.pieces.resize(base + structure.fields.len(), UNSEEN);
         let mut next = 0;
+        let mut named_ports = None;
         for _ in 0..count {
             let key = from.raw()?;
             let is_next = structure.fields.get(next).is_some_and(|field| field.key.as_bytes() == key);
             let known = if is_next { Some(next) } else { structure.position(key) };
             let Some(at) = known else {
-                from.skip()?;
+                let value = from.skip()?;
+                if matches!((structure.name, key), ("NodeService", b"Ports") | ("ServiceNode", b"ServicePorts")) {
+                    named_ports = Some((key, value));
+                }
                 continue;
             };
             self.pieces[base + at] = self.field(structure, &structure.fields[at], from)?;
@@ -176,6 +180,9 @@ impl<'a> Transcoder<'a> {
             if self.pieces[base + at] == UNSEEN {
                 self.pieces[base + at] = self.field(structure, &structure.fields[at], &mut Tokens(NIL))?;
             }
+        }
+        if let Some((key, value)) = named_ports {
+            self.add_named_ports(structure, base, key, value)?;
         }
         self.scratch.clear();
         if let Some(kind) = structure.kind {
@@ -203,6 +210,28 @@ impl<'a> Transcoder<'a> {
         }
         self.out.push(b'}');
         self.depth -= 1;
+    }
+
+    /// Writes the named ports of Consul 1.22 after a service's single port, whose key is theirs without the `s`. A single port of 0 is
+    /// replaced by their default, for the clients that know no other.
+    #[cold]
+    fn add_named_ports(&mut self, structure: &Structure, base: usize, key: &[u8], value: &[u8]) -> Written {
+        let ports: Vec<ServicePort> = from_slice(value).unwrap_or_default();
+        let single = key.strip_suffix(b"s").and_then(|key| structure.position(key));
+        let Some((default, at)) = ports.iter().find(|port| port.default).zip(single) else { return Ok(()) };
+        let (old, start) = (self.pieces[base + at].clone(), self.out.len());
+        if old.is_empty() || self.out[old.clone()].ends_with(b":0") {
+            self.out.extend_from_slice(&structure.fields[at].prefix);
+            text::signed(&mut self.out, default.port);
+        } else {
+            self.out.extend_from_within(old);
+        }
+        self.out.push(b',');
+        text::string(&mut self.out, key);
+        self.out.push(b':');
+        self.value(Plan::of(Vec::<ServicePort>::shape), &mut Tokens(value))?;
+        self.pieces[base + at] = start..self.out.len();
+        Ok(())
     }
 
     /// Writes `,"name":value` and returns its place, which is empty if the field is left out.

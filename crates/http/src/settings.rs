@@ -58,6 +58,8 @@ pub struct Settings {
     pub txn_max_req_len: u64,
     /// `disable_http_unprintable_char_filter`.
     pub disable_unprintable_char_filter: bool,
+    /// `disable_kv_key_validation`. The default is true, as Consul 1.21 validates no keys.
+    pub disable_kv_key_validation: bool,
     /// `enable_debug`: serves `/debug/pprof/` although ACLs are off. Reloadable.
     pub enable_debug: bool,
     /// `translate_wan_addrs`.
@@ -118,6 +120,7 @@ impl Default for Settings {
             kv_max_value_size: 512 * 1024,
             txn_max_req_len: 512 * 1024,
             disable_unprintable_char_filter: false,
+            disable_kv_key_validation: true,
             enable_debug: false,
             translate_wan_addrs: false,
             discovery_max_stale: Duration::ZERO,

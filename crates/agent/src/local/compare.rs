@@ -101,6 +101,7 @@ pub(super) fn is_same_service(local: &NodeService, remote: &NodeService) -> bool
     (&local.kind, &local.service, &local.address) == (&remote.kind, &remote.service, &remote.address)
         && (local.port, &local.socket_path, local.weights) == (remote.port, &remote.socket_path, remote.weights)
         && (local.enable_tag_override, &local.locality) == (remote.enable_tag_override, &remote.locality)
+        && local.ports() == remote.ports()
         && local.connect == remote.connect
         && local.tags.iter().flatten().eq(remote.tags.iter().flatten())
         && is_same_map(&local.tagged_addresses, &remote.tagged_addresses)

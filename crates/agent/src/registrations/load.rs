@@ -144,7 +144,9 @@ impl Registrations {
     /// Replaces the entries that are equal in `old` by the old allocations.
     fn keep_identities(&mut self, old: &Self) {
         for (id, entry) in &mut self.services {
-            if let Some(before) = old.services.get(id).filter(|before| *before == &*entry) {
+            // `==` does not compare the named ports.
+            let before = old.services.get(id).filter(|before| before.service.ports() == entry.service.ports());
+            if let Some(before) = before.filter(|before| *before == &*entry) {
                 *entry = Arc::clone(before);
             }
         }

@@ -7,7 +7,7 @@ use proconsul_structs::{
     Token,
     check::{CRITICAL, CheckType, HealthCheck, PASSING, WARNING},
     json::{Form, from_wire, to_wire},
-    service::NodeService,
+    service::{NodeService, ServicePort},
     service_config::ServiceConfig,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -54,7 +54,12 @@ pub(super) fn encode_service(entry: &ServiceEntry) -> io::Result<Vec<u8>> {
 
 pub(super) fn decode_service(bytes: &[u8]) -> Decoded<ServiceEntry> {
     let mut file = parse(bytes)?;
+    let ports: Option<Vec<ServicePort>> =
+        file.get_mut("Service").map_or(Ok(None), |service| field(service, "Ports"))?;
     let mut service: NodeService = field(&mut file, "Service")?;
+    if let Some(ports) = ports.filter(|ports| !ports.is_empty()) {
+        service.set_ports(&ports).map_err(|_| "the field Ports is invalid")?;
+    }
     service.locally_registered_as_sidecar = field(&mut file, "LocallyRegisteredAsSidecar")?;
     if service.id.is_empty() || service.service.is_empty() {
         return Err("the service has no ID or no name".into());

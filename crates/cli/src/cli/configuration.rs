@@ -1,9 +1,7 @@
 //! Configuration of `server` on the command line: files in their order, and the flags of `config::FLAGS`.
 use std::path::PathBuf;
 
-use clap::{
-    Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, builder::NonEmptyStringValueParser, value_parser,
-};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use proconsul_types::ColdSort;
 
 use crate::config::{FLAGS, Flag, Flags, Form, Format, parse_bool};
@@ -53,7 +51,6 @@ impl Args for Configuration {
                 Arg::new(HCL)
                     .long(HCL)
                     .value_name("TEXT")
-                    .value_parser(NonEmptyStringValueParser::new())
                     .action(ArgAction::Append)
                     .help("A configuration fragment in HCL, which overrides files and flags"),
             );
@@ -138,6 +135,11 @@ mod tests {
     fn the_language_of_files_may_be_given() {
         assert_eq!(given("-config-format=json -config-file a.conf").flags.format, Some(Format::Json));
         assert_eq!(given("-config-file a.hcl").flags.format, None);
+    }
+
+    #[test]
+    fn a_fragment_may_be_empty() {
+        assert_eq!(given("-hcl=").flags.fragments, [""]);
     }
 
     #[test]

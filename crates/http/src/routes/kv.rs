@@ -1,6 +1,6 @@
 //! Routes of the key/value store.
 use bytes::Bytes;
-use percent_encoding::percent_encode;
+use percent_encoding::{percent_decode, percent_encode};
 use proconsul_structs::{
     Token,
     kvs::{DirEntry, IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KvOp, KvsRequest},
@@ -8,7 +8,10 @@ use proconsul_structs::{
     query::WriteRequest,
 };
 
-use super::read::{self, Headers, Query, Read};
+use super::{
+    common::quoted,
+    read::{self, Headers, Query, Read},
+};
 use crate::{dispatch::QUERY_ESCAPES, json, prelude::*, request::decode_reply};
 
 pub(super) static ROUTES: &[Route] = &[
@@ -116,6 +119,7 @@ async fn put(request: &Request) -> Result<Response> {
     } else if request.has("release") {
         (op, entry.session) = (KvOp::Unlock, request.param_or_empty("release"));
     }
+    validate_key(request, &op, &entry.key)?;
     let bytes_max = request.settings().kv_max_value_size;
     entry.value = Some(limited_body(request, bytes_max, "kv_max_value_size").await?);
     apply(request, op, entry, token).await
@@ -150,6 +154,26 @@ async fn apply(request: &Request, op: KvOp, dir_ent: DirEntry, token: Token) -> 
     let args = KvsRequest { datacenter: request.datacenter(), op, dir_ent, write_request: WriteRequest { token } };
     let is_applied = request.call::<kvs::Apply>(args).await?;
     Ok(Response::boolean(is_applied || is_unconditional))
+}
+
+/// Rejects the write of a key that a proxy or a file system could take for another path, if validation is on. Existing keys of this kind
+/// stay readable, and can be unlocked and deleted.
+pub(super) fn validate_key(request: &Request, op: &KvOp, key: &[u8]) -> Result<()> {
+    if request.settings().disable_kv_key_validation || !matches!(op, KvOp::Set | KvOp::Cas | KvOp::Lock) {
+        return Ok(());
+    }
+    let is_parent = |segment: &[u8]| segment == b"..";
+    let decoded: Vec<u8> = percent_decode(key).collect();
+    let fault = match key {
+        [b'/', ..] => "begins with /",
+        _ if key.trim_ascii().len() < key.len() => "begins or ends with white space",
+        _ if decoded.split(|byte| *byte == b'/').any(is_parent) => "has a segment .. (path traversal)",
+        _ => return Ok(()),
+    };
+    Err(Error::bad_request(format!(
+        "invalid key {}: it {fault}; rename it, or set disable_kv_key_validation",
+        quoted(key)
+    )))
 }
 
 /// Reads a body whose size the setting `limits.{key}` limits.

@@ -10,7 +10,7 @@ use proconsul_structs::{
 };
 use proconsul_types::GoQuoted;
 
-use super::kv::limited_body;
+use super::kv::{limited_body, validate_key};
 use crate::{
     json::{self, Mode},
     prelude::*,
@@ -33,6 +33,9 @@ async fn run(request: &Request) -> Result<Response> {
     let is_large = body.len() >= LARGE_REQUEST_BYTES;
     let decode = move || decode(&body, value_bytes_max, &local_datacenter);
     let ops = if is_large { run_on_pool(decode).await } else { decode() }?;
+    for kv in ops.iter().filter_map(|op| op.kv.as_ref()) {
+        validate_key(request, &kv.verb, &kv.dir_ent.key)?;
+    }
     let (datacenter, has_write) = (request.datacenter(), ops.iter().any(is_write));
     let ops = Some(ops).filter(|ops| !ops.is_empty());
     let (reply, document): (_, fn(_) -> _) = if has_write {

@@ -374,3 +374,59 @@ fn under_consuls_name_the_banner_precedes_the_log_and_only_a_leave_exits_with_ze
         assert!(log.contains("Consul agent running!"), "{log}");
     }
 }
+
+#[test]
+fn unsafe_keys_are_rejected_only_with_validation_and_only_when_they_are_written() {
+    for (config, written) in [("", 200), ("disable_kv_key_validation = false", 400)] {
+        let folder = Installation::new(config);
+        let server = Running::of(&mut folder.command("agent"));
+        let status = |line: &str| request(http(&server), line).0;
+        let txn = |verb: &str, key: &str| {
+            send(http(&server), "PUT /v1/txn", &json!([{"KV": {"Verb": verb, "Key": key}}]).to_string()).0
+        };
+        assert_eq!((status("PUT /v1/kv/a..b/c%20d/.../e.js"), txn("set", "a/./b")), (200, 200));
+        for key in ["a%20", "%20a", "a/%252e%252E/b"] {
+            assert_eq!(status(&format!("PUT /v1/kv/{key}")), written, "{key}");
+            assert_ne!(status(&format!("GET /v1/kv/{key}")), 400, "{key}");
+            assert_eq!(status(&format!("DELETE /v1/kv/{key}")), 200, "{key}");
+        }
+        for key in ["/a", "a/../b", "a\t"] {
+            assert_eq!((txn("set", key), txn("get-tree", key), txn("delete", key)), (written, 200, 200), "{key}");
+        }
+    }
+}
+
+#[test]
+fn named_ports_survive_a_restart_and_a_change_of_them_alone_reaches_the_catalog() {
+    let service = |name: &str, port: u16| {
+        format!("service {{ name = {name:?}, ports {{ name = \"a\", port = {port}, default = true }} }}")
+    };
+    let folder = Installation::new(&service("of-file", 1));
+    let start = || {
+        let mut command = proconsul();
+        command.current_dir(&folder.0).args(["server", "-json", "-data-dir=data", "-config-dir=conf"]).args(PORTS);
+        Running::of(&mut command)
+    };
+    let is_in_catalog = |server: &Running, name: &str, port: u16| {
+        let path = format!("/v1/catalog/service/{name}");
+        eventually(&path, || get(server, &path)[0]["ServicePorts"][0]["Port"] == port);
+        assert_eq!(get(server, &path)[0]["ServicePort"], port);
+        let service = &get(server, &format!("/v1/health/service/{name}"))[0]["Service"];
+        assert_eq!((&service["Port"], &service["Ports"][0]["Name"]), (&json!(port), &json!("a")));
+    };
+    let mut server = start();
+    is_in_catalog(&server, "of-file", 1);
+    folder.configure(&service("of-file", 2));
+    assert_eq!(request(http(&server), "PUT /v1/agent/reload").0, 200);
+    is_in_catalog(&server, "of-file", 2);
+    for port in [3, 4] {
+        fs::write(folder.0.path().join("b.hcl"), service("of-api", port)).unwrap();
+        let output =
+            folder.consul().args(["services", "register", "-http-addr", http(&server), "b.hcl"]).output().unwrap();
+        assert_eq!(code(&output), Some(0), "{}", err(&output));
+        is_in_catalog(&server, "of-api", port);
+    }
+    server.signal("TERM");
+    assert!(server.ended(PROMPTLY).success());
+    assert_eq!(get(&start(), "/v1/agent/service/of-api")["Ports"][0]["Port"], 4);
+}
