@@ -32,7 +32,8 @@ worth keeping goes to fuzz/corpus-run, which is not committed; a crash is in fuz
 const SANITIZER: &str = "--sanitizer=none";
 
 /// Targets that need the feature `agent`.
-const AGENT_TARGETS: [&str; 3] = ["http_head", "http_body", "saved_registration"];
+const AGENT_TARGETS: [&str; 6] =
+    ["http_head", "http_body", "saved_registration", "response_head", "http2_paths", "outside_services"];
 
 /// Default run time of a target, in seconds.
 const SECONDS_DEFAULT: u32 = 60;

@@ -60,7 +60,8 @@ every failure.";
 
 const SIGNALS: &str = "Signals:
   SIGINT, SIGTERM  stop: transfer leadership, finish the calls in flight, close. The server stays in its cluster,
-                   unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT)
+                   unless leave_on_terminate is true (SIGTERM) or skip_leave_on_interrupt is false (SIGINT).
+                   With restart_grace it never leaves, and announces that it will be back
   SIGHUP           reload the configuration; the log names the changed keys that need a restart
   SIGUSR1          print all metrics on the console; docs/metrics.md describes them";
 

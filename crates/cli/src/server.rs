@@ -78,6 +78,8 @@ enum Ended {
     Left,
     /// It is still a member, and the others will see it as failed.
     Stopped,
+    /// It is still a member, and has announced that it will be back.
+    Restarting,
 }
 
 pub(crate) fn run(arguments: ServerArguments, json: bool) -> Result<()> {
@@ -97,7 +99,7 @@ pub(crate) fn run_agent(arguments: AgentArguments, json: bool) -> Result<ExitCod
     }
     // Consul exits with 0 only after it has left its cluster.
     Ok(match run_node(&source, None, Output::Consul) {
-        Ok(Ended::Left) => ExitCode::SUCCESS,
+        Ok(Ended::Left | Ended::Restarting) => ExitCode::SUCCESS,
         Ok(Ended::Stopped) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("==> {error:#}");
@@ -251,7 +253,11 @@ async fn serve(
         }
     };
     systemd::stopping();
-    if must_leave {
+    let restart_grace = node.config().node.restart_grace;
+    if ended == Ended::Stopped && !restart_grace.is_zero() {
+        node.announce_restart(restart_grace).await;
+        ended = Ended::Restarting;
+    } else if must_leave {
         // A second signal ends the wait.
         tokio::select! {
             () = node.leave() => ended = Ended::Left,

@@ -87,6 +87,10 @@ impl Settings {
         let is_enrolled = self.is_enrolled();
         let http = &mut self.http;
         http.disable_kv_key_validation = self.node.disable_kv_key_validation;
+        let timeouts = self.node.http_timeouts;
+        (http.read_timeout, http.write_timeout) = (timeouts.read, timeouts.write);
+        (http.read_header_timeout, http.idle_timeout) = (timeouts.read_header, timeouts.idle);
+        http.tls_ecdh_curves = crate::newer::parsed(&self.node.ecdh_curves.https);
         http.always_pretty = self.cluster.mode == Mode::Dev;
         http.ui_enabled = self.ui_enabled.unwrap_or(self.cluster.mode == Mode::Dev);
         let domains = [&self.server.domain, &self.server.alt_domain];

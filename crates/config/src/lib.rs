@@ -272,6 +272,8 @@ fn examine_over(
     settings.gossip.check_ports(&settings.server, &mut problems);
     let client = settings.finish_client(&flags.intro_token, &mut problems, &mut warnings);
     auto_config::check(&settings, &mut problems);
+    settings.features.connect.token_dirs.clone_from(&settings.node.token_dirs);
+    settings.agent.check_state_max_age = settings.node.check_state_max_age;
     connect::finish(&mut settings, &mut problems, &mut warnings);
     gateways::check(&settings, &mut problems);
     settings.finish_ports();

@@ -30,13 +30,14 @@ pub struct HttpTimeouts {
     pub write: Duration,
     /// `read_header_timeout`.
     pub read_header: Duration,
-    /// `idle_timeout`.
+    /// `idle_timeout`; zero: no limit.
     pub idle: Duration,
 }
 
+/// As in Consul 1.21, only the head of a request has a limit. The defaults of 2.0 would cut off long streams that work today.
 impl Default for HttpTimeouts {
     fn default() -> Self {
-        let [read, write, read_header, idle] = [15 * 60, 15 * 60, 10, 120].map(Duration::from_secs);
+        let [read, write, read_header, idle] = [0, 0, 30, 0].map(Duration::from_secs);
         Self { read, write, read_header, idle }
     }
 }
@@ -54,6 +55,19 @@ pub struct EcdhCurves {
     pub https: Vec<&'static str>,
 }
 
+impl EcdhCurves {
+    /// Returns the lists of the server port and the gRPC port, as `proconsul-tls` takes them.
+    pub fn of_rpc(&self) -> proconsul_tls::EcdhCurves {
+        let mut curves = proconsul_tls::EcdhCurves::default();
+        (curves.internal_rpc, curves.grpc) = (parsed(&self.internal_rpc), parsed(&self.grpc));
+        curves
+    }
+}
+
+pub(super) fn parsed(names: &[&str]) -> Vec<proconsul_tls::Curve> {
+    names.iter().filter_map(|name| proconsul_tls::Curve::parse(name).ok()).collect()
+}
+
 /// The block `telemetry.certificate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -69,6 +83,16 @@ pub struct CertificateTelemetry {
 impl Default for CertificateTelemetry {
     fn default() -> Self {
         Self { enabled: true, critical_threshold_days: 7, warning_threshold_days: 30 }
+    }
+}
+
+impl CertificateTelemetry {
+    /// Returns the times before an expiry at which the log reports it.
+    pub fn thresholds(&self) -> proconsul_tls::ExpiryThresholds {
+        let time = |days: u32| Duration::from_secs(u64::from(days) * 24 * 3600);
+        let thresholds =
+            proconsul_tls::ExpiryThresholds::new(time(self.warning_threshold_days), time(self.critical_threshold_days));
+        if self.enabled { thresholds } else { proconsul_tls::ExpiryThresholds::OFF }
     }
 }
 

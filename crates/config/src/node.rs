@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_server::RESTART_GRACE_MAX;
 use proconsul_structs::Token;
 use proconsul_types::is_uuid;
 
@@ -19,9 +20,6 @@ use super::{
 const PAIRS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 512;
-
-/// Longest `restart_grace`.
-const RESTART_GRACE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Settings of a node that belong to none of its parts.
 #[derive(Clone, Debug)]

@@ -22,6 +22,8 @@ impl Loaded {
         setup.cluster = self.cluster.as_ref().map(|cluster| cluster.config.clone());
         setup.features = self.features.clone();
         setup.grpc_max_conns_per_client = self.grpc_max_conns_per_client;
+        setup.ecdh_curves = self.node.ecdh_curves.of_rpc();
+        setup.expiry_thresholds = self.node.certificate_telemetry.thresholds();
         setup.disable_coordinates = self.agent.disable_coordinates;
         setup
     }

@@ -20,6 +20,10 @@ pub struct Setup {
     pub features: Features,
     /// `limits.grpc_max_conns_per_client`: connections to each gRPC port that one client address may hold; 0: no limit. `None`: 100.
     pub grpc_max_conns_per_client: Option<usize>,
+    /// `tls_ecdh_curves` of the server port and the gRPC port.
+    pub ecdh_curves: proconsul_tls::EcdhCurves,
+    /// `telemetry.certificate`.
+    pub expiry_thresholds: proconsul_tls::ExpiryThresholds,
     /// `disable_coordinates`: the server does not report its network coordinate.
     pub disable_coordinates: bool,
 }

@@ -19,6 +19,8 @@ mod mesh_certificate; // requests, certificates and names of the service mesh
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
+#[cfg(feature = "agent")]
+mod outside; // check targets, HTTP/2 clients, clouds and Vault
 mod peering; // tokens and resources of peered clusters
 mod pieces; // splitting of input into chunks
 mod raft; // Raft's messages and log files
@@ -43,6 +45,8 @@ pub use mesh_certificate::mesh_certificate;
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
+#[cfg(feature = "agent")]
+pub use outside::{http2_paths, outside_seeds, outside_services, response_head};
 pub use peering::peering;
 pub use raft::{consul_boltdb, consul_wal, raft_log, raft_seeds, raft_wire};
 pub use snapshot::{snapshot_archive, snapshot_state};
@@ -97,4 +101,10 @@ pub const TARGETS: &[Target] = &[
     target!(http_body),
     #[cfg(feature = "agent")]
     target!(saved_registration),
+    #[cfg(feature = "agent")]
+    target!(response_head),
+    #[cfg(feature = "agent")]
+    target!(http2_paths),
+    #[cfg(feature = "agent")]
+    target!(outside_services),
 ];

@@ -5,6 +5,48 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{Place, peer::PeerCertificate};
 
+/// Remaining validities from which on the watch of the files logs a certificate's expiry. The default warns as [`Expiry::soon`] says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpiryThresholds(Option<[Duration; 2]>);
+
+/// Urgency of an expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg(feature = "tokio")]
+pub(crate) enum Urgency {
+    None,
+    Warning,
+    Critical,
+}
+
+impl ExpiryThresholds {
+    /// An expiry is neither logged nor measured.
+    pub const OFF: Self = Self(None);
+
+    /// Logs a warning from `warning` on, and an error from `critical` on. For a short-lived certificate they shrink to 40 % and 10 % of
+    /// its validity.
+    pub const fn new(warning: Duration, critical: Duration) -> Self {
+        Self(Some([warning, critical]))
+    }
+
+    /// Returns `None` if expiries are not reported.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn urgency(self, expiry: &Expiry, now: SystemTime) -> Option<Urgency> {
+        let [warning, critical] = self.0?;
+        let tenth = expiry.not_after.duration_since(expiry.not_before).unwrap_or_default() / 10;
+        Some(match expiry.not_after.duration_since(now).unwrap_or_default() {
+            left if left < critical.min(tenth) => Urgency::Critical,
+            left if left < warning.min(tenth * 4) => Urgency::Warning,
+            _ => Urgency::None,
+        })
+    }
+}
+
+impl Default for ExpiryThresholds {
+    fn default() -> Self {
+        Self::new(Expiry::WARN_BEFORE, Duration::ZERO)
+    }
+}
+
 /// Validity of a certificate in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
@@ -56,5 +98,30 @@ impl Expiry {
         let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
         let warn = Self::WARN_BEFORE.min(life / 10 * 4);
         self.seconds_left(now) < i64::try_from(warn.as_secs()).unwrap_or(i64::MAX)
+    }
+}
+
+#[cfg(all(test, feature = "tokio"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_thresholds_decide_the_urgency_and_shrink_for_a_short_life() {
+        let days = |days: u64| Duration::from_secs(days * DAY_SECS);
+        let thresholds = ExpiryThresholds::new(days(30), days(7));
+        for (life, left, expected) in [
+            (365, 31, Urgency::None),
+            (365, 29, Urgency::Warning),
+            (365, 6, Urgency::Critical),
+            (10, 6, Urgency::None),
+            (10, 3, Urgency::Warning),
+            (10, 0, Urgency::Critical),
+        ] {
+            let not_before = SystemTime::UNIX_EPOCH;
+            let not_after = not_before + days(life);
+            let expiry = Expiry { place: Place::Grpc, automatic: false, names: Vec::new(), not_before, not_after };
+            assert_eq!(thresholds.urgency(&expiry, not_after - days(left)), Some(expected), "{left} of {life}");
+            assert_eq!(ExpiryThresholds::OFF.urgency(&expiry, not_after), None);
+        }
     }
 }

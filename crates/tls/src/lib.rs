@@ -43,7 +43,7 @@ pub use {
     curves::{Curve, EcdhCurves, UnknownCurve},
     error::{DialError, Fault, LoadError, NotAServer, Place},
     error_text::{alert_name, in_words, io_in_words, tls_error},
-    expiry::Expiry,
+    expiry::{Expiry, ExpiryThresholds},
     files::{read_certificates, read_pair},
     incoming::Incoming,
     limits::Usage,

@@ -31,6 +31,7 @@ struct Inner {
     current: ArcSwap<Configs>,
     /// Held while a new generation is built, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
+    expiry_thresholds: Mutex<crate::ExpiryThresholds>,
 }
 
 impl Tls {
@@ -49,7 +50,11 @@ impl Tls {
     /// As [`Tls::load`] and [`Tls::set_automatic`].
     pub fn load_with(settings: Settings, automatic: Automatic) -> Result<Self, LoadError> {
         let configs = Configs::new(Source::read(settings, automatic, Mesh::default(), EcdhCurves::default())?)?;
-        Ok(Self(Arc::new(Inner { current: ArcSwap::from_pointee(configs), reloading: Mutex::new(()) })))
+        Ok(Self(Arc::new(Inner {
+            current: ArcSwap::from_pointee(configs),
+            reloading: Mutex::new(()),
+            expiry_thresholds: Mutex::default(),
+        })))
     }
 
     /// Reads the files again. All listeners and dials use the new certificates from then on, and earlier sessions are not
@@ -114,6 +119,16 @@ impl Tls {
     /// The provider refuses them; the old configurations stay in use then.
     pub fn set_ecdh_curves(&self, curves: EcdhCurves) -> Result<(), LoadError> {
         self.change(|source| source.curves = curves)
+    }
+
+    /// Replaces the thresholds at which the watch of the files logs an expiry.
+    pub fn set_expiry_thresholds(&self, thresholds: crate::ExpiryThresholds) {
+        *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner) = thresholds;
+    }
+
+    /// Returns the thresholds at which the watch of the files logs an expiry.
+    pub fn expiry_thresholds(&self) -> crate::ExpiryThresholds {
+        *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Builds a generation from the files as they were read, so that a broken file stops no renewal.

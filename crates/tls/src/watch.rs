@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
-use crate::{LoadError, Tls};
+use crate::{LoadError, Tls, expiry::Urgency};
 
 /// Default interval between checks of the files.
 pub const EVERY: Duration = Duration::from_secs(5);
@@ -68,14 +68,20 @@ pub async fn watch(tls: Tls, every: Duration) {
 
 /// Updates the expiry metric and, if `warn`, warns of certificates that expire soon. Returns true if it warned.
 fn report(tls: &Tls, now: SystemTime, warn: bool) -> bool {
+    let node = tls.settings().node_name;
     let mut reported = false;
     for expiry in tls.expires() {
+        let Some(urgency) = tls.expiry_thresholds().urgency(&expiry, now) else { continue };
         let listener = expiry.place.as_str();
-        metrics::gauge!(metric::AGENT_TLS_CERT_EXPIRY.name, "listener" => listener)
+        metrics::gauge!(metric::AGENT_TLS_CERT_EXPIRY.name, "listener" => listener, "node" => node.clone())
             .set(expiry.seconds_left(now) as f64);
-        if warn && expiry.soon(now) {
+        if warn && urgency != Urgency::None {
             let (days, names) = (expiry.days_left(now), expiry.names.join(", "));
-            tracing::warn!(listener, days, names, "a TLS certificate will expire soon: replace its files");
+            if urgency == Urgency::Critical {
+                tracing::error!(listener, days, names, "a TLS certificate will expire soon: replace its files now");
+            } else {
+                tracing::warn!(listener, days, names, "a TLS certificate will expire soon: replace its files");
+            }
             reported = true;
         }
     }

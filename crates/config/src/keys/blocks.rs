@@ -130,7 +130,7 @@ pub(super) static CONNECT: Keys = Keys(&[
         .sets(connect::enabled, "the service mesh, with its [certificate authority](mesh/connect-ca.md)"),
     key("ca_provider", Text)
         .default("consul")
-        .sets(connect::ca_provider, "CA provider of a new cluster; only `consul` is supported"),
+        .sets(connect::ca_provider, "CA provider of a new cluster: `consul` or `vault`"),
     key("ca_config", Free)
         .sets(connect::ca_config, "[CA configuration](mesh/connect-ca.md#configuration) of a new cluster"),
     key("enable_mesh_gateway_wan_federation", Bool)

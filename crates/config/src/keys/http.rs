@@ -28,21 +28,21 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
         |to, value| count(to, value, |all| &mut all.http.max_header_bytes),
         "largest size of the head of an HTTP request. Default: 1 MiB",
     ),
-    key("read_timeout", Duration).default("15m").sets(
+    key("read_timeout", Duration).default("0s").sets(
         |to, value| optional_timeout(to, value, |all| &mut all.read),
         "time in which a client must send a whole request, at least 1s; 0: no limit",
     ),
-    key("write_timeout", Duration).default("15m").sets(
+    key("write_timeout", Duration).default("0s").sets(
         |to, value| optional_timeout(to, value, |all| &mut all.write),
         "time in which a response must be sent, including a blocking query's wait, at least 1s; 0: no limit",
     ),
-    key("read_header_timeout", Duration).default("10s").sets(
+    key("read_header_timeout", Duration).default("30s").sets(
         |to, value| timeout(to, value, 1, |all| &mut all.read_header),
         "time in which a client must send the head of a request, at least 1s",
     ),
-    key("idle_timeout", Duration).default("120s").sets(
+    key("idle_timeout", Duration).sets(
         |to, value| timeout(to, value, 10, |all| &mut all.idle),
-        "time after which an idle HTTP connection is closed, at least 10s",
+        "time after which an idle HTTP connection is closed, at least 10s. Default: never",
     ),
 ]);
 

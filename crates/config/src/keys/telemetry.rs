@@ -78,7 +78,7 @@ pub(super) static TELEMETRY: Keys = Keys(&[
 static CERTIFICATE: Keys = Keys(&[
     key("enabled", Bool).default("true").sets(
         |to, value| switch(to, value, |all| &mut all.node.certificate_telemetry.enabled),
-        "report when certificates expire",
+        "report when the node's TLS certificates expire, in the log and in `agent.tls.cert.expiry`",
     ),
     key("critical_threshold_days", Int).default("7").sets(
         |to, value| count(to, value, |all| &mut all.node.certificate_telemetry.critical_threshold_days),

@@ -35,6 +35,8 @@ impl Certificates {
         let is_enrolled = config.client.as_ref().is_some_and(|client| client.enrollment.is_some());
         let issuer = Issuer::default();
         let tls = Tls::load(issuer.complete(settings(&config.server), is_enrolled)).map_err(unusable)?;
+        tls.set_ecdh_curves(config.node.ecdh_curves.of_rpc()).map_err(unusable)?;
+        tls.set_expiry_thresholds(config.node.certificate_telemetry.thresholds());
         Ok(Self { tls, is_enrolled, issuer: Arc::new(Mutex::new(issuer)) })
     }
 

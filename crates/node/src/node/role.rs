@@ -113,6 +113,8 @@ impl Role {
         let (node_name, datacenter, domain) =
             (started.node_name.clone(), started.datacenter.clone(), started.domain.clone());
         let settings = proconsul_server::Config { node_name, datacenter, domain, ..config.server.clone() };
+        self.local().tls().set_ecdh_curves(config.node.ecdh_curves.of_rpc()).map_err(text)?;
+        self.local().tls().set_expiry_thresholds(config.node.certificate_telemetry.thresholds());
         match self {
             Self::Server(server, parts) => {
                 parts.reload(config);

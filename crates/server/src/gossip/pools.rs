@@ -77,9 +77,7 @@ impl Own<'_> {
             acls: self.acls,
         };
         let mut tags = tags.tags();
-        if self.cluster.is_some() {
-            tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
-        }
+        tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
         Profile { node: self.node, id: self.id, datacenter: self.datacenter, tags }
     }
 }

@@ -57,6 +57,8 @@ impl Server {
         acl.tokens = with_persisted(acl);
         let restore = config.restore.take();
         let (basis, sockets) = Basis::bind(config).await?;
+        basis.tls.set_ecdh_curves(setup.ecdh_curves.clone())?;
+        basis.tls.set_expiry_thresholds(setup.expiry_thresholds);
 
         let (storage, replica) = Storage::open(&basis, setup.cluster.as_ref(), restore).await?;
         let (membership, events) = Membership::join(&basis, &setup, &storage, replica).await?;

@@ -17,6 +17,7 @@ static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::from_pem(CA.as_bytes()).exp
 /// Parsed names and texts are bounded and hold no control characters. The certificate is valid under a CA only if that CA signed it,
 /// and a second verification gives the same result. Loading it as a CA itself does not panic.
 pub fn certificate(data: &[u8]) {
+    proconsul_tls::check_certificate(data);
     if let Ok(facts) = PeerCertificate::parse(data) {
         assert!(facts.names.len() <= PeerCertificate::NAMES_MAX);
         for text in facts.names.iter().chain(&facts.common_name).chain([&facts.issuer, &facts.serial]) {

@@ -84,7 +84,7 @@ fn expiry_is_told_in_seconds_and_reloads_are_counted() {
         assert!(!report(&tls, ends - 40 * day, true) && report(&tls, ends - 20 * day, true), "28 days before");
         assert!(!report(&tls, ends + 2 * day, false), "not to be said");
         let figures: Vec<_> = taken().into_iter().map(|(name, figure)| (name, figure / day.as_secs_f64())).collect();
-        let row = || "agent.tls.cert.expiry{listener=internal_rpc}".to_owned();
+        let row = || format!("agent.tls.cert.expiry{{listener=internal_rpc,node={}}}", tls.settings().node_name);
         assert_eq!(figures, [(row(), 40.0), (row(), 20.0), (row(), -2.0)]);
     });
 }

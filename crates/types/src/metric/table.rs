@@ -67,7 +67,7 @@ metrics! {
         "duration of `ACL.TokenSet` requests";
     AGENT_CHECKS_RESTORED = "agent.checks.restored", Counter, Count, [],
         "checks that began with the status which they had before this start";
-    AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener"],
+    AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener", "node"],
         "time until the first certificate in a listener's chain expires; negative once it has expired";
     API_HTTP = "api.http", Histogram, Milliseconds, ["method", "path"],
         "duration of HTTP requests";

@@ -3,6 +3,8 @@ use std::{os::unix::fs::MetadataExt, path::Path};
 
 use proconsul_server::migrate::{self, Inspected};
 use proconsul_services::duties;
+use proconsul_state::{Snapshot, WatchSet};
+use proconsul_structs::connect_ca::CaConfiguration;
 use rustix::fs::{Access, access, statvfs};
 
 use super::Part;
@@ -49,6 +51,7 @@ pub(super) fn examine(loaded: &Loaded) -> Part {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);
         severity(Cause::DutyMissing, what, "keep Consul servers as voters")
     }));
+    findings.extend(of_vault(loaded, &state));
     let text = format!(
         "can be imported: {}, term {}, {entries} entries up to index {}, {} MiB{}",
         summary.store,
@@ -58,6 +61,13 @@ pub(super) fn examine(loaded: &Loaded) -> Part {
         if summary.is_locked { "; Consul is running" } else { "" },
     );
     part(&text, findings)
+}
+
+/// Consul 1.21 reads the credentials of its login to Vault from any file, and proconsul only from certain directories.
+fn of_vault(loaded: &Loaded, state: &Snapshot) -> Option<Finding> {
+    let stored = state.tables.records::<CaConfiguration>(&mut WatchSet::off()).1.into_iter().next()?;
+    let fault = loaded.features.connect.check_stored_credential_files(&stored).err()?;
+    Some(problem(Cause::Configuration, format!("as the leader, this server could not log in to Vault: {fault}"), ""))
 }
 
 fn of_access(data_dir: &Path) -> Option<Finding> {

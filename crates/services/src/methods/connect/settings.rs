@@ -88,6 +88,16 @@ impl ConnectSettings {
         self.vault().map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
     }
 
+    /// Does the same as [`check_credential_files`](Self::check_credential_files) for the configuration that a cluster has stored.
+    ///
+    /// # Errors
+    /// A file is elsewhere.
+    #[doc(hidden)]
+    pub fn check_stored_credential_files(&self, stored: &CaConfiguration) -> Result<(), Fault> {
+        let vault = Provider::read(stored).ok().and_then(|provider| provider.vault);
+        vault.map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
+    }
+
     fn vault(&self) -> Option<Arc<proconsul_vault::Config>> {
         Provider::read(&self.as_stored().ok()?).ok()?.vault
     }

@@ -132,7 +132,18 @@ pub(super) fn boltdb_seeds() -> Vec<(&'static str, Vec<u8>)> {
         let pages = [root([3_u64.to_le_bytes(), [0; 8]].concat()), branch, leaf(4, 0, &items[..2])];
         [pages.map(padded).concat(), leaf(5, 0, &items[2..])].concat()
     };
-    vec![("inline", root(inline(&items[..1]))), ("tree", tree([4, 5])), ("cycle", tree([4, 3]))]
+    vec![
+        ("empty-log", root(inline(&[]))),
+        ("inline", root(inline(&items[..1]))),
+        ("compacted", root(inline(&items[1..2]))),
+        ("gap", root(inline(&[items[0].clone(), items[2].clone()]))),
+        ("no-buckets", leaf(2, 1, &[])),
+        ("tree", tree([4, 5])),
+        ("out-of-order", tree([5, 4])),
+        ("leaf-twice", tree([4, 4])),
+        ("cycle", tree([4, 3])),
+        ("beyond-the-end", tree([4, 9])),
+    ]
 }
 
 pub(super) fn wal_seeds() -> Vec<(&'static str, Vec<u8>)> {
@@ -149,7 +160,13 @@ pub(super) fn wal_seeds() -> Vec<(&'static str, Vec<u8>)> {
         segment.put_u64_le(3);
     }
     mend(&mut segment);
-    let seeds: [(_, _, &[u8]); 4] = [
+    let seeds: [(_, _, &[u8]); 10] = [
+        ("empty", 0, &[]),
+        ("only-a-header", 0, &segment[..32]),
+        ("preallocated", 0, &[&segment[..], &[0; 64]].concat()),
+        ("batches-twice", MEND, &[&segment[..], &segment[32..]].concat()),
+        ("sealed", SEALED, &segment),
+        ("sealed-and-cut", SEALED, &segment[..160]),
         ("open", 0, &segment),
         ("open-mended", MEND, &segment),
         ("sealed-mended", SEALED | MEND, &segment),
