@@ -98,10 +98,21 @@ pub(super) fn write() -> Result<()> {
 }
 
 /// Targets whose seeds are made by running their crates.
-const GENERATED: &[&str] =
-    &["gossip_packets", "gossip_stream", "gossip_snapshot", "gossip_tags", "raft_wire", "raft_log"];
+const GENERATED: &[&str] = &[
+    "gossip_packets",
+    "gossip_stream",
+    "gossip_snapshot",
+    "gossip_tags",
+    "raft_wire",
+    "raft_log",
+    "consul_wal",
+    "consul_boltdb",
+    "response_head",
+    "http2_paths",
+    "outside_services",
+];
 
-/// Takes the seeds of gossip and Raft from a program of the test kit, since only that needs their crates.
+/// Takes the seeds of these targets from a program of the test kit, since only that needs their crates.
 fn from_test_kit(corpora: &mut Corpora) -> Result<()> {
     let example = ["run", "--quiet", "-p", "proconsul-testkit", "--example", "seeds"];
     let out = command("cargo", &example).stderr(Stdio::inherit()).output().context("the example seeds")?;
