@@ -1,10 +1,12 @@
 //! What the parts of a node share in their use of the operating system: side files on a disk that may fail, and child programs.
 //!
 //! A side file is any file of a data directory outside `raft/`. [`Saver`] writes side files in the background until the disk accepts
-//! them, and [`set_aside`] moves a damaged file out of the way. [`child`] starts programs. Not here: the format of any file, and
+//! them, and [`set_aside`] moves a damaged file out of the way. `child` starts programs. Not here: the format of any file, and
 //! Raft's storage, which never continues past a failure.
+#[cfg(feature = "children")]
 pub mod child; // child programs, and their limit of open files
 mod faults; // damaged files, and errors of a failing disk
+#[cfg(feature = "children")]
 #[doc(hidden)]
 pub mod huge_pages; // transparent huge pages, which a node turns off for itself only
 mod saver; // writes in the background, and retries

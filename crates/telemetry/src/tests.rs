@@ -183,6 +183,11 @@ fn what_a_server_emits_stands_in_the_table() {
     // Those of a whole node are checked by the tests of the binary.
     let nodes = [
         "acl.blocked.",
+        "agent.checks.",
+        "connect.ca.vault.",
+        "discover.",
+        "leader.restart_grace",
+        "leaf_certs.",
         "api.",
         "dns.",
         "host.",

@@ -11,6 +11,7 @@ import signal
 import subprocess
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 from faults.lab.agents import Authority
@@ -88,7 +89,7 @@ class _Datacenter:
         server, client = (authority.secure(role, "dc1") | shared for role in ("server", "client"))
         self.servers = [Host(consul, f"s{number}", **server | own) for number in (1, 2, 3)]
         self.servers[1].conf["raft_logstore"] = {"backend": "boltdb"}
-        self.agents = [Host(consul, f"a{number}", server=False, **client) for number in (1, 2)]
+        self.agents = [Host(consul, f"a{number}", **client) for number in (1, 2)]
         self.hosts = self.agents + self.servers
         for host in self.hosts:
             host.conf["retry_join"] = [server.serf for server in self.servers]
@@ -96,7 +97,8 @@ class _Datacenter:
         for host in self.hosts:
             host.serves()
         for number in range(_BALLAST):
-            self.servers[0].api("PUT", f"kv/ballast/{number}", bytes([number]) * 600_000)
+            write = partial(self.servers[0].api, "PUT", f"kv/ballast/{number}", bytes([number]) * 600_000)
+            wait_for("a large value is written", write, 90)
         self.voters = self._await_health()
         self.root = wait_for("a root", lambda: self.agents[0].api("GET", "connect/ca/roots")["ActiveRootID"], 60)
         self._services = itertools.count()

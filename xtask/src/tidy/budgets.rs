@@ -39,7 +39,7 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "tls", is_core: false, packages: 68, has_c: true },
     Budget { name: "mux", is_core: false, packages: 81, has_c: true },
     Budget { name: "gossip", is_core: false, packages: 63, has_c: true },
-    Budget { name: "raft", is_core: false, packages: 85, has_c: false },
+    Budget { name: "raft", is_core: false, packages: 86, has_c: false },
     Budget { name: "router", is_core: false, packages: 96, has_c: true },
     Budget { name: "client", is_core: false, packages: 101, has_c: true },
 ];

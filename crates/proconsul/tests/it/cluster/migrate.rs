@@ -25,7 +25,7 @@ fn on_consuls_data(store: &str) -> Node {
     let mut node = Node::new(1);
     node.config["node_name"] = json!("old");
     let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/released/consul-1.21.4/{store}.tar.gz"));
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/released/data/consul-1.21.4-{store}.tar.gz"));
     fs::create_dir_all(node.data()).unwrap();
     assert!(Command::new("tar").arg("-oxzf").arg(archive).arg("-C").arg(node.data()).status().unwrap().success());
     node

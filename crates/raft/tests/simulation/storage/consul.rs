@@ -24,6 +24,7 @@ const OPEN_SEGMENT: &str = "wal/00000000000000000087-0000000000000006.wal";
 const SEALED_SEGMENT: &str = "wal/00000000000000000053-0000000000000003.wal";
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
+type Damage = fn(&mut Vec<u8>);
 
 fn fixture_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
@@ -225,7 +226,7 @@ fn damage_is_refused_by_the_name_of_its_file_and_changes_nothing() {
     for (name, locked) in FIXTURES.into_iter().zip(["wal/wal-meta.db", "raft.db"]) {
         let whole = files_in(&fixture_path(name));
         let newest = |file: &str| whole.keys().rfind(|path| path.ends_with(file)).unwrap().clone();
-        let mut cases: Vec<(PathBuf, fn(&mut Vec<u8>))> = vec![
+        let mut cases: Vec<(PathBuf, Damage)> = vec![
             (newest("state.bin"), |bytes| bytes[0] ^= 1),
             (newest("state.bin"), |bytes| bytes.truncate(5)),
             (newest("meta.json"), Vec::clear),
