@@ -41,6 +41,8 @@ STRACE = _program("strace", "strace")
 MKFS = _program("mkfs.ext4", "e2fsprogs")
 FSFREEZE = _program("fsfreeze", "util-linux")
 VAULT = Need("vault", lambda: shutil.which("vault") is not None, "install it (micromamba install -c conda-forge vault)")
+NOMAD = Need("nomad", lambda: shutil.which("nomad") is not None, "install it (micromamba install -c conda-forge nomad)")
+ENVOY = Need("envoy", lambda: shutil.which("envoy") is not None, "put Envoy on the PATH; see CONTRIBUTING.md")
 ROOT = Need(
     "root",
     lambda: os.geteuid() == 0 and _succeeds("unshare", "--net", "--mount", "true"),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
 
-from faults.needs import FSFREEZE, GO, IP, LOOP, MKFS, NFT, ROOT, TMPFS, TUN, VAULT, Need
+from faults.needs import ENVOY, FSFREEZE, GO, IP, LOOP, MKFS, NFT, NOMAD, ROOT, TMPFS, TUN, VAULT, Need
 from faults.options import Options
 
 
@@ -42,6 +42,7 @@ class Scenario:
 
 
 _CLUSTER = (ROOT, GO, IP)
+_MESH = (ROOT, IP, ENVOY)
 _PEER, _NONE = ConsulRole.PEER, ConsulRole.NONE
 
 # fmt: off
@@ -94,6 +95,22 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "the import of 1 GB, beside Consul's own start on it", consul=_PEER),
         Scenario("rolling-restart", "switching.rolling_restart", "4 min",
                  "20 agents restart in turn; no instance goes, and no lock is lost", consul=_NONE),
+    ],
+    "Real Envoys with real traffic": [
+        Scenario("mesh-rotation", "mesh.rotation", "3 min",
+                 "open connections outlast leaf renewals and a root rotation", _MESH, _NONE),
+        Scenario("mesh-server-killed", "mesh.server_killed", "2 min",
+                 "the server that feeds 50 proxies is killed under traffic", _MESH, _NONE),
+        Scenario("mesh-gateways", "mesh.gateways", "1 min",
+                 "an API gateway with the newer fields, and a terminating gateway", _MESH, _NONE),
+        Scenario("mesh-transparent", "mesh.transparent", "1 min",
+                 "a transparent proxy: by virtual IP, DNS, directly and outside", (*_MESH, NFT), _NONE),
+        Scenario("mesh-troubleshoot", "mesh.troubleshoot", "1 min",
+                 "troubleshoot names each of six causes", _MESH, _NONE),
+        Scenario("mesh-filters", "mesh.filters", "1 min",
+                 "JWT providers, Lua, external authorization and property override", _MESH, _NONE),
+        Scenario("mesh-nomad", "mesh.nomad", "2 min",
+                 "a Nomad job with two groups, sidecars and workload identities", (*_MESH, NOMAD)),
     ],
     "No permission is bypassed": [
         Scenario("rights", "permissions.writes", "10 s",
