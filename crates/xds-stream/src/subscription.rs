@@ -165,7 +165,10 @@ impl Subscription {
                 self.insert_requested(name, Version::parse(version), resources)?;
             }
         }
-        if !self.is_wildcard {
+        if self.is_wildcard {
+            // Envoy begins without names if it gave up its last secret between two streams. It has dropped what it was sent since.
+            self.send_again(request.subscribe());
+        } else {
             for name in request.subscribe() {
                 self.insert_requested(name, None, resources)?;
                 self.send_again([name]);

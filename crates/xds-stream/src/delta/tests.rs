@@ -292,6 +292,24 @@ fn a_name_that_is_subscribed_again_is_sent_again_and_an_unsubscribed_one_is_not(
 }
 
 #[test]
+fn a_secret_is_sent_when_it_is_subscribed_also_after_a_first_request_without_names() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&[(Secret, "leaf", 0)]), "");
+    assert_eq!(talk.subscribe(Secret, &[]), "secrets leaf");
+    assert_eq!(talk.ack(Secret), "");
+    assert_eq!(talk.subscribe(Secret, &["leaf"]), "secrets leaf");
+}
+
+#[test]
+fn a_secret_does_not_wait_for_the_cluster_that_is_warming_for_it() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&[(Cluster, "b", 0), (Secret, "leaf", 0), (Secret, "other", 0)]), "clusters b");
+    assert_eq!(talk.subscribe(Secret, &["leaf"]), "secrets leaf");
+    assert_eq!(talk.ack(Secret), "");
+    assert_eq!(talk.change(&[(Secret, "leaf", 1)]), "secrets leaf");
+}
+
+#[test]
 fn an_empty_type_is_sent_only_where_it_is_allowed() {
     let mut talk = Conversation::default();
     assert_eq!(talk.subscribe(Cluster, &[]) + &talk.set(&[]), "");
