@@ -9,6 +9,7 @@ mod access_logs; // access loggers
 mod chains; // clusters, endpoints and routes of a discovery chain
 pub(crate) mod clusters; // clusters and their settings
 mod context; // what applies to all resources of a proxy
+pub(crate) mod deprecated; // the successors of fields that Envoy has deprecated
 pub(crate) mod endpoints; // load assignments
 mod gateways; // the four kinds of gateways
 mod hatches; // resources that users write in Envoy's own JSON
@@ -20,6 +21,7 @@ pub(crate) mod names; // names of clusters, SNIs and SPIFFE IDs
 pub(crate) mod proxying; // TCP proxies and HTTP connection managers
 mod rbac; // intentions as RBAC filters
 pub(crate) mod routes; // route configurations
+pub(crate) mod secrets; // leaves and roots by SDS
 pub(crate) mod settings; // keys of the opaque `Config` maps
 mod sidecar; // sidecars
 pub(crate) mod tls; // TLS contexts
@@ -118,6 +120,11 @@ pub(crate) fn translate(snapshot: &Snapshot) -> Result<Translation, TranslateErr
     }
     crate::extensions::apply(&context, &mut messages)?;
     validation::leave_out_invalid(&mut messages, &context.warnings);
+    if deprecated::gets_successors(snapshot.envoy_version) {
+        messages.clusters.iter_mut().for_each(deprecated::use_dns_cluster_type);
+    }
+    // They come last, so that no `file-system-certificate` entry can replace one of them by its name.
+    messages.secrets.extend(context.secrets.into_messages());
     Ok(Translation::encode(messages, &snapshot.kind, context.warnings))
 }
 

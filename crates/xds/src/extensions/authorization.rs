@@ -18,6 +18,7 @@ use super::{
 };
 use crate::translate::{
     Messages,
+    deprecated::gets_successors,
     listeners::network_filter,
     proxying::http_filter,
     values::{folding_matcher, http_uri, items, non_empty, regex, strings},
@@ -69,10 +70,16 @@ fn for_requests(
     callout: &Callout<'_>,
     required: bool,
 ) -> Result<NewFilter, String> {
-    let services = match (&config.grpc_service, &config.http_service) {
+    let mut services = match (&config.grpc_service, &config.http_service) {
         (Some(service), _) => Some(Services::GrpcService(callout.grpc_service(scope, service)?)),
         (None, Some(service)) => Some(Services::HttpService(http_service(scope, service, callout)?)),
         (None, None) => None,
+    };
+    let allowed_headers = match &mut services {
+        Some(Services::HttpService(service)) if gets_successors(scope.envoy_version) => {
+            service.authorization_request.as_mut().and_then(|request| request.allowed_headers.take())
+        }
+        _ => None,
     };
     let body = &config.with_request_body;
     let sends_body =
@@ -82,6 +89,7 @@ fn for_requests(
     metadata_context_namespaces.push("consul".into());
     let filter = http::ExtAuthz {
         services,
+        allowed_headers,
         stat_prefix: stat_prefix(config),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: !required,

@@ -14,6 +14,7 @@ use prost_types::Duration;
 use super::{Faults, Scope, callout::Callout, filters::edit_manager};
 use crate::translate::{
     Messages, Warnings,
+    deprecated::gets_flat_telemetry_logger,
     values::{duration, non_empty, strings},
 };
 
@@ -59,14 +60,31 @@ fn logger(
         ..Default::default()
     };
     let logger = OpenTelemetryAccessLogConfig {
-        common_config: Some(common),
         body: scalar("Body", &config.body)?,
         attributes: Some(attributes(&config.attributes)?),
         resource_attributes: Some(attributes(&config.resource_attributes)?),
-        ..Default::default()
+        ..transport(scope, common)
     };
     let config_type = Some(ConfigType::TypedConfig(pack(&logger)));
     Ok(AccessLog { name: "envoy.access_loggers.open_telemetry".into(), filter: None, config_type })
+}
+
+/// Returns a logger that has only the settings of `common`, in the fields that the proxy has not deprecated.
+fn transport(scope: &Scope<'_>, mut common: CommonGrpcAccessLogConfig) -> OpenTelemetryAccessLogConfig {
+    if !gets_flat_telemetry_logger(scope.envoy_version) {
+        return OpenTelemetryAccessLogConfig { common_config: Some(common), ..Default::default() };
+    }
+    if let Some(service) = &mut common.grpc_service {
+        service.retry_policy = common.grpc_stream_retry_policy;
+    }
+    OpenTelemetryAccessLogConfig {
+        grpc_service: common.grpc_service,
+        log_name: common.log_name,
+        buffer_flush_interval: common.buffer_flush_interval,
+        buffer_size_bytes: common.buffer_size_bytes,
+        filter_state_objects_to_log: common.filter_state_objects_to_log,
+        ..Default::default()
+    }
 }
 
 fn retry_policy(retries: &Retries) -> RetryPolicy {

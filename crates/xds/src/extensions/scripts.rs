@@ -6,7 +6,7 @@ use proconsul_entries::extensions::{
 use proconsul_envoy::{
     core::{AsyncDataSource, BackoffStrategy, RemoteDataSource, RetryPolicy, async_data_source::Specifier},
     envoy::extensions::wasm::v3::{
-        CapabilityRestrictionConfig, EnvironmentVariables, PluginConfig, SanitizationConfig, VmConfig,
+        CapabilityRestrictionConfig, EnvironmentVariables, FailurePolicy, PluginConfig, SanitizationConfig, VmConfig,
         plugin_config::Vm,
     },
     http_filters, network_filters, pack,
@@ -23,6 +23,7 @@ use super::{
 };
 use crate::translate::{
     Messages,
+    deprecated::gets_successors,
     listeners::network_filter,
     proxying::http_filter,
     values::{file, http_uri, inline, non_empty, strings},
@@ -78,13 +79,16 @@ fn plugin(scope: &Scope<'_>, plugin: &Plugin, required: bool) -> Result<PluginCo
         environment_variables: (environment != EnvironmentVariables::default()).then_some(environment),
         ..Default::default()
     };
+    let has_policy = gets_successors(scope.envoy_version);
+    let policy = if has_policy && !required { FailurePolicy::FailOpen } else { FailurePolicy::Unspecified };
     Ok(PluginConfig {
         name: plugin.name.to_string(),
         root_id: plugin.root_id.to_string(),
         vm: Some(Vm::VmConfig(machine)),
         configuration: text(&plugin.configuration),
         capability_restriction_config: (!restrictions.allowed_capabilities.is_empty()).then_some(restrictions),
-        fail_open: !required,
+        fail_open: !has_policy && !required,
+        failure_policy: policy.into(),
         ..Default::default()
     })
 }

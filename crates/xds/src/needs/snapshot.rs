@@ -102,6 +102,8 @@ pub(crate) struct Environment {
     pub(crate) dns_alt_domain: String,
     /// A connection that matches no intention is allowed.
     pub(crate) intention_default_allow: bool,
+    /// Leaves and roots are a part of listeners and clusters, and not secrets.
+    pub(crate) inline_certificates: bool,
 }
 
 /// What a sidecar needs.

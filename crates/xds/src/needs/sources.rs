@@ -19,7 +19,7 @@ use proconsul_structs::{
 use tokio::time::timeout;
 
 use super::{probe::QueryReport, proxy_watch::Proxy};
-use crate::{Resource, ResourceType};
+use crate::{Resource, ResourceType, translate::secrets};
 
 /// Longest wait for the list of config entries. After that, the report says that they are missing.
 const LIST_TIME_MAX: Duration = Duration::from_secs(10);
@@ -75,12 +75,17 @@ impl<'a> Sources<'a> {
         Self { entries, error, service, kind, queries }
     }
 
-    /// Returns the sources of a resource: `kind/name` of config entries, `registration`, and `instances of SERVICE`.
+    /// Returns the sources of a resource: `kind/name` of config entries, `registration`, `instances of SERVICE`, or where
+    /// certificates come from.
     pub(super) fn of(&self, resource: &Resource) -> Vec<String> {
         let (name, mut entries, mut others) = (resource.name(), BTreeSet::new(), Vec::new());
         let mut add = |kind: Entry, name: &dyn std::fmt::Display| entries.extend([format!("{kind}/{name}")]);
         match resource.kind() {
-            ResourceType::Secret => add(Entry::FileSystemCertificate, &name),
+            ResourceType::Secret => match name.split_once('/').unwrap_or((name, "")) {
+                (secrets::LEAF, _) | (secrets::ROOTS, "") => others.push("certificate authority".to_owned()),
+                (secrets::ROOTS, _) => others.push("trust bundles of peers".to_owned()),
+                _ => add(Entry::FileSystemCertificate, &name),
+            },
             ResourceType::Cluster | ResourceType::Endpoints => {
                 let service = service_of_cluster(name);
                 if let Some(service) = service {

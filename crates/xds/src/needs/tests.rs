@@ -213,7 +213,7 @@ async fn a_private_key_needs_service_write_before_every_send() {
     let stranger = Grant { writes: "db", ..READS_DB };
     cluster.write(|state| state.grant("token-2", stranger.clone()));
     let mut proxy = connect(&watcher, 1);
-    assert!(mentions(&update(&mut proxy).await, Listener, "the-key"));
+    assert!(mentions(&update(&mut proxy).await, ResourceType::Secret, "the-key"));
     let mut denied = connect(&watcher, 2);
     assert_eq!(ends_with(&mut denied).await, Code::PermissionDenied);
     assert_eq!(denied.probe().service(), "web", "the report of the closed stream is filtered by this name");
@@ -271,7 +271,7 @@ async fn a_failed_translation_keeps_the_last_configuration() {
     sleep(Duration::from_secs(1)).await;
     assert_eq!(ends_with(&mut connect(&watcher, 2)).await, Code::Unavailable);
     cluster.write(|state| (state.central.proxy_config, state.leaf_serial) = (None, 2));
-    assert!(mentions(&update(&mut proxy).await, Listener, "leaf-2"));
+    assert!(mentions(&update(&mut proxy).await, ResourceType::Secret, "leaf-2"));
     assert_eq!(cause(&proxy), "");
 }
 
@@ -356,7 +356,9 @@ async fn a_report_has_sources_and_denials_and_no_private_key() {
     let public = find("resources", "name", "public_listener:10.0.0.1:20000");
     assert_eq!(public["sources"], serde_json::json!(["registration", "service-intentions/*"]));
     assert_eq!(find("queries", "query", "DiscoveryChain.Get vault")["state"], "denied");
-    assert!(public["config"].to_string().contains("leaf-1") && !report.to_string().contains("the-key"));
+    let leaf = find("resources", "name", "mesh-leaf/web");
+    assert_eq!(leaf["sources"], serde_json::json!(["certificate authority"]));
+    assert!(leaf["config"].to_string().contains("leaf-1") && !report.to_string().contains("the-key"));
     assert!(report["sources_error"].is_null());
 }
 

@@ -70,7 +70,13 @@ impl Drop for Inner {
 
 impl Watcher {
     /// Creates the watcher of a node, whose `domain` and `alt_domain` are given. Its tasks run on the current tokio runtime.
-    pub(crate) fn new(agent: Agent, backend: SharedBackend, dns_domain: String, dns_alt_domain: String) -> Self {
+    pub(crate) fn new(
+        agent: Agent,
+        backend: SharedBackend,
+        dns_domain: String,
+        dns_alt_domain: String,
+        inline_certificates: bool,
+    ) -> Self {
         let (node, acl) = (agent.host().node(), agent.host().acl());
         let environment = Environment {
             datacenter: node.datacenter.clone(),
@@ -78,6 +84,7 @@ impl Watcher {
             dns_domain,
             dns_alt_domain,
             intention_default_allow: acl.default_intention_allow.unwrap_or(acl.default_allow),
+            inline_certificates,
         };
         let sharing = match (acl.enabled, agent.host().server_token()) {
             (false, _) => Sharing::Everything,

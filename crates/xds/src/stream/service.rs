@@ -39,6 +39,9 @@ pub struct Settings {
     pub load: Option<LoadSource>,
     /// The backend for the queries of proxies; `None`: the agent's, which counts against `limits.rpc_rate`.
     pub backend: Option<SharedBackend>,
+    /// `xds.inline_certificates`: leaves and roots are a part of listeners and clusters, as in Consul 1.21, so that each renewal drains
+    /// connections. By default they are secrets.
+    pub inline_certificates: bool,
 }
 
 impl fmt::Debug for Settings {
@@ -66,12 +69,12 @@ pub(super) struct Shared {
 impl Xds {
     /// Creates the service of a node. Its tasks run on the current Tokio runtime, and end after the service and its streams.
     pub fn new(agent: Agent, settings: Settings) -> Self {
-        let Settings { domain, alt_domain, load, backend } = settings;
+        let Settings { domain, alt_domain, load, backend, inline_certificates } = settings;
         let backend = backend.unwrap_or_else(|| agent.backend().clone());
         let drains = load.is_some();
         let shared = Arc::new(Shared {
             node: agent.host().node().name.to_string(),
-            watcher: Watcher::new(agent, backend, domain, alt_domain),
+            watcher: Watcher::new(agent, backend, domain, alt_domain, inline_certificates),
             streams: Streams::new(load),
             pace: Mutex::default(),
             responses: ResourceType::ALL

@@ -10,6 +10,7 @@ use proconsul_structs::{config_entry::Mesh, connect_ca::IssuedCert};
 use super::{
     access_logs, hatches,
     limits::{WARNING_CHARS_MAX, WARNINGS_MAX},
+    secrets::Secrets,
     settings::ProxySettings,
     tls::join_pems,
     values::items,
@@ -29,6 +30,8 @@ pub(crate) struct Context<'a> {
     pub(crate) mesh: Option<&'a Mesh>,
     /// The leaf with which the proxy dials the mesh. The translation of each kind of proxy sets it, if that kind has one.
     pub(crate) leaf: Option<&'a IssuedCert>,
+    /// The leaves and roots that the TLS contexts built so far refer to. There are none with inline certificates.
+    pub(super) secrets: Secrets,
     /// The keys of the proxy's `Config`.
     pub(crate) settings: ProxySettings,
     /// The tracing of `envoy_listener_tracing_json`, if it is valid.
@@ -56,6 +59,7 @@ impl<'a> Context<'a> {
             roots: join_pems(items(&snapshot.roots.roots).iter().map(|root| &root.root_cert)),
             mesh: snapshot.mesh.as_deref(),
             leaf: None,
+            secrets: Secrets::default(),
             settings,
             tracing,
             listener_logs: logs(true),

@@ -25,7 +25,7 @@ const PORT_IN_NAME: &str = ":registered-port.invalid";
 pub(super) struct UnboundListener {
     name: String,
     address: Option<Address>,
-    /// The encoding of all other fields, which contains a private key.
+    /// The encoding of all other fields, which may contain a private key.
     rest: Vec<u8>,
 }
 

@@ -33,7 +33,8 @@ use proconsul_types::ColdSort;
 
 use self::principals::{Callers, Source};
 use super::{
-    TranslateError, Warnings, jwt, limits::INTENTIONS_BYTES_MAX, listeners::network_filter, proxying::http_filter,
+    TranslateError, Warnings, deprecated, jwt, limits::INTENTIONS_BYTES_MAX, listeners::network_filter,
+    proxying::http_filter,
 };
 use crate::needs::Snapshot;
 
@@ -48,6 +49,8 @@ pub(crate) struct Authorization<'a> {
     mesh: Option<&'a Mesh>,
     /// The connection manager keeps the header in which a mesh gateway names the caller from a peer.
     keeps_xfcc: bool,
+    /// The proxy has deprecated conditions on `metadata`.
+    sources_metadata: bool,
 }
 
 /// An intention that can take effect.
@@ -74,6 +77,7 @@ impl<'a> Authorization<'a> {
             jwt_providers: &snapshot.jwt_providers,
             mesh,
             keeps_xfcc: !mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|it| it.sanitize_x_forwarded_client_cert),
+            sources_metadata: deprecated::gets_successors(snapshot.envoy_version),
         }
     }
 
@@ -165,7 +169,11 @@ impl<'a> Authorization<'a> {
             }
             position += 1;
         }
-        Ok(self.policies(whole_sources, by_request))
+        let mut rules = self.policies(whole_sources, by_request);
+        if self.sources_metadata {
+            deprecated::use_sourced_metadata(&mut rules);
+        }
+        Ok(rules)
     }
 
     /// Returns the first HTTP filter of a sidecar's public listener, which verifies tokens; `None`: no intention asks for a token.

@@ -8,8 +8,11 @@ use proconsul_envoy::{
     tls::{
         CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SpiffeCertValidatorConfig,
         SubjectAltNameMatcher, TlsCertificate, TlsParameters, UpstreamTlsContext,
-        common_tls_context::ValidationContextType, spiffe_cert_validator_config::TrustDomain,
-        subject_alt_name_matcher::SanType, tls_parameters::TlsProtocol,
+        common_tls_context::{CombinedCertificateValidationContext, ValidationContextType},
+        secret,
+        spiffe_cert_validator_config::TrustDomain,
+        subject_alt_name_matcher::SanType,
+        tls_parameters::TlsProtocol,
     },
 };
 use proconsul_msgpack::GoStr;
@@ -22,7 +25,7 @@ use prost_types::Any;
 use x509_parser::pem::Pem;
 
 use super::{
-    Context, TranslateError,
+    Context, TranslateError, secrets,
     settings::Protocol,
     validation::syntax::check_sni,
     values::{inline, items, string_matcher},
@@ -94,31 +97,40 @@ pub(crate) fn certificate(chain: DataSource, private_key: DataSource) -> TlsCert
 /// Accepts the certificates that `roots` signed and that have one of `names` as an alternative name of one of the `types`.
 /// Without `names`, every certificate of these roots is accepted.
 pub(crate) fn validation(roots: DataSource, names: &[String], types: &[SanType]) -> CertificateValidationContext {
+    CertificateValidationContext {
+        trusted_ca: Some(roots),
+        match_typed_subject_alt_names: name_matchers(names, types),
+        ..Default::default()
+    }
+}
+
+fn name_matchers(names: &[String], types: &[SanType]) -> Vec<SubjectAltNameMatcher> {
     let matcher = |name: &String, san_type: SanType| SubjectAltNameMatcher {
         san_type: san_type.into(),
         matcher: Some(string_matcher(MatchPattern::Exact(name.clone()))),
         ..Default::default()
     };
-    let matchers = names.iter().flat_map(|name| types.iter().map(move |san_type| matcher(name, *san_type)));
-    CertificateValidationContext {
-        trusted_ca: Some(roots),
-        match_typed_subject_alt_names: matchers.collect(),
-        ..Default::default()
-    }
+    names.iter().flat_map(|name| types.iter().map(move |san_type| matcher(name, *san_type))).collect()
 }
 
-/// A context that presents `leaf` and validates the other side as given.
-pub(crate) fn leaf_context(
-    leaf: &IssuedCert,
-    validation: CertificateValidationContext,
-    parameters: TlsParameters,
-) -> CommonTlsContext {
-    let (chain, key) = (join_pems([&leaf.cert_pem]), join_pems([leaf.private_key_pem.reveal()]));
-    CommonTlsContext {
-        tls_params: Some(parameters),
-        tls_certificates: vec![certificate(inline(chain), inline(key))],
-        validation_context_type: Some(ValidationContextType::ValidationContext(validation)),
-        ..Default::default()
+/// The roots against which a TLS context of the mesh validates the other side.
+#[derive(Clone, Copy)]
+enum Roots<'a> {
+    /// The roots of this cluster.
+    Local,
+    /// The roots of one peer.
+    Peer(&'a PeeringTrustBundle),
+    /// The roots of this cluster and of these peers, each only for its own trust domain.
+    ByDomain(&'a [&'a PeeringTrustBundle]),
+}
+
+impl Roots<'_> {
+    fn secret_name(self) -> String {
+        match self {
+            Self::Local => secrets::ROOTS.to_owned(),
+            Self::Peer(peer) => secrets::peer_roots_name(peer),
+            Self::ByDomain(peers) => secrets::domain_roots_name(peers),
+        }
     }
 }
 
@@ -148,6 +160,51 @@ fn mesh_parameters(config: Option<&MeshDirectionalTlsConfig>) -> TlsParameters {
 }
 
 impl Context<'_> {
+    /// A context that presents `leaf`, and accepts the certificates of `roots` that have one of `spiffe_ids`, or all if there is no ID.
+    fn leaf_context(
+        &self,
+        leaf: &IssuedCert,
+        roots: Roots<'_>,
+        spiffe_ids: &[String],
+        parameters: TlsParameters,
+    ) -> CommonTlsContext {
+        let own =
+            || certificate(inline(join_pems([&leaf.cert_pem])), inline(join_pems([leaf.private_key_pem.reveal()])));
+        let trusted = || match roots {
+            Roots::Local => validation(inline(&self.roots), &[], &[]),
+            Roots::Peer(peer) => validation(inline(join_pems(&peer.root_pe_ms)), &[], &[]),
+            Roots::ByDomain(peers) => self.validation_by_domain(peers),
+        };
+        let match_typed_subject_alt_names = name_matchers(spiffe_ids, &[SanType::Uri]);
+        let mut common = CommonTlsContext { tls_params: Some(parameters), ..Default::default() };
+        if self.snapshot.environment.inline_certificates {
+            let validation = CertificateValidationContext { match_typed_subject_alt_names, ..trusted() };
+            common.tls_certificates = vec![own()];
+            common.validation_context_type = Some(ValidationContextType::ValidationContext(validation));
+            return common;
+        }
+        let leaf = self.secrets.refer_to(secrets::leaf_name(leaf), || secret::Type::TlsCertificate(own()));
+        let roots = self.secrets.refer_to(roots.secret_name(), || secret::Type::ValidationContext(trusted()));
+        common.tls_certificate_sds_secret_configs = vec![leaf];
+        common.validation_context_type = Some(if spiffe_ids.is_empty() {
+            ValidationContextType::ValidationContextSdsSecretConfig(roots)
+        } else {
+            // The IDs stay in the cluster, so that all clusters share the secret. Envoy merges the two parts.
+            let names = CertificateValidationContext { match_typed_subject_alt_names, ..Default::default() };
+            ValidationContextType::CombinedValidationContext(CombinedCertificateValidationContext {
+                default_validation_context: Some(names),
+                validation_context_sds_secret_config: Some(roots),
+                ..Default::default()
+            })
+        });
+        common
+    }
+
+    /// The context with which an ingress gateway or an API gateway presents `leaf` to clients outside the mesh.
+    pub(crate) fn edge_tls(&self, leaf: &IssuedCert, parameters: TlsParameters) -> CommonTlsContext {
+        self.leaf_context(leaf, Roots::Local, &[], parameters)
+    }
+
     /// The transport socket of a filter chain that terminates the mesh's mTLS with `leaf`. It accepts the certificates of this
     /// cluster and of `peers`, and offers `protocol` by ALPN; [`Protocol::Tcp`] offers nothing.
     pub(crate) fn inbound_mtls(
@@ -156,10 +213,10 @@ impl Context<'_> {
         protocol: Protocol,
         peers: &[PeeringTrustBundle],
     ) -> TransportSocket {
-        let validation =
-            if peers.is_empty() { validation(inline(&self.roots), &[], &[]) } else { self.validation_by_domain(peers) };
+        let usable: Vec<_> = peers.iter().filter(|peer| self.is_usable(peer)).collect();
+        let roots = if peers.is_empty() { Roots::Local } else { Roots::ByDomain(&usable) };
         let parameters = mesh_parameters(self.mesh.and_then(|mesh| mesh.tls.as_ref()?.incoming.as_ref()));
-        let common = leaf_context(leaf, validation, parameters);
+        let common = self.leaf_context(leaf, roots, &[], parameters);
         downstream_socket(CommonTlsContext { alpn_protocols: alpn_protocols(protocol), ..common }, true)
     }
 
@@ -179,12 +236,9 @@ impl Context<'_> {
 
     /// Checks a certificate only against the roots of the trust domain that it names. One list of all roots would let a peer's CA
     /// issue certificates for local services.
-    fn validation_by_domain(&self, peers: &[PeeringTrustBundle]) -> CertificateValidationContext {
-        let mut roots: BTreeMap<_, _> = peers
-            .iter()
-            .filter(|peer| self.is_usable(peer))
-            .map(|peer| (&peer.trust_domain, join_pems(&peer.root_pe_ms)))
-            .collect();
+    fn validation_by_domain(&self, peers: &[&PeeringTrustBundle]) -> CertificateValidationContext {
+        let mut roots: BTreeMap<_, _> =
+            peers.iter().map(|peer| (&peer.trust_domain, join_pems(&peer.root_pe_ms))).collect();
         // Inserted last, so that a peer that claims the local trust domain cannot replace the local roots.
         roots.insert(&self.trust_domain, self.roots.clone());
         let domain = |(name, roots): (&String, String)| TrustDomain {
@@ -210,15 +264,14 @@ impl Context<'_> {
         peer: Option<&PeeringTrustBundle>,
     ) -> Result<TransportSocket, TranslateError> {
         check_sni(&sni)?;
-        let roots = peer.map_or_else(|| self.roots.clone(), |peer| join_pems(&peer.root_pe_ms));
-        if roots.is_empty() || peer.is_some_and(|peer| !self.is_usable(peer)) {
+        if peer.map_or(self.roots.is_empty(), |peer| !self.is_usable(peer)) {
             // Envoy would not validate the upstream at all.
             return Err(TranslateError::Part(format!("there are no root certificates to validate {sni:?}")));
         }
         let leaf =
             self.leaf.ok_or_else(|| TranslateError::new(format!("there is no leaf certificate to dial {sni:?}")))?;
         let parameters = mesh_parameters(self.mesh.and_then(|mesh| mesh.tls.as_ref()?.outgoing.as_ref()));
-        let common = leaf_context(leaf, validation(inline(roots), spiffe_ids, &[SanType::Uri]), parameters);
+        let common = self.leaf_context(leaf, peer.map_or(Roots::Local, Roots::Peer), spiffe_ids, parameters);
         Ok(upstream_socket(common, sni))
     }
 }

@@ -92,6 +92,14 @@ impl Envoy {
             .unwrap_or_default()
     }
 
+    /// Checks that Envoy has met no deprecated field. Before 1.35 it is sent those of Consul 1.21.
+    #[track_caller]
+    fn has_met_no_deprecated_field(&self, server: &Server) {
+        if server.proxies().open.iter().all(|stream| stream.envoy_version.as_deref() >= Some("1.35")) {
+            assert_eq!(self.page("/stats?filter=deprecated_feature_use").trim(), "runtime.deprecated_feature_use: 0");
+        }
+    }
+
     #[track_caller]
     fn shows(&self, path: &str, text: &str) {
         until(text, || self.page(path), |page| page.contains(text));

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
+    newer::{resolve_secrets, use_successors},
     normal::{Labels, compare},
     proxy::Proxy,
     server::Server,
@@ -20,8 +21,58 @@ use crate::support::in_parallel;
 /// Scenarios that run at one time. This is one of the last tests to start, so it has to keep the cores busy by itself.
 const PARALLEL: usize = 6;
 
+/// The scenarios with a deprecated field, and one or two with each use of the mesh's certificates.
+const NEWER_FORM: [&str; 21] = [
+    "api/certificates",
+    "api/file-system-certificate",
+    "chain/failover-targets",
+    "escape/public-listener",
+    "escape/upstream",
+    "extension/authz-all-arguments",
+    "extension/otel-full",
+    "extension/wasm-remote",
+    "ingress/tls-names-and-changes",
+    "intentions/default-deny-jwt",
+    "intentions/peer-http",
+    "mesh/exports",
+    "mesh/hostnames",
+    "peer/failover",
+    "peer/host-names",
+    "sidecar/mesh-tls",
+    "sidecar/prepared-query",
+    "stream/reconnect",
+    "terminating/hostnames",
+    "terminating/nothing-then-wildcard",
+    "transparent/dialed-directly",
+];
+
+/// The form in which a scenario is played.
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    /// With `xds.inline_certificates`, and the recorded version of Envoy.
+    Recorded,
+    /// With secrets, and Envoy 1.39.
+    Newer,
+}
+
 #[test]
 fn replay() {
+    play_all(scenarios(), Form::Recorded);
+}
+
+#[test]
+fn secrets_and_newer_fields_give_the_recorded_configuration() {
+    let mut scenarios = scenarios();
+    scenarios.retain(|scenario| NEWER_FORM.contains(&string(&scenario["name"])));
+    assert_eq!(scenarios.len(), NEWER_FORM.len());
+    for scenario in &mut scenarios {
+        scenario["proxy"]["envoy"] = "1.39.1".into();
+        use_successors(scenario);
+    }
+    play_all(scenarios, Form::Newer);
+}
+
+fn scenarios() -> Vec<Value> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/xds");
     let files = ["xds.jsonl", "sidecars.jsonl", "gateways.jsonl", "filters.jsonl"];
     let text = files.map(|file| fs::read_to_string(folder.join(file)).unwrap()).concat();
@@ -31,14 +82,18 @@ fn replay() {
     scenarios.iter_mut().for_each(adapt_stage);
     // Consul closes the stream for this fault of an upstream. `bad_input` shows that proconsul serves the other upstreams.
     scenarios.retain(|scenario| scenario["name"] != "extension/lambda-invalid-arn");
+    scenarios
+}
+
+fn play_all(mut scenarios: Vec<Value>, form: Form) {
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
     }
-    assert!(!scenarios.is_empty(), "no scenario is selected");
+    assert!(!scenarios.is_empty() || form == Form::Newer, "no scenario is selected");
     // Scenarios with a second cluster wait for it to join or to peer. They start first, so that other scenarios fill their waits.
     scenarios.sort_by_key(|scenario| items(&scenario["others"]).next().is_none());
     let failure = |scenario: &Value| {
-        let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
+        let played = catch_unwind(AssertUnwindSafe(|| play(scenario, form)));
         let faults = played.unwrap_or_else(|_| Err(vec!["it panicked".into()])).err()?;
         Some(format!("{}\n    {}", scenario["name"], faults[..faults.len().min(8)].join("\n    ")))
     };
@@ -129,8 +184,8 @@ fn types(names: &Value) -> impl Iterator<Item = ResourceType> {
     ResourceType::ALL.into_iter().filter(|kind| items(names).any(|name| name == kind.as_str()))
 }
 
-fn play(scenario: &Value) -> Result<(), Vec<String>> {
-    let (mut world, mut proxy) = (World::start(scenario), Proxy::new(scenario["proxy"].clone()));
+fn play(scenario: &Value, form: Form) -> Result<(), Vec<String>> {
+    let (mut world, mut proxy) = (World::start(scenario, form), Proxy::new(scenario["proxy"].clone()));
     for (at, stage) in [scenario].into_iter().chain(items(&scenario["then"])).enumerate() {
         proxy.touched.clear();
         proxy.rejects = types(&stage["reject"]).collect();
@@ -151,11 +206,12 @@ struct World {
     /// Values for `${NAME}` in the bodies of steps.
     variables: BTreeMap<String, String>,
     labels: Labels,
+    form: Form,
     _certificates: TempDir,
 }
 
 impl World {
-    fn start(scenario: &Value) -> Self {
+    fn start(scenario: &Value, form: Form) -> Self {
         let (folder, pair) =
             (TempDir::new().unwrap(), rcgen::generate_simple_self_signed(["shop.example.test".to_owned()]).unwrap());
         let variables: BTreeMap<String, String> =
@@ -178,6 +234,9 @@ impl World {
                 "tls": {"grpc": {"cert_file": folder.path().join("CERT"), "key_file": folder.path().join("KEY")}},
                 "connect": {"enabled": true, "ca_config": {"cluster_id": cluster_id}},
             });
+            if form == Form::Recorded {
+                keys["xds"] = json!({"inline_certificates": true});
+            }
             match name {
                 "main" => {
                     keys.as_object_mut().unwrap().extend(scenario["server"].as_object().cloned().unwrap_or_default())
@@ -196,7 +255,7 @@ impl World {
             }
             servers.insert(name.to_owned(), server);
         }
-        Self { servers, variables, labels, _certificates: folder }
+        Self { servers, variables, labels, form, _certificates: folder }
     }
 
     fn step(&mut self, step: &Value) {
@@ -231,12 +290,18 @@ impl World {
         if !has_right_end {
             faults.push(format!("wanted the status {error} or {may_end}, got {:?}", proxy.end));
         }
+        let mut held: Value = ResourceType::ALL.into_iter().map(|kind| (kind.as_str(), proxy.held(kind))).collect();
+        if self.form == Form::Newer {
+            resolve_secrets(&mut held);
+        }
         for kind in ResourceType::ALL.into_iter().filter(|_| error.is_null()) {
             let [wanted, got] =
-                [&stage["resources"][kind.as_str()], &proxy.held(kind)].map(|json| self.labels.normal(json, "", ""));
+                [&stage["resources"][kind.as_str()], &held[kind.as_str()]].map(|json| self.labels.normal(json, "", ""));
             compare(kind.as_str(), &wanted, &got, &mut faults);
         }
         let touched = types(&stage["untouched"]).filter(|kind| proxy.touched.contains(kind));
+        // A secret is sent whenever it is subscribed, so also after a reconnect.
+        let touched = touched.filter(|kind| self.form == Form::Recorded || *kind != ResourceType::Secret);
         faults.extend(touched.map(|kind| format!("{} were sent, though they have not changed", kind.as_str())));
         if faults.is_empty() && proxy.end.is_none() && !self.is_at_rest(stage, proxy) {
             faults.push("the exchange does not come to rest".into());

@@ -1,9 +1,14 @@
-//! What the recordings do not show of a stream: late ACKs, tokens from a login, and the report of `proconsul proxies`.
-use proconsul_xds::ResourceType::{Cluster, Endpoints, Listener};
+//! What the recordings do not show of a stream: late ACKs, secrets, tokens from a login, and the report of `proconsul proxies`.
+use proconsul_envoy::discovery::DeltaDiscoveryRequest;
+use proconsul_xds::ResourceType::{Cluster, Endpoints, Listener, Secret};
+use prost_reflect::prost::Message;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{proxy::Proxy, server::Server};
+use super::{
+    proxy::{Proxy, request},
+    server::Server,
+};
 use crate::{
     cluster::servers::until,
     support::{err, out, proconsul, run},
@@ -43,6 +48,44 @@ fn a_changed_cluster_gets_its_endpoints_although_their_ack_is_late() {
 }
 
 #[test]
+fn a_root_rotation_changes_listeners_and_clusters_only_with_inline_certificates() {
+    for (is_inline, carrier, touched) in
+        [(false, Secret, &[Secret][..]), (true, Listener, &[Cluster, Endpoints, Listener])]
+    {
+        let server =
+            Server::start(&if is_inline { json!({"xds": {"inline_certificates": true}}) } else { Value::Null });
+        server.register("web", "web", json!({"Upstreams": [{"DestinationName": "db", "LocalBindPort": 5001}]}));
+        let mut proxy = Proxy::configured(&server, "web");
+        proxy.run_until("it is in sync", |_| server.proxies().open[0].state == "synced");
+        proxy.touched.clear();
+
+        let config = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
+        server.call("ConnectCA.ConfigurationSet", &json!({"Config": config}));
+        let roots = server.call("ConnectCA.Roots", &json!({}));
+        let active = roots["Roots"].as_array().unwrap().iter().find(|root| root["Active"] == true).unwrap();
+        let signature = active["RootCert"].as_str().unwrap().lines().rev().nth(2).unwrap();
+        proxy.run_until_held(carrier, signature);
+        proxy.run_until("it is in sync", |_| server.proxies().open[0].state == "synced");
+        assert_eq!(Vec::from_iter(proxy.touched.clone()), touched);
+    }
+}
+
+#[test]
+fn a_stream_gets_no_secret_of_another_service() {
+    let server = Server::start(&Value::Null);
+    let [web, _db] = ["web", "db"].map(|service| {
+        server.register(service, service, json!({}));
+        let mut proxy = Proxy::configured(&server, service);
+        proxy.run_until_held(Secret, &format!("mesh-leaf/{service}"));
+        proxy
+    });
+    let resource_names_subscribe = ["mesh-leaf/db", "mesh-leaf/web", "*"].map(str::to_owned).into();
+    web.stream().send(&DeltaDiscoveryRequest { resource_names_subscribe, ..request(Secret) }.encode_to_vec());
+    let response = web.stream().receive().unwrap();
+    assert_eq!(Vec::from_iter(response.resources.iter().map(|resource| &resource.name)), ["mesh-leaf/web"]);
+}
+
+#[test]
 fn a_token_from_a_login_configures_its_own_service_until_the_logout() {
     let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
     let ports = json!({"server": 0, "serf_lan": 0, "admin": 0, "http": -1, "dns": -1});
@@ -57,7 +100,7 @@ fn a_token_from_a_login_configures_its_own_service_until_the_logout() {
     ["web", "db"].into_iter().for_each(|service| server.register(service, service, json!({})));
 
     let mut own = Proxy::connected(&server, "web", token);
-    own.run_until_held(Listener, "PRIVATE KEY");
+    own.run_until_held(Secret, "PRIVATE KEY");
     for (id, token) in [("db", token), ("web", "")] {
         let mut stranger = Proxy::connected(&server, id, token);
         let status = stranger.run_to_end();

@@ -1,7 +1,7 @@
 //! What the recordings do not show of the watching: proxies of the node's own agent, shared leaves, and `proconsul explain proxy`.
 use std::net::TcpListener;
 
-use proconsul_xds::ResourceType::{Cluster, Listener};
+use proconsul_xds::ResourceType::{Listener, Secret};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -49,10 +49,10 @@ fn tokens_with_equal_permissions_share_a_configuration_that_outlives_each_of_the
         let token = server.call("ACL.TokenSet", &json!({"Create": true, "ACLToken": {"Policies": [{"Name": "web"}]}}));
         server.register(id, "web", json!({"Upstreams": upstreams}));
         let mut proxy = Proxy::connected(&server, id, token["SecretID"].as_str().unwrap());
-        proxy.run_until_held(Listener, "PRIVATE KEY");
+        proxy.run_until_held(Secret, "PRIVATE KEY");
         (token, proxy)
     });
-    assert_eq!(first.held(Cluster), second.held(Cluster), "the clusters have the same leaf");
+    assert_eq!(first.held(Secret), second.held(Secret), "the proxies have the same leaf");
 
     let explain = |arguments: &[&str]| {
         proconsul()
@@ -74,7 +74,7 @@ fn tokens_with_equal_permissions_share_a_configuration_that_outlives_each_of_the
     {
         assert!(has_line(parts), "{parts:?} in {text}");
     }
-    for arguments in [["web-2", "--json", "--node=rack-1"], ["web-2", "--resource", "public_listener:0.0.0.0:7000"]] {
+    for arguments in [["web-2", "--json", "--node=rack-1"], ["web-2", "--resource", "mesh-leaf/web"]] {
         let text = report(&arguments);
         assert!(text.contains("BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY"), "{text}");
     }

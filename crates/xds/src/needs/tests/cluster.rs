@@ -116,6 +116,7 @@ impl Cluster {
             dns_domain: "consul.".into(),
             dns_alt_domain: String::new(),
             intention_default_allow: true,
+            inline_certificates: false,
         };
         Watcher::of_process(Arc::new(self.clone()), NODE.into(), environment, sharing)
     }

@@ -11,8 +11,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Cluster, Listener, NODE, READS_DB, Sharing, connect, lender_and_borrower, mentions, start, update};
-use crate::needs::{ProxyWatch, Watcher, process::Process};
+use super::{Cluster, NODE, READS_DB, Sharing, connect, lender_and_borrower, mentions, start, update};
+use crate::{
+    ResourceType::Secret,
+    needs::{ProxyWatch, Watcher, process::Process},
+};
 
 struct Server(Cluster);
 
@@ -89,14 +92,14 @@ async fn start_with_agent() -> (Cluster, Watcher) {
     let (cluster, _) = start(READS_DB, Sharing::EqualPermissions);
     let host = Arc::new(Server(cluster.clone()));
     let agent = Agent::start(Settings::default(), cluster.backend().clone(), host).await.unwrap();
-    let watcher = Watcher::new(agent, cluster.backend().clone(), "consul.".into(), String::new());
+    let watcher = Watcher::new(agent, cluster.backend().clone(), "consul.".into(), String::new(), false);
     (cluster, watcher)
 }
 
-/// Returns the seconds after which the proxy gets a listener that contains the text; `None`: it gets none within `seconds_max`.
+/// Returns the seconds after which the proxy gets a secret that contains the text; `None`: it gets none within `seconds_max`.
 async fn seconds_until(proxy: &mut ProxyWatch, text: &str, seconds_max: u64) -> Option<u64> {
     let began = Instant::now();
-    let arrival = async { while !mentions(&proxy.next().await.unwrap(), Listener, text) {} };
+    let arrival = async { while !mentions(&proxy.next().await.unwrap(), Secret, text) {} };
     timeout(Duration::from_secs(seconds_max), arrival).await.ok().map(|()| began.elapsed().as_secs())
 }
 
@@ -115,13 +118,29 @@ async fn a_leaf_is_renewed_by_age_also_after_the_token_that_requested_it_is_dele
 async fn a_leaf_is_renewed_after_a_change_of_the_root_as_soon_as_the_ca_signs() {
     let (cluster, watcher) = start_with_agent().await;
     let mut proxy = connect(&watcher, 1);
-    assert!(mentions(&update(&mut proxy).await, Listener, "leaf-1-of-root-0"));
+    assert!(mentions(&update(&mut proxy).await, Secret, "leaf-1-of-root-0"));
     cluster.write(|state| state.root = 1);
     assert!(seconds_until(&mut proxy, "leaf-2-of-root-1", 31).await.is_some());
 
     cluster.write(|state| (state.root, state.failing) = (2, ["ConnectCA.Sign"].into()));
-    assert!(mentions(&update(&mut proxy).await, Listener, "leaf-2-of-root-1"), "the new root comes with the old leaf");
+    assert!(mentions(&update(&mut proxy).await, Secret, "leaf-2-of-root-1"), "the new root comes with the old leaf");
     assert_eq!(seconds_until(&mut proxy, "of-root-2", 100).await, None);
     cluster.write(|state| state.failing.clear());
     assert!(seconds_until(&mut proxy, "of-root-2", 11).await.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_rotation_and_the_renewal_after_it_change_only_secrets() {
+    let (cluster, watcher) = start_with_agent().await;
+    let mut proxy = connect(&watcher, 1);
+    let others = |resources: &crate::Resources| -> Vec<_> {
+        resources.iter().filter(|resource| resource.kind() != Secret).cloned().collect()
+    };
+    let mut resources = update(&mut proxy).await;
+    let before = others(&resources);
+    cluster.write(|state| state.root = 1);
+    while !mentions(&resources, Secret, "leaf-2-of-root-1") {
+        resources = timeout(Duration::from_secs(31), proxy.next()).await.unwrap().unwrap();
+        assert_eq!(others(&resources), before);
+    }
 }

@@ -18,8 +18,7 @@ use crate::{
         listeners::tls_inspector,
         proxying::{Proxying, Routing},
         settings::{Protocol, UpstreamSettings},
-        tls::{self, alpn_protocols, downstream_socket, leaf_context, validation},
-        values::inline,
+        tls::{self, alpn_protocols, downstream_socket},
     },
 };
 
@@ -82,7 +81,7 @@ impl<'a> EdgePort<'a> {
 
     /// The transport socket of a filter chain that presents the gateway's leaf.
     pub(super) fn leaf_socket(&self, leaf: &IssuedCert, parameters: TlsParameters) -> TransportSocket {
-        self.socket(leaf_context(leaf, validation(inline(&self.context.roots), &[], &[]), parameters))
+        self.socket(self.context.edge_tls(leaf, parameters))
     }
 
     /// Converts the TLS settings of the listener.

@@ -61,6 +61,7 @@ fn snapshot(kind: Kind) -> Snapshot {
             dns_domain: "consul.".to_owned(),
             dns_alt_domain: String::new(),
             intention_default_allow: true,
+            inline_certificates: false,
         }),
         roots: Arc::new(roots),
         mesh: None,

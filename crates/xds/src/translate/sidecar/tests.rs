@@ -58,6 +58,7 @@ fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, Trans
             dns_domain: "consul.".to_owned(),
             dns_alt_domain: String::new(),
             intention_default_allow: false,
+            inline_certificates: false,
         }),
         roots: Arc::new(IndexedCaRoots { trust_domain: "local.consul".into(), roots, ..Default::default() }),
         mesh: None,
@@ -92,7 +93,7 @@ fn instances_share_all_bytes_but_their_inbound_listeners() {
     };
     let (shared, own): (Vec<_>, Vec<_>) = first.iter().partition(is_shared);
     assert_eq!(own.iter().map(|resource| resource.name()).collect::<Vec<_>>(), ["public_listener:10.0.0.1:21000"]);
-    assert_eq!(shared.len(), 3, "{shared:?}");
+    assert_eq!(shared.len(), 5, "{shared:?}");
 }
 
 #[test]
@@ -123,6 +124,32 @@ fn the_default_chain_of_a_custom_public_listener_gets_mtls_and_intentions() {
     assert_eq!(chain["filters"][0]["name"], "envoy.filters.network.rbac");
 }
 
+/// Returns the secret against which the public listener validates callers.
+fn inbound_roots(resources: &Resources) -> serde_json::Value {
+    let public = listener(resources, "public_listener:0.0.0.0:21000");
+    let common = &public["filterChains"][0]["transportSocket"]["typedConfig"]["commonTlsContext"];
+    let name = common["validationContextSdsSecretConfig"]["name"].as_str().unwrap();
+    to_value(ResourceType::Secret.url(), resources.get(ResourceType::Secret, name).unwrap().message()).unwrap()
+}
+
+#[test]
+fn the_public_listener_changes_with_the_trusted_peers_and_not_with_their_roots() {
+    let with = |peers: &[(&str, usize)]| {
+        let bundle = |(name, roots): &(&str, usize)| PeeringTrustBundle {
+            peer_name: (*name).to_owned(),
+            trust_domain: format!("{name}.consul"),
+            root_pe_ms: vec![PEER_ROOT.to_owned(); *roots],
+            ..Default::default()
+        };
+        let needs = Sidecar { inbound_bundles: Arc::new(peers.iter().map(bundle).collect()), ..Default::default() };
+        translate(&[], needs).unwrap().for_instance(&Default::default(), 21000)
+    };
+    let [one, rotated, two] = [&[("east", 1)][..], &[("east", 2)], &[("east", 1), ("west", 1)]].map(with);
+    assert_eq!(one.of(ResourceType::Listener), rotated.of(ResourceType::Listener));
+    assert_ne!(inbound_roots(&one), inbound_roots(&rotated));
+    assert_ne!(one.of(ResourceType::Listener), two.of(ResourceType::Listener));
+}
+
 #[test]
 fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain_or_add_invalid_roots() {
     let bundle = |domain: &str| PeeringTrustBundle {
@@ -139,9 +166,7 @@ fn a_peer_cannot_replace_the_roots_of_the_local_trust_domain_or_add_invalid_root
         ..Default::default()
     };
     let resources = translate(&[], needs).unwrap().for_instance(&Default::default(), 21000);
-    let public = listener(&resources, "public_listener:0.0.0.0:21000");
-    let validation =
-        &public["filterChains"][0]["transportSocket"]["typedConfig"]["commonTlsContext"]["validationContext"];
+    let validation = &inbound_roots(&resources)["validationContext"];
     let expected = json!([
         {"name": "local.consul", "trustBundle": {"inlineString": "local root\n"}},
         {"name": "peer.consul", "trustBundle": {"inlineString": PEER_ROOT}},

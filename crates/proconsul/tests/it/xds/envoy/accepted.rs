@@ -98,5 +98,6 @@ fn envoy_accepts_generated_entries_and_instances() {
         };
         until(&format!("seed {seed}, round {round}"), has_settled, |seen| seen.0);
     }
+    proxies.iter().for_each(|proxy| proxy.has_met_no_deprecated_field(&server));
     assert!(refusals.values().all(Option::is_none), "a rule never gave a valid write: {refusals:?}");
 }

@@ -143,7 +143,7 @@ fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_reje
     place("two", "127.0.0.1", 201);
     link(json!([{"Name": "one"}]));
     let [to_one, to_two] = [(); 2].map(|()| ReservedPort::new());
-    let _gateway = Envoy::start(&server, "gate", "terminating-gateway", json!({}));
+    let gateway = Envoy::start(&server, "gate", "terminating-gateway", json!({}));
     let _caller = sidecar(&server, "caller", &[upstream("one", &to_one), upstream("two", &to_two)]);
     responds(to_one.address, 200);
 
@@ -157,6 +157,32 @@ fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_reje
     server.stream_in_state("gate", "rejected");
     place("one", "localhost", 202);
     responds(to_one.address, 202);
+    gateway.has_met_no_deprecated_field(&server);
+}
+
+#[test]
+fn extensions_work_without_deprecated_fields() {
+    if !is_installed() {
+        return;
+    }
+    let server = http_server();
+    let target = |port: u16| json!({"URI": format!("127.0.0.1:{port}")});
+    let service =
+        json!({"Target": target(application(418)), "AuthorizationRequest": {"AllowedHeaders": [{"Exact": "a"}]}});
+    let collector = ReservedPort::new();
+    let logging =
+        json!({"GrpcService": {"Target": target(collector.address.port())}, "RetryPolicy": {"NumRetries": 2}});
+    let extensions = json!([
+        {"Name": "builtin/ext-authz", "Required": true, "Arguments": {"Config": {"HttpService": service}}},
+        {"Name": "builtin/otel-access-logging", "Required": true, "Arguments": {"ListenerType": "inbound", "Config": logging}},
+    ]);
+    server.write_entry(json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions}));
+    let to_web = ReservedPort::new();
+    let web = sidecar(&server, "web", &[]);
+    let _caller = sidecar(&server, "caller", &[upstream("web", &to_web)]);
+    responds(to_web.address, 418);
+    web.shows("/config_dump", "envoy.access_loggers.open_telemetry");
+    web.has_met_no_deprecated_field(&server);
 }
 
 #[test]
