@@ -16,8 +16,9 @@ use crate::interop::servers::workspace_root;
 /// Value of `--only` that selects the datacenter, and the name of its program.
 pub(super) const DATACENTER: &str = "datacenter";
 
-/// Time after which a part is stopped, so that the other parts still run. It is multiplied by the number of rounds.
-const ROUND_LIMIT: Duration = Duration::from_secs(100);
+/// Time after which a part is stopped, so that the other parts still run. It is multiplied by the number of rounds. The
+/// longest round is that of the proxies, in which each program spreads a root rotation over 30 s.
+const ROUND_LIMIT: Duration = Duration::from_secs(200);
 
 /// Time after which the datacenter is stopped.
 const DATACENTER_LIMIT: Duration = Duration::from_secs(2 * 60 * 60);

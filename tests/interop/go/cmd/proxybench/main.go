@@ -8,6 +8,11 @@ package main
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"flag"
 	"fmt"
 	"log"
@@ -34,6 +39,7 @@ var figureNames = []string{
 	"connecting: time until the last is configured, ms",
 	"a wildcard intention: CPU, ms",
 	"a wildcard intention: time until the last has it, ms",
+	"a root rotation: CPU, ms",
 }
 
 func main() {
@@ -106,12 +112,27 @@ func measure(binary string, count int) []float64 {
 	cpu, start = s.CPU(), time.Now()
 	s.Put("/v1/config", `{"Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "`+marker+`", "Action": "deny"}]}`)
 	spreading := progress.await(&progress.updated, count).Sub(start)
+	intentionCPU := s.CPU() - cpu
+
+	// Another key makes a new root. Both programs spread the renewals of the leaves over 30 s, so the time says nothing.
+	rotation := fmt.Sprintf(`{"Provider": "consul", "Config": {"CSRMaxPerSecond": 0, "PrivateKey": %q}}`, newKey())
+	cpu = s.CPU()
+	s.Put("/v1/connect/ca/configuration", rotation)
+	progress.await(&progress.renewed, count)
+	rotationCPU := s.CPU() - cpu
+
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	if elections := s.Term() - term; elections > 0 {
 		log.Printf("%s had %d elections under %d proxies", binary, elections, count)
 	}
 	n := float64(count)
-	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(s.CPU() - cpu), ms(spreading)}
+	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(intentionCPU), ms(spreading), ms(rotationCPU)}
+}
+
+// newKey returns a key of the CA's default type, in PEM.
+func newKey() []byte {
+	key := agentproc.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	return pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: agentproc.Must(x509.MarshalECPrivateKey(key))})
 }
 
 // register writes the sidecars to the catalog. Nothing dials their addresses.
@@ -151,9 +172,9 @@ func (m *milestone) reach() {
 }
 
 type progress struct {
-	configured, updated milestone
-	responses           atomic.Int64
-	failure             atomic.Pointer[error]
+	configured, updated, renewed milestone
+	responses                    atomic.Int64
+	failure                      atomic.Pointer[error]
 }
 
 // await waits until all proxies have reached the milestone and no response has come for a second. It returns when the last arrived.
