@@ -31,6 +31,8 @@ const (
 	upstreams = 5
 	// Consul needs minutes for 5,000 proxies on a small machine.
 	patience = 15 * time.Minute
+	// Time for which the CPU of a server without changes is measured.
+	rest = 10 * time.Second
 )
 
 var figureNames = []string{
@@ -40,6 +42,7 @@ var figureNames = []string{
 	"a wildcard intention: CPU, ms",
 	"a wildcard intention: time until the last has it, ms",
 	"a root rotation: CPU, ms",
+	"the same time at rest: CPU, ms",
 }
 
 func main() {
@@ -116,17 +119,20 @@ func measure(binary string, count int) []float64 {
 
 	// Another key makes a new root. Both programs spread the renewals of the leaves over 30 s, so the time says nothing.
 	rotation := fmt.Sprintf(`{"Provider": "consul", "Config": {"CSRMaxPerSecond": 0, "PrivateKey": %q}}`, newKey())
-	cpu = s.CPU()
+	cpu, start = s.CPU(), time.Now()
 	s.Put("/v1/connect/ca/configuration", rotation)
 	progress.await(&progress.renewed, count)
-	rotationCPU := s.CPU() - cpu
+	rotationCPU, rotating := s.CPU()-cpu, time.Since(start)
+	cpu, start = s.CPU(), time.Now()
+	time.Sleep(rest)
+	restCPU := time.Duration(float64(s.CPU()-cpu) * rotating.Seconds() / time.Since(start).Seconds())
 
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	if elections := s.Term() - term; elections > 0 {
 		log.Printf("%s had %d elections under %d proxies", binary, elections, count)
 	}
 	n := float64(count)
-	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(intentionCPU), ms(spreading), ms(rotationCPU)}
+	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(intentionCPU), ms(spreading), ms(rotationCPU), ms(restCPU)}
 }
 
 // newKey returns a key of the CA's default type, in PEM.
