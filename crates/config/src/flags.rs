@@ -118,6 +118,12 @@ pub static FLAGS: &[Flag] = &[
         "Highest age of a check's status that is restored at a start. Default: PROCONSUL_CHECK_STATE_MAX_AGE, or 5m",
     ),
     flag(
+        "xds-inline-certificates",
+        "xds.inline_certificates",
+        "BOOL",
+        "Send Envoy its certificates inside listeners and clusters, not by SDS. Default: PROCONSUL_XDS_INLINE_CERTIFICATES, or false",
+    ),
+    flag(
         "token-dirs",
         "token_dirs",
         "DIRS",
@@ -232,6 +238,7 @@ const VARIABLES: &[(&str, &str)] = &[
     ("PROCONSUL_MIXED_CLUSTER_ROLE", "mixed-cluster-role"),
     ("PROCONSUL_RESTART_GRACE", "restart-grace"),
     ("PROCONSUL_CHECK_STATE_MAX_AGE", "check-state-max-age"),
+    ("PROCONSUL_XDS_INLINE_CERTIFICATES", "xds-inline-certificates"),
 ];
 
 impl Flag {
@@ -258,7 +265,7 @@ impl Flag {
         // As in Consul, the last one wins unless the key takes several.
         let last = given.last().map_or("", String::as_str);
         let leaf = match self.form() {
-            Form::Bool => Value::Bool(parse_bool(last) == Some(true)),
+            Form::Bool => parse_bool(last).map_or_else(|| Value::Text(last.to_owned()), Value::Bool),
             Form::Int => last.parse().map_or_else(|_| Value::Text(last.to_owned()), Value::Int),
             Form::Text => Value::Text(last.to_owned()),
             Form::Texts => Value::List(given.iter().map(|text| node(Value::Text(text.clone()))).collect()),

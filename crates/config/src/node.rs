@@ -49,6 +49,8 @@ pub struct NodeSettings {
     pub rpc_max_burst: u32,
     /// `performance.enable_xds_load_balancing`.
     pub xds_load_balancing: bool,
+    /// `xds.inline_certificates`.
+    pub xds_inline_certificates: bool,
     /// `xds.update_max_per_second`; `None`: no limit.
     pub xds_update_rate: Option<f64>,
     /// `cache.entry_fetch_rate`, in refreshes of one entry per second; `None`: no limit.
@@ -86,6 +88,7 @@ impl Default for NodeSettings {
             rpc_rate: None,
             rpc_max_burst: 1000,
             xds_load_balancing: true,
+            xds_inline_certificates: false,
             xds_update_rate: None,
             entry_fetch_rate: None,
             entry_fetch_max_burst: 2,

@@ -44,7 +44,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "telemetry.prefix_filter",
     "tls",
     "watches",
-    "xds",
+    "xds.update_max_per_second",
 ];
 
 /// Hashes of the values of the keys that are set and need a restart. The values themselves are not stored, as some are secrets.

@@ -15,6 +15,7 @@ pub(crate) fn start(agent: &Agent, server: Option<&Server>, config: &Loaded) -> 
     let mut settings = Settings::default();
     settings.domain.clone_from(&config.node.written_domain);
     settings.alt_domain.clone_from(&config.node.written_alt_domain);
+    settings.inline_certificates = config.node.xds_inline_certificates;
     // As in Consul, a server's own reads for its proxies count against neither `limits.rpc_rate` nor `limits.request_limits`.
     settings.backend = server.map(|server| SharedBackend::new(server.backend().clone()));
     if let Some(server) = server.filter(|_| config.node.xds_load_balancing).map(Server::local) {

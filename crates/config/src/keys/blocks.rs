@@ -318,7 +318,10 @@ pub(super) static PORTS: Keys = Keys(&[
     ),
 ]);
 
-pub(super) static XDS: Keys = Keys(&[key("update_max_per_second", Float).applies(
+pub(super) static XDS: Keys = Keys(&[key("inline_certificates", Bool).default("false").sets(
+    |to, value| fields::switch(to, value, |all| &mut all.node.xds_inline_certificates),
+    "proconsul only: send leaves and roots inside listeners and clusters, and not as [secrets](mesh/xds.md#certificates); each renewal then drains connections",
+), key("update_max_per_second", Float).applies(
     node::xds_update_rate,
     "most configuration updates a second for all proxies together; unset: no limit (Consul: 250)",
 )]);

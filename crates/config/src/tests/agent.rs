@@ -301,8 +301,7 @@ fn the_keys_of_the_web_ui_take_effect() {
 }
 
 /// The keys of Envoy's configuration service.
-pub(super) const XDS_HCL: &str =
-    "xds { update_max_per_second = 2.5 }\nperformance { enable_xds_load_balancing = false }";
+pub(super) const XDS_HCL: &str = "xds { update_max_per_second = 2.5, inline_certificates = true }\nperformance { enable_xds_load_balancing = false }";
 
 #[test]
 fn the_keys_of_xds_take_their_values() {

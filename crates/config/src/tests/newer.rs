@@ -98,3 +98,18 @@ fn the_times_of_a_restart_come_from_a_file_a_variable_or_a_flag() {
     flags.set.push((FLAGS.iter().find(|flag| flag.name == "restart-grace").unwrap(), vec!["8s".to_owned()]));
     assert_eq!(seconds(load_with(&[], &flags, Config::dev()).unwrap().node), (8, 7));
 }
+
+#[test]
+fn inline_certificates_come_from_a_file_a_variable_or_a_flag_and_need_a_restart() {
+    let [unset, set] = ["", "xds { inline_certificates = true }"].map(|text| hcl(text).unwrap());
+    assert!(!unset.node.xds_inline_certificates && set.node.xds_inline_certificates);
+    assert_eq!(unset.keys_needing_restart(&set), ["xds.inline_certificates"]);
+    let with = |variable: &str, flag: Option<&str>| {
+        let mut flags = Flags::default();
+        flags.read_environment(|name| (name == "PROCONSUL_XDS_INLINE_CERTIFICATES").then(|| variable.into()));
+        let row = FLAGS.iter().find(|flag| flag.name == "xds-inline-certificates").unwrap();
+        flags.set.extend(flag.map(|value| (row, vec![value.to_owned()])));
+        load_with(&[], &flags, Config::dev()).ok().map(|loaded| loaded.node.xds_inline_certificates)
+    };
+    assert_eq!([with("1", None), with("true", Some("false")), with("yes", None)], [Some(true), Some(false), None]);
+}
