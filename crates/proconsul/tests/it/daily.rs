@@ -175,6 +175,10 @@ fn envoy_reads_its_bootstrap_from_an_inherited_file_and_an_old_envoy_is_refused(
         let output = shell.run(&format!("VERSION=1.34.1 {start} -- {more}"));
         assert_eq!((code(&output), out(&output).as_str()), (Some(7), expected), "{output:?}");
     }
+    for (version, warns) in [("1.39.3", false), ("1.40.0", true)] {
+        let output = shell.run(&format!("VERSION={version} {start}"));
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("is newer than 1.39"), warns, "{output:?}");
+    }
     shell.fails(&format!("VERSION=1.30.4 {start}"), 1, "Envoy version 1.30.x is not supported");
     shell.fails(&format!("{start} -envoy-binary ./none"), 1, "name it with -envoy-binary");
 }

@@ -7,8 +7,8 @@ use super::{Arguments, flags::given};
 
 /// Oldest Envoy that the xDS service accepts.
 const OLDEST: (u32, u32) = (1, 31);
-/// Newest Envoy that Consul 1.21.4 supports.
-const NEWEST: (u32, u32) = (1, 34);
+/// Newest Envoy that is known to accept its configuration without a deprecated field.
+const NEWEST: (u32, u32) = (1, 39);
 
 /// Options of Envoy that show that its user wants hot restarts. Without them two Envoys on one host would collide.
 const HOT_RESTART: [&str; 4] =
@@ -31,7 +31,8 @@ pub(super) fn envoy(flags: &Arguments, bootstrap: &str) -> Result<()> {
         );
         if (major, minor) > NEWEST {
             eprintln!(
-                "Envoy {major}.{minor} is newer than Consul 1.21 supports. If it rejects its configuration, `proconsul proxies` shows why."
+                "Envoy {major}.{minor} is newer than {}.{}, the newest that proconsul supports. If it rejects its configuration, `proconsul proxies` shows why.",
+                NEWEST.0, NEWEST.1
             );
         }
     }
