@@ -42,7 +42,7 @@ var figureNames = []string{
 	"a wildcard intention: CPU, ms",
 	"a wildcard intention: time until the last has it, ms",
 	"a root rotation: CPU, ms",
-	"the same time at rest: CPU, ms",
+	"a root rotation: CPU beyond that of the same time at rest, ms",
 }
 
 func main() {
@@ -132,7 +132,7 @@ func measure(binary string, count int) []float64 {
 		log.Printf("%s had %d elections under %d proxies", binary, elections, count)
 	}
 	n := float64(count)
-	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(intentionCPU), ms(spreading), ms(rotationCPU), ms(restCPU)}
+	return []float64{float64(memory) / 1024 / n, ms(connectCPU) / n, ms(connecting), ms(intentionCPU), ms(spreading), ms(rotationCPU), ms(rotationCPU - restCPU)}
 }
 
 // newKey returns a key of the CA's default type, in PEM.
