@@ -31,10 +31,15 @@ pub(crate) mod values; // durations, addresses and matchers
 pub(crate) use context::{Context, Warnings};
 pub(crate) use instance::bind_names;
 use proconsul_envoy::{
-    TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,
-    tls::Secret,
+    TopLevel,
+    cluster::Cluster,
+    endpoint::ClusterLoadAssignment,
+    listener::Listener,
+    route::RouteConfiguration,
+    tls::{Secret, secret},
 };
 use proconsul_msgpack::GoStr;
+use proconsul_structs::connect_ca::IssuedCert;
 pub(crate) use rbac::connection_manager_of;
 
 use self::instance::UnboundListener;
@@ -146,6 +151,15 @@ impl Translation {
         };
         let shared = may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty);
         Self { shared, unbound: unbound.into_iter().map(UnboundListener::new).collect(), warnings: warnings.into_vec() }
+    }
+
+    /// Replaces the secret of the earlier leaf for the same identity, if the configuration has one.
+    pub(crate) fn renew(&mut self, leaf: &IssuedCert) {
+        let name = secrets::leaf_name(leaf);
+        if self.shared.get(ResourceType::Secret, &name).is_some() {
+            let secret = Secret { name, r#type: Some(secret::Type::TlsCertificate(tls::leaf_certificate(leaf))) };
+            self.shared = self.shared.clone().with(encode_all(ResourceType::Secret, &[secret]));
+        }
     }
 
     /// Returns all resources of the proxy that is registered with this address and port. Only a sidecar's inbound listeners are new

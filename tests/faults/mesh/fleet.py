@@ -54,6 +54,10 @@ class Sidecar(Envoy):
             command = [binary or host.binary, "connect", "envoy", *flags]
             self.p = spawn(command, stdout=log, stderr=log, env=variables(host))
 
+    def is_content(self) -> bool:
+        # Envoy's counter of deprecated fields leaves out the bootstrap, and its log does not.
+        return super().is_content() and "Deprecated field" not in self.log.read_text(errors="replace")
+
     def leaves(self) -> set[str]:
         """The serial numbers of the certificates that it presents."""
         contexts: list[Json] = json.loads(get(self.admin, "/certs")[1])["certificates"]

@@ -10,6 +10,7 @@ use proconsul_envoy::{
     pack,
     types::HttpStatus,
 };
+use prost_types::Duration;
 
 use super::{
     Faults, Scope,
@@ -23,6 +24,9 @@ use crate::translate::{
     proxying::http_filter,
     values::{folding_matcher, http_uri, items, non_empty, regex, strings},
 };
+
+/// Time limit of an HTTP service whose `Target` has no `Timeout`. Envoy rejects the listener without one.
+const HTTP_TIMEOUT: Duration = Duration { seconds: 1, nanos: 0 };
 
 /// Inserts the filter. Unless the extension is `required`, traffic passes while the service cannot be reached.
 pub(super) fn apply(
@@ -116,7 +120,7 @@ fn http_service(scope: &Scope<'_>, service: &HttpService, callout: &Callout<'_>)
     };
     Ok(http::HttpService {
         // Envoy requires a URI here, and does not use it.
-        server_uri: Some(http_uri(cluster.clone(), cluster, callout.timeout())),
+        server_uri: Some(http_uri(cluster.clone(), cluster, Some(callout.timeout().unwrap_or(HTTP_TIMEOUT)))),
         path_prefix: service.path_prefix.to_string(),
         authorization_request: (request != AuthorizationRequest::default()).then_some(request),
         authorization_response: service.authorization_response.as_ref().map(|response| AuthorizationResponse {

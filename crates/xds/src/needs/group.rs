@@ -217,6 +217,10 @@ impl GroupState {
     /// Gathers, and publishes the translation if nothing is awaited. Returns what is awaited.
     fn update(&self, is_overdue: bool) -> Wait {
         let attempt = AssertUnwindSafe(|| {
+            if let Some(renewed) = self.with_renewed_leaves() {
+                self.publish(renewed);
+                return Wait::No;
+            }
             let (snapshot, leaves, wait) = self.gather(is_overdue);
             let snapshot = snapshot.filter(|_| wait == Wait::No);
             self.output.lock().is_current = snapshot.is_some();
@@ -235,6 +239,24 @@ impl GroupState {
             self.fail(TranslateError::new("internal error; the log has the cause"), None);
             Wait::No
         })
+    }
+
+    /// Returns the current configuration with new secrets, if leaves were renewed and nothing else has changed. That needs no gathering
+    /// and no translation. Its snapshot keeps the earlier leaves, on which only the secrets depend.
+    fn with_renewed_leaves(&self) -> Option<Published> {
+        let Output { published, failure, is_current, .. } = self.output.lock().clone();
+        let last =
+            published.filter(|_| is_current && failure.is_none() && !self.groups.environment.inline_certificates)?;
+        let mut reads = self.reads.lock();
+        let mut translation = None::<Translation>;
+        for read in reads.values_mut().filter(|read| read.is_outdated()) {
+            leaf_of(read)?;
+            read.refresh();
+            let leaf = leaf_of(read)?;
+            translation.get_or_insert_with(|| last.translation.clone()).renew(&leaf);
+        }
+        let leaves = reads.values().filter_map(leaf_of).collect();
+        Some(Published { translation: translation?, snapshot: last.snapshot.clone(), leaves })
     }
 
     fn gather(&self, is_overdue: bool) -> (Option<Snapshot>, Vec<Arc<IssuedCert>>, Wait) {
@@ -258,7 +280,7 @@ impl GroupState {
             Wait::Limited if snapshot.is_none() => Wait::Unlimited,
             wait => wait,
         };
-        let leaves = reads.values().filter_map(|read| read.value()?.downcast().ok()).collect();
+        let leaves = reads.values().filter_map(leaf_of).collect();
         drop(reads);
         if by_token || by_id {
             self.output.lock().split = Split { by_token, by_id };
@@ -303,6 +325,11 @@ impl GroupState {
     fn notify_members(&self) {
         self.members.lock().values().for_each(|member| member.notify_one());
     }
+}
+
+/// Returns the value of a read as of its last refresh, if that is a leaf.
+fn leaf_of(read: &Read) -> Option<Arc<IssuedCert>> {
+    read.value()?.downcast().ok()
 }
 
 /// Runs a step on the pool for costly work. Unit tests run it in place, as their paused clock would jump while it runs elsewhere.

@@ -94,6 +94,11 @@ pub(crate) fn certificate(chain: DataSource, private_key: DataSource) -> TlsCert
     TlsCertificate { certificate_chain: Some(chain), private_key: Some(private_key), ..Default::default() }
 }
 
+/// A leaf with its key.
+pub(super) fn leaf_certificate(leaf: &IssuedCert) -> TlsCertificate {
+    certificate(inline(join_pems([&leaf.cert_pem])), inline(join_pems([leaf.private_key_pem.reveal()])))
+}
+
 /// Accepts the certificates that `roots` signed and that have one of `names` as an alternative name of one of the `types`.
 /// Without `names`, every certificate of these roots is accepted.
 pub(crate) fn validation(roots: DataSource, names: &[String], types: &[SanType]) -> CertificateValidationContext {
@@ -168,8 +173,6 @@ impl Context<'_> {
         spiffe_ids: &[String],
         parameters: TlsParameters,
     ) -> CommonTlsContext {
-        let own =
-            || certificate(inline(join_pems([&leaf.cert_pem])), inline(join_pems([leaf.private_key_pem.reveal()])));
         let trusted = || match roots {
             Roots::Local => validation(inline(&self.roots), &[], &[]),
             Roots::Peer(peer) => validation(inline(join_pems(&peer.root_pe_ms)), &[], &[]),
@@ -179,11 +182,12 @@ impl Context<'_> {
         let mut common = CommonTlsContext { tls_params: Some(parameters), ..Default::default() };
         if self.snapshot.environment.inline_certificates {
             let validation = CertificateValidationContext { match_typed_subject_alt_names, ..trusted() };
-            common.tls_certificates = vec![own()];
+            common.tls_certificates = vec![leaf_certificate(leaf)];
             common.validation_context_type = Some(ValidationContextType::ValidationContext(validation));
             return common;
         }
-        let leaf = self.secrets.refer_to(secrets::leaf_name(leaf), || secret::Type::TlsCertificate(own()));
+        let leaf =
+            self.secrets.refer_to(secrets::leaf_name(leaf), || secret::Type::TlsCertificate(leaf_certificate(leaf)));
         let roots = self.secrets.refer_to(roots.secret_name(), || secret::Type::ValidationContext(trusted()));
         common.tls_certificate_sds_secret_configs = vec![leaf];
         common.validation_context_type = Some(if spiffe_ids.is_empty() {

@@ -57,7 +57,7 @@ impl Drop for Background {
 }
 
 struct Envoy {
-    _process: Background,
+    process: Background,
     admin: ReservedPort,
     /// The port with which the proxy is registered.
     public: ReservedPort,
@@ -82,7 +82,7 @@ impl Envoy {
             command.arg(flag).arg(address.to_string());
         }
         command.args(["--", "--concurrency", "1", "--log-level", "warn"]);
-        Self { _process: Background::start(&mut command), admin, public }
+        Self { process: Background::start(&mut command), admin, public }
     }
 
     /// Reads a page of the admin listener; it is empty while Envoy does not respond.
@@ -96,7 +96,9 @@ impl Envoy {
     #[track_caller]
     fn has_met_no_deprecated_field(&self, server: &Server) {
         if server.proxies().open.iter().all(|stream| stream.envoy_version.as_deref() >= Some("1.35")) {
-            assert_eq!(self.page("/stats?filter=deprecated_feature_use").trim(), "runtime.deprecated_feature_use: 0");
+            // Envoy's counter leaves out the bootstrap, and its log does not.
+            let log = fs::read_to_string(self.process.log.path()).unwrap();
+            assert!(!log.contains("Deprecated field"), "{log}");
         }
     }
 

@@ -174,6 +174,7 @@ impl Proxy {
     pub(super) fn configured(server: &Server, id: &str) -> Self {
         let mut proxy = Self::connected(server, id, "");
         proxy.run_until_held(Listener, "public_listener");
+        proxy.run_until("it has its secrets", |it| !it.wanted.contains_key(&Secret) || it.answered.contains(&Secret));
         proxy
     }
 

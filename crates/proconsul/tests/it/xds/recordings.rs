@@ -126,11 +126,16 @@ fn close_jwt_hole(scenario: &mut Value) {
     *principals = json!([{"andIds": {"ids": [cart, {"notId": token}]}}, others]);
 }
 
-/// Replaces two values that Envoy rejects: an empty key set gets a key, and an ejection time of zero is not sent.
+/// Replaces three values that Envoy rejects: an empty key set gets a key, an authorization service gets a timeout, and an ejection
+/// time of zero is not sent.
 fn with_valid_values(recordings: &str) -> String {
     recordings
         .replace("eyJrZXlzIjpbXX0=", "eyJrZXlzIjpbeyJrdHkiOiJvY3QiLCJrIjoiQUFBQSJ9XX0=")
         .replace(r#"{\"keys\":[]}"#, r#"{\"keys\":[{\"kty\":\"oct\",\"k\":\"AAAA\"}]}"#)
+        .replace(
+            r#""uri":"local_ext_authz","cluster":"local_ext_authz"}"#,
+            r#""uri":"local_ext_authz","cluster":"local_ext_authz","timeout":"1s"}"#,
+        )
         .replace(r#""baseEjectionTime":"0s","#, "")
 }
 

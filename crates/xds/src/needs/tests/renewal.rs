@@ -144,3 +144,19 @@ async fn a_root_rotation_and_the_renewal_after_it_change_only_secrets() {
         assert_eq!(others(&resources), before);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_needs_no_gathering() {
+    let (_cluster, watcher) = start_with_agent().await;
+    let mut proxy = connect(&watcher, 1);
+    let published = |proxy: &ProxyWatch| {
+        let group = proxy.probe().0.upgrade().unwrap().seen.lock().group.clone().unwrap();
+        group.output.lock().published.clone().unwrap()
+    };
+    update(&mut proxy).await;
+    let before = published(&proxy);
+    assert!(seconds_until(&mut proxy, "leaf-2-", 1805).await.is_some());
+    let after = published(&proxy);
+    assert!(Arc::ptr_eq(&before.snapshot.proxy, &after.snapshot.proxy));
+    assert_ne!(before.leaves, after.leaves);
+}
