@@ -59,7 +59,7 @@ class Stream:
     def __init__(self, port: int) -> None:
         connection = socket.create_connection(("127.0.0.1", port), timeout=30)
         connection.sendall(_PREFACE)
-        self._frames = _Frames(connection)
+        self._connection, self._frames = connection, _Frames(connection)
         self._frames.send(_SETTINGS, 0, 0, b"")
         headers = {":method": "POST", ":scheme": "http", ":path": "/", ":authority": "localhost"}
         self._frames.send(_HEADERS, _END_HEADERS, _STREAM, hpack.encode(headers))
@@ -72,4 +72,6 @@ class Stream:
             if (kind, payload) == (_DATA, b"x"):
                 return self
             if kind in (_DATA, _RST_STREAM, _GOAWAY):
+                # Later exchanges then fail at once, and not after the timeout.
+                self._connection.close()
                 raise Refused(f"HTTP/2 frame of type {kind}: {payload[:100]!r}")
