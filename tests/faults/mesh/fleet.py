@@ -41,8 +41,8 @@ class Sidecar(Envoy):
         self.id = f"{service}-{public}"
         listed = [{"DestinationName": name, "LocalBindPort": bound} for name, bound in self.upstreams.items()]
         proxy = {"DestinationServiceName": service, "LocalServicePort": port, "Upstreams": listed}
-        own = {"ID": self.id, "Service": f"{service}-proxy", "Kind": "connect-proxy", "Proxy": proxy}
-        own |= {"Address": "127.0.0.1", "Port": public}
+        names = {"ID": self.id, "Service": f"{service}-proxy", "Kind": "connect-proxy"}
+        own = {**names, "Address": "127.0.0.1", "Port": public, "Proxy": proxy}
         host.api("PUT", "catalog/register", {"Node": _NODE, "Address": "127.0.0.1", "Service": own})
 
         flags = [f"-node-name={_NODE}", f"-proxy-id={self.id}", f"-admin-bind=127.0.0.1:{self.admin}"]
