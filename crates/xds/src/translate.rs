@@ -9,6 +9,7 @@ mod access_logs; // access loggers
 mod chains; // clusters, endpoints and routes of a discovery chain
 pub(crate) mod clusters; // clusters and their settings
 mod context; // what applies to all resources of a proxy
+pub(crate) mod deprecated; // the successors of fields that Envoy has deprecated
 pub(crate) mod endpoints; // load assignments
 mod gateways; // the four kinds of gateways
 mod hatches; // resources that users write in Envoy's own JSON
@@ -20,6 +21,7 @@ pub(crate) mod names; // names of clusters, SNIs and SPIFFE IDs
 pub(crate) mod proxying; // TCP proxies and HTTP connection managers
 mod rbac; // intentions as RBAC filters
 pub(crate) mod routes; // route configurations
+pub(crate) mod secrets; // leaves and roots by SDS
 pub(crate) mod settings; // keys of the opaque `Config` maps
 mod sidecar; // sidecars
 pub(crate) mod tls; // TLS contexts
@@ -29,10 +31,15 @@ pub(crate) mod values; // durations, addresses and matchers
 pub(crate) use context::{Context, Warnings};
 pub(crate) use instance::bind_names;
 use proconsul_envoy::{
-    TopLevel, cluster::Cluster, endpoint::ClusterLoadAssignment, listener::Listener, route::RouteConfiguration,
-    tls::Secret,
+    TopLevel,
+    cluster::Cluster,
+    endpoint::ClusterLoadAssignment,
+    listener::Listener,
+    route::RouteConfiguration,
+    tls::{Secret, secret},
 };
 use proconsul_msgpack::GoStr;
+use proconsul_structs::connect_ca::IssuedCert;
 pub(crate) use rbac::connection_manager_of;
 
 use self::instance::UnboundListener;
@@ -118,6 +125,11 @@ pub(crate) fn translate(snapshot: &Snapshot) -> Result<Translation, TranslateErr
     }
     crate::extensions::apply(&context, &mut messages)?;
     validation::leave_out_invalid(&mut messages, &context.warnings);
+    if deprecated::gets_successors(snapshot.envoy_version) {
+        messages.clusters.iter_mut().for_each(deprecated::use_dns_cluster_type);
+    }
+    // They come last, so that no `file-system-certificate` entry can replace one of them by its name.
+    messages.secrets.extend(context.secrets.into_messages());
     Ok(Translation::encode(messages, &snapshot.kind, context.warnings))
 }
 
@@ -139,6 +151,15 @@ impl Translation {
         };
         let shared = may_be_empty.iter().copied().fold(Resources::new(encoded), Resources::allowing_empty);
         Self { shared, unbound: unbound.into_iter().map(UnboundListener::new).collect(), warnings: warnings.into_vec() }
+    }
+
+    /// Replaces the secret of the earlier leaf for the same identity, if the configuration has one.
+    pub(crate) fn renew(&mut self, leaf: &IssuedCert) {
+        let name = secrets::leaf_name(leaf);
+        if self.shared.get(ResourceType::Secret, &name).is_some() {
+            let secret = Secret { name, r#type: Some(secret::Type::TlsCertificate(tls::leaf_certificate(leaf))) };
+            self.shared = self.shared.clone().with(encode_all(ResourceType::Secret, &[secret]));
+        }
     }
 
     /// Returns all resources of the proxy that is registered with this address and port. Only a sidecar's inbound listeners are new

@@ -10,6 +10,7 @@ use proconsul_envoy::{
     pack,
     types::HttpStatus,
 };
+use prost_types::Duration;
 
 use super::{
     Faults, Scope,
@@ -18,10 +19,14 @@ use super::{
 };
 use crate::translate::{
     Messages,
+    deprecated::gets_successors,
     listeners::network_filter,
     proxying::http_filter,
     values::{folding_matcher, http_uri, items, non_empty, regex, strings},
 };
+
+/// Time limit of an HTTP service whose `Target` has no `Timeout`. Envoy rejects the listener without one.
+const HTTP_TIMEOUT: Duration = Duration { seconds: 1, nanos: 0 };
 
 /// Inserts the filter. Unless the extension is `required`, traffic passes while the service cannot be reached.
 pub(super) fn apply(
@@ -69,10 +74,16 @@ fn for_requests(
     callout: &Callout<'_>,
     required: bool,
 ) -> Result<NewFilter, String> {
-    let services = match (&config.grpc_service, &config.http_service) {
+    let mut services = match (&config.grpc_service, &config.http_service) {
         (Some(service), _) => Some(Services::GrpcService(callout.grpc_service(scope, service)?)),
         (None, Some(service)) => Some(Services::HttpService(http_service(scope, service, callout)?)),
         (None, None) => None,
+    };
+    let allowed_headers = match &mut services {
+        Some(Services::HttpService(service)) if gets_successors(scope.envoy_version) => {
+            service.authorization_request.as_mut().and_then(|request| request.allowed_headers.take())
+        }
+        _ => None,
     };
     let body = &config.with_request_body;
     let sends_body =
@@ -82,6 +93,7 @@ fn for_requests(
     metadata_context_namespaces.push("consul".into());
     let filter = http::ExtAuthz {
         services,
+        allowed_headers,
         stat_prefix: stat_prefix(config),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: !required,
@@ -108,7 +120,7 @@ fn http_service(scope: &Scope<'_>, service: &HttpService, callout: &Callout<'_>)
     };
     Ok(http::HttpService {
         // Envoy requires a URI here, and does not use it.
-        server_uri: Some(http_uri(cluster.clone(), cluster, callout.timeout())),
+        server_uri: Some(http_uri(cluster.clone(), cluster, Some(callout.timeout().unwrap_or(HTTP_TIMEOUT)))),
         path_prefix: service.path_prefix.to_string(),
         authorization_request: (request != AuthorizationRequest::default()).then_some(request),
         authorization_response: service.authorization_response.as_ref().map(|response| AuthorizationResponse {

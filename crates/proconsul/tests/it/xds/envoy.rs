@@ -57,7 +57,7 @@ impl Drop for Background {
 }
 
 struct Envoy {
-    _process: Background,
+    process: Background,
     admin: ReservedPort,
     /// The port with which the proxy is registered.
     public: ReservedPort,
@@ -82,7 +82,7 @@ impl Envoy {
             command.arg(flag).arg(address.to_string());
         }
         command.args(["--", "--concurrency", "1", "--log-level", "warn"]);
-        Self { _process: Background::start(&mut command), admin, public }
+        Self { process: Background::start(&mut command), admin, public }
     }
 
     /// Reads a page of the admin listener; it is empty while Envoy does not respond.
@@ -90,6 +90,16 @@ impl Envoy {
         http::request(self.admin.address, "GET", path, &[], b"")
             .map(|page| page.text().into_owned())
             .unwrap_or_default()
+    }
+
+    /// Checks that Envoy has met no deprecated field. Before 1.35 it is sent those of Consul 1.21.
+    #[track_caller]
+    fn has_met_no_deprecated_field(&self, server: &Server) {
+        if server.proxies().open.iter().all(|stream| stream.envoy_version.as_deref() >= Some("1.35")) {
+            // Envoy's counter leaves out the bootstrap, and its log does not.
+            let log = fs::read_to_string(self.process.log.path()).unwrap();
+            assert!(!log.contains("Deprecated field"), "{log}");
+        }
     }
 
     #[track_caller]
