@@ -71,7 +71,7 @@ class Envoy:
     def __init__(self, host: Host, *flags: str, enter: Sequence[str] = ()) -> None:
         self.admin = free_ports(1)[0]
         self.log = work_dir() / f"envoy-{self.admin}.log"
-        own = ["--", "--disable-hot-restart", "--concurrency", "1", "-l", "warn"]
+        own = ["--", "--concurrency", "1", "-l", "warn"]
         command = [*enter, host.binary, "connect", "envoy", f"-admin-bind=127.0.0.1:{self.admin}", *flags, *own]
         with self.log.open("wb") as log:
             self.p = spawn(command, stdout=log, stderr=log, env=variables(host))
