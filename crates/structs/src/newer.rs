@@ -3,6 +3,9 @@
 //! No structure has a field for them. Each stored record keeps its unknown fields as a [`Carrier`] or in its `rest`, and the
 //! functions here read the ones that a server acts on. [`check_write`] decides whether a leader accepts a request that has some.
 
+#[doc(hidden)]
+pub mod entry_fields; // fields of config entries
+
 use proconsul_msgpack::{
     Carrier, GoStr, Shape, Shaped, UnknownField, Value, Verbatim, find_unknown, from_slice, to_vec,
 };
@@ -30,7 +33,6 @@ pub const INFERENCE_GATEWAY: &str = "inference-gateway";
 
 const TOKEN_NAME: &str = "Name";
 const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
-const MAX_REQUEST_HEADERS_KB: &str = "MaxRequestHeadersKB";
 
 /// Returns true for a kind of config entries that only newer Consul has.
 pub fn is_newer_kind(kind: &ConfigEntryKind) -> bool {
@@ -50,8 +52,7 @@ pub fn has_valid_type(structure: &str, key: &[u8], value: &[u8]) -> bool {
         ("Upstream", "DestinationPort") | ("AclToken", TOKEN_NAME) | ("AclAuthMethod", TOKEN_NAME_FORMAT) => {
             is::<GoStr>(value)
         }
-        ("ServiceDefaults" | "ApiGatewayListener", MAX_REQUEST_HEADERS_KB) => is::<u32>(value),
-        _ => true,
+        _ => entry_fields::find(structure, key).is_none_or(|field| (field.accepts)(value)),
     }
 }
 
@@ -134,6 +135,6 @@ impl AclAuthMethod {
 impl ServiceDefaults {
     /// Returns the entry's `MaxRequestHeadersKB`: the largest size of the headers that the service's proxies accept.
     pub fn max_request_headers_kb(&self) -> Option<u32> {
-        from_slice(self.rest.get(MAX_REQUEST_HEADERS_KB.as_bytes())?.as_bytes()).ok()
+        entry_fields::MAX_REQUEST_HEADERS_KB.get(&self.rest)
     }
 }

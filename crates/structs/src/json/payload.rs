@@ -12,6 +12,7 @@ use super::{
     Form,
     forms::{bytes_to_json, shown},
 };
+use crate::newer::entry_fields::extended;
 
 /// Names that are no spelling of the field that they stand for: structure, name without case and underscores, field.
 const ALIASES: &[(&str, &str, &str)] = &[
@@ -71,7 +72,7 @@ fn value(shape: Shape, given: Value, loose: bool) -> Value {
         (Shape::Map(inner), Value::Object(fields)) => {
             Value::Object(fields.into_iter().map(|(name, given)| (name, value(inner(), given, loose))).collect())
         }
-        (Shape::Struct(of) | Shape::Sequence(_, of), Value::Object(given)) => fields(&of(), given, loose),
+        (Shape::Struct(of) | Shape::Sequence(_, of), Value::Object(given)) => fields(&extended(of()), given, loose),
         (Shape::Struct(of), Value::Array(mut items)) => {
             let of = of();
             match BARE_LISTS.iter().find(|(structure, _)| *structure == of.name) {

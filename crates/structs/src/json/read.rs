@@ -14,7 +14,7 @@ use super::{
     payload::same_name,
     sequence, zero,
 };
-use crate::GoDuration;
+use crate::{GoDuration, newer::entry_fields::extended};
 
 impl Problem {
     /// Another kind of value than is wanted.
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
             Shape::Map(inner) => self.map(inner, value),
             Shape::Pairs(key, inner) => self.pairs(key, inner, value),
             Shape::Struct(of) => match value {
-                Value::Object(object) => self.fields(&of(), object, None, &[]),
+                Value::Object(object) => self.fields(&extended(of()), object, None, &[]),
                 other => self.wrong("an object", other),
             },
             Shape::Nested(inner) => self.node(inner(), value, word).map(|node| Node::Raw(node.to_vec())),
