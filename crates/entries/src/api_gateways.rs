@@ -46,8 +46,12 @@ pub fn plan(
 
     let (mut protocols, mut routes) = (HashMap::new(), Vec::new());
     for route in entries.iter().filter_map(|entry| Route::of(entry)) {
-        let mut conditions =
-            route.acceptance(|service| protocols.entry(service).or_insert_with(|| protocol_of(service)).clone());
+        let has_http2 = route
+            .parents
+            .iter()
+            .any(|parent| gateways.get(&parent.name).is_some_and(|gateway| gateway.speaks_http2(&parent.section_name)));
+        let mut conditions = route
+            .acceptance(has_http2, |service| protocols.entry(service).or_insert_with(|| protocol_of(service)).clone());
         attach(&route, &mut conditions, &mut gateways);
         routes.extend(conditions.written_to(route.entry, now));
     }

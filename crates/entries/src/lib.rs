@@ -19,4 +19,6 @@ pub use normalize::{ENTRY_BYTES_MAX, REPEATED_BYTES_MAX, normalize, same_content
 pub use syntax::compiles_in_envoy;
 pub use syntax::{ENTRY_REGEX_STEPS_MAX, REGEX_STEPS_MAX, json::check as check_json};
 pub use untyped::from_document;
+#[doc(hidden)]
+pub use validate::CURVES;
 pub use validate::validate;

@@ -4,7 +4,7 @@
 mod scalar; // numbers, text, truth values, durations and times
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
-use proconsul_structs::{json::same_name, proxy::Opaque};
+use proconsul_structs::{json::same_name, newer::entry_fields, proxy::Opaque};
 use proconsul_types::{ColdSort, WireText};
 use serde::de::DeserializeOwned;
 
@@ -67,7 +67,9 @@ impl Walk {
             (Shape::Any, Value::List(one)) if has_blocks && one.len() == 1 => without_blocks(&one[0]),
             (Shape::Any, _) => value.clone(),
             (_, Value::List(one)) if has_blocks && one.len() == 1 => self.value(path, &one[0], shape),
-            (Shape::Struct(structure), Value::Map(pairs)) => self.structure(path, pairs, &structure()),
+            (Shape::Struct(structure), Value::Map(pairs)) => {
+                self.structure(path, pairs, &entry_fields::extended(structure()))
+            }
             (Shape::Map(item), Value::Map(pairs)) => {
                 let pair =
                     |(key, one): &(GoStr, Value)| (key.clone(), self.value(&format!("{path}[{key}]"), one, item));
@@ -96,8 +98,12 @@ impl Walk {
             let similar = || pairs.iter().position(|(key, _)| self.names(&key.to_str_lossy(), shape.name, field.key));
             let Some(at) = exact.or_else(similar) else { continue };
             taken[at] = true;
-            fields
-                .push((field.key.into(), self.value(&format!("{path}{dot}{}", field.key), &pairs[at].1, field.shape)));
+            let value = self.value(&format!("{path}{dot}{}", field.key), &pairs[at].1, field.shape);
+            // Newer clients send the zero values of newer fields, which must not change an entry's hash.
+            let is_newer = entry_fields::find(shape.name, field.key.as_bytes()).is_some();
+            if !(is_newer && entry_fields::is_unset(field.shape, &value)) {
+                fields.push((field.key.into(), value));
+            }
         }
         let left = pairs.iter().zip(taken).filter(|(pair, taken)| !taken && !is_empty_tenancy(pair));
         self.unused.extend(left.map(|((key, _), _)| format!("{path}{dot}{key}")));

@@ -5,7 +5,7 @@ use proconsul_msgpack::{EncodeError, GoStr, Shape, Shaped, Value, from_slice, to
 use proconsul_state::entry_rules::{fields_of, refuse_each};
 use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryResponse},
-    newer::has_valid_type,
+    newer::{entry_fields, has_valid_type},
 };
 use proconsul_types::WireText;
 
@@ -66,7 +66,7 @@ fn prune(value: &mut Value, shape: fn() -> Shape) -> Result<(), WireText> {
                     to_vec(value).is_ok_and(|encoded| has_valid_type(structure.name, key, &encoded)),
                     "cannot store the field {key}: its value does not have the type that the field has in Consul"
                 );
-                prune(value, Value::shape)
+                prune(value, entry_fields::find(structure.name, key).map_or(Value::shape, |field| field.shape))
             })
         }
         (Shape::List(item), Value::List(items)) => items.iter_mut().try_for_each(|one| prune(one, item)),

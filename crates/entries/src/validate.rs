@@ -8,10 +8,12 @@ mod defaults; // settings of a service and of all proxies
 mod gateways; // ingress and terminating gateways
 mod jwt; // JWT providers
 mod mesh; // settings of the mesh, and exported services
+mod newer; // fields that Consul has added since 1.21
 mod resolver; // resolvers
 mod routing; // routers and splitters
 mod tls; // versions and cipher suites
 
+pub use newer::CURVES;
 use proconsul_msgpack::GoStr;
 use proconsul_state::entry_rules::{check_intentions, meta_faults, refuse_each};
 use proconsul_structs::{Map, config_entry::ConfigEntry, newer::is_newer_kind};

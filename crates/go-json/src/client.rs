@@ -3,6 +3,7 @@ use proconsul_msgpack::{DecodeError, FieldShape, Shape, StructShape, Time, from_
 use proconsul_structs::{
     GoDuration,
     json::{Form, from_wire, to_wire},
+    newer::entry_fields::extended,
 };
 use proconsul_types::ColdSort;
 use serde_json::{Map, Value};
@@ -34,7 +35,7 @@ impl ClientRules {
         match (shape(), value) {
             (Shape::Optional(content) | Shape::Nested(content), value) => self.arranged(value, content),
             (Shape::Struct(structure), Value::Object(fields)) => {
-                Value::Object(self.arranged_fields(fields, structure()))
+                Value::Object(self.arranged_fields(fields, extended(structure())))
             }
             (_, Value::Array(items)) => items.into_iter().map(|one| self.arranged(one, item)).collect(),
             (_, Value::Object(mut pairs)) => {

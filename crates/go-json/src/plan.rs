@@ -6,7 +6,7 @@ use std::{
 
 use parking_lot::RwLock;
 use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
-use proconsul_structs::json::same_name;
+use proconsul_structs::{json::same_name, newer::entry_fields::extended};
 use proconsul_types::ColdSort;
 
 use crate::{
@@ -99,7 +99,7 @@ impl Plan {
             Shape::List(item) => Self::List(Self::of(item)),
             Shape::Map(value) => Self::Map(Self::of(value)),
             Shape::Pairs(_, value) => Self::Pairs(Self::of(value)),
-            Shape::Struct(structure) => Self::Struct(Structure::compile(&structure())),
+            Shape::Struct(structure) => Self::Struct(Structure::compile(&extended(structure()))),
             Shape::Nested(inner) => Self::Nested(Self::of(inner)),
             Shape::OneOf(of) => Self::OneOf(of),
             Shape::Sequence(layout, structure) => Self::Sequence(layout, Structure::compile(&structure())),

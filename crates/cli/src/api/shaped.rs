@@ -1,7 +1,10 @@
 //! JSON of the HTTP API, converted by the shapes of the structures that it stands for.
 use anyhow::Result;
 use proconsul_msgpack::{Shape, Time};
-use proconsul_structs::json::{Form, from_payload, from_wire, to_wire};
+use proconsul_structs::{
+    json::{Form, from_payload, from_wire, to_wire},
+    newer::entry_fields::extended,
+};
 use serde_json::{Map, Value};
 
 /// Converts an encoded structure to JSON without the fields that have their zero value, as Consul's commands send it.
@@ -31,7 +34,7 @@ fn retained(shape: Shape, value: Value, keep: fn(Shape, &Value) -> bool) -> Valu
             pairs.into_iter().map(|(key, value)| (key, retained(inner(), value, keep))).collect()
         }
         (Shape::Struct(structure) | Shape::Sequence(_, structure), Value::Object(fields)) => {
-            let structure = structure();
+            let structure = extended(structure());
             let kept = |(name, value): (String, Value)| {
                 // The variables of a templated policy have a name in lower case.
                 let field = structure.fields.iter().find(|field| field.key.eq_ignore_ascii_case(&name))?;

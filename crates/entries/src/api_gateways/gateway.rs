@@ -10,6 +10,7 @@ use proconsul_structs::{
         ApiGatewayListener, ApiGatewayListenerProtocol as Protocol, BoundApiGateway, BoundApiGatewayListener,
         ConfigEntry, ConfigEntryKind, ResourceReference,
     },
+    newer::entry_fields::speaks_http2,
 };
 use proconsul_types::ColdSort;
 
@@ -59,6 +60,12 @@ impl<'a> Gateway<'a> {
         Some(Self { entry, stored_binding, is_accepted, listeners, services: BTreeMap::new() })
     }
 
+    /// True if the listener `section`, or any listener if that is empty, has the protocol `http2` or `grpc`.
+    pub(super) fn speaks_http2(&self, section: &GoStr) -> bool {
+        let mut listeners = self.listeners.iter().map(|listener| listener.settings);
+        listeners.any(|listener| (section.is_empty() || listener.name == *section) && speaks_http2(listener))
+    }
+
     /// Binds a route to the listener `section`, or to all that fit if that is empty.
     ///
     /// # Errors
@@ -82,7 +89,9 @@ impl<'a> Gateway<'a> {
             } else if !route.shares_host_with(hostname) {
                 objection =
                     Some(failed(&format!("listener {name} is does not have any hostnames that match the route")));
-            } else if *protocol == route.protocol {
+            } else if *protocol == route.protocol
+                || (route.protocol == Protocol::Http && speaks_http2(listener.settings))
+            {
                 listener.routes.insert(key(&reference), reference.clone());
                 is_bound = true;
             } else if !section.is_empty() {

@@ -37,12 +37,21 @@ impl<'a> Route<'a> {
     }
 
     /// Judges the route by its last service. Consul does so, and a stricter rule would unbind routes at a change of leader.
-    pub(super) fn acceptance(&self, protocol_of: impl FnOnce(&'a GoStr) -> Result<GoStr, String>) -> Conditions {
+    ///
+    /// An HTTP route may lead to an `http2` or `grpc` service only with `has_http2`: it names a listener with one of these protocols.
+    pub(super) fn acceptance(
+        &self,
+        has_http2: bool,
+        protocol_of: impl FnOnce(&'a GoStr) -> Result<GoStr, String>,
+    ) -> Conditions {
+        let allows_http2 = has_http2 && self.protocol == Protocol::Http;
+        let fits = |protocol: &GoStr| {
+            *protocol == GoStr::from(&self.protocol)
+                || (allows_http2 && matches!(protocol.as_bytes(), b"http2" | b"grpc"))
+        };
         match self.services.last().copied().map(protocol_of) {
             None => Conditions::new(NO_UPSTREAMS, "route must target at least one upstream service"),
-            Some(Ok(protocol)) if protocol == GoStr::from(&self.protocol) => {
-                Conditions::new(ACCEPTED, "route is valid")
-            }
+            Some(Ok(protocol)) if fits(&protocol) => Conditions::new(ACCEPTED, "route is valid"),
             Some(Ok(_)) => Conditions::new(INVALID_CHAIN, "route protocol does not match targeted service protocol"),
             Some(Err(why)) => Conditions::new(INVALID_CHAIN, &why),
         }

@@ -9,9 +9,10 @@ use proconsul_structs::{
         HttpHeaderMatchType, HttpMatch, HttpMatchMethod, HttpPathMatch, HttpPathMatchType, HttpQueryMatchType,
         HttpRoute, ResourceReference, TcpRoute,
     },
+    newer::entry_fields::speaks_http2,
 };
 
-use super::{is_port, meta, tls};
+use super::{is_port, meta, newer, tls};
 use crate::{
     refusal::{Verdict, Within, each, items, quoted, quoted_word, refusal, require},
     syntax,
@@ -35,12 +36,14 @@ pub(super) fn gateway(entry: &ApiGateway) -> Verdict {
         let are_alike = one.hostname == other.hostname && one.protocol == other.protocol;
         require!(are_alike, "listeners {} and {} cannot be merged", quoted(&other.name), quoted(&one.name));
     }
-    listeners.iter().try_for_each(listener)
+    listeners.iter().try_for_each(listener)?;
+    newer::gateway(entry)
 }
 
-fn listener(ApiGatewayListener { hostname, port, protocol, tls, .. }: &ApiGatewayListener) -> Verdict {
+fn listener(listener: &ApiGatewayListener) -> Verdict {
+    let ApiGatewayListener { hostname, port, protocol, tls, .. } = listener;
     require!(
-        ApiGatewayListenerProtocol::KNOWN.contains(protocol),
+        ApiGatewayListenerProtocol::KNOWN.contains(protocol) || speaks_http2(listener),
         "unsupported listener protocol {}, must be one of 'tcp', or 'http'",
         quoted_word(protocol)
     );
@@ -77,7 +80,8 @@ fn references(noun: &str, references: &List<ResourceReference>, kinds: &[Kind], 
 pub(super) fn tcp_route(entry: &TcpRoute) -> Verdict {
     require!(items(&entry.services).len() <= 1, "tcp-route currently only supports one service");
     parents(&entry.parents)?;
-    meta(&entry.meta)
+    meta(&entry.meta)?;
+    each("Service", ", ", &entry.services, |service| newer::service(&service.rest))
 }
 
 pub(super) fn http_route(entry: &HttpRoute) -> Verdict {
@@ -88,6 +92,7 @@ pub(super) fn http_route(entry: &HttpRoute) -> Verdict {
     parents(&entry.parents)?;
     meta(&entry.meta)?;
     each("Rule", ", ", &entry.rules, |rule| each("Match", ", ", &rule.matches, request))?;
+    newer::http_route(entry)?;
     syntax::bounded_regexes(items(&entry.rules).iter().flat_map(|rule| items(&rule.matches)).flat_map(patterns))
 }
 

@@ -8,6 +8,7 @@ use proconsul_structs::{
         DestinationConfig, FailoverMode, PassiveHealthCheck, ProxyDefaults, ServiceDefaults, UpstreamConfig,
         UpstreamConfiguration, UpstreamLimits,
     },
+    newer::entry_fields::{ENFORCING_GATEWAY_FAILURE, LIMITS_HEALTH_CHECK},
     proxy::{AccessLogsConfig, LogSink, MutualTlsMode},
 };
 
@@ -116,6 +117,7 @@ fn passive_check(check: &PassiveHealthCheck) -> Verdict {
     let shares = [
         ("enforcing_consecutive_5xx", check.enforcing_consecutive_5xx),
         ("max_ejection_percent", check.max_ejection_percent),
+        ("enforcing_consecutive_gateway_failure", ENFORCING_GATEWAY_FAILURE.get(&check.rest)),
     ];
     for (name, share) in shares {
         require!(share.unwrap_or(0) <= 100, "{name} must be a percentage between 0 and 100");
@@ -124,7 +126,7 @@ fn passive_check(check: &PassiveHealthCheck) -> Verdict {
     Ok(())
 }
 
-fn limits(limits: &UpstreamLimits) -> Verdict {
+pub(super) fn limits(limits: &UpstreamLimits) -> Verdict {
     for (name, limit) in [
         ("connections", limits.max_connections),
         ("pending requests", limits.max_pending_requests),
@@ -132,7 +134,7 @@ fn limits(limits: &UpstreamLimits) -> Verdict {
     ] {
         require!(limit.unwrap_or(0) >= 0, "max {name} cannot be negative");
     }
-    Ok(())
+    LIMITS_HEALTH_CHECK.get(&limits.rest).iter().try_for_each(passive_check).within("passive health check ")
 }
 
 fn destination(DestinationConfig { addresses, port, .. }: &DestinationConfig, faults: &mut Faults) {

@@ -6,7 +6,7 @@ use proconsul_structs::config_entry::{
     RequestNormalizationMeshConfig, ServiceConsumer,
 };
 
-use super::{meta, tls};
+use super::{meta, newer, tls};
 use crate::refusal::{Verdict, Within, count_set, each, items, require};
 
 pub(super) fn settings(entry: &Mesh) -> Verdict {
@@ -16,6 +16,7 @@ pub(super) fn settings(entry: &Mesh) -> Verdict {
     {
         let Some(config) = config else { continue };
         tls::check(&config.tls_min_version, &config.tls_max_version, &config.cipher_suites)
+            .and_then(|()| newer::curves(config))
             .within(format_args!("error in {direction} TLS configuration: "))?;
     }
     let requests = entry.http.as_ref().and_then(|http| http.incoming.as_ref()?.request_normalization.as_ref());
