@@ -6,6 +6,7 @@ mod gateway; // ingress gateways
 mod intentions; // intentions: access between services
 mod jwt; // JWT providers
 mod mesh; // settings of the whole mesh
+pub(crate) mod narrowed; // entries without the parts that need newer fields
 mod resolver; // service resolvers
 
 use proconsul_proto::pbconfigentry::{self, Kind, config_entry::Entry};

@@ -19,7 +19,9 @@ pub use acl::{
 };
 pub use call::{
     Failure, ForwardTarget, ServerBackend,
-    context::{Appended, Caller, Confirmation, Context, Datacenters, Leadership, LeadershipFacts, Log, View},
+    context::{
+        Appended, Caller, Confirmation, Context, Datacenters, Leadership, LeadershipFacts, Log, ServerVersion, View,
+    },
     features::Features,
     own_calls::{Entrance, OwnCalls},
     read_waiters::{ReadWaiters, WAITING_MAX, Waiter},

@@ -1,11 +1,11 @@
 //! Datacenters that this server reaches, with their servers' network coordinates.
-use proconsul_gossip::{Coordinate as Place, Pool};
+use proconsul_gossip::{Coordinate as Place, Pool, Status};
 use proconsul_msgpack::GoStr;
 use proconsul_router::{Area, Router};
-use proconsul_services::Datacenters;
+use proconsul_services::{Datacenters, ServerVersion};
 use proconsul_structs::coordinate::{AreaId, Coordinate, DatacenterMap};
 
-use crate::gossip::point;
+use crate::{cluster::VERSION_TAG, gossip::point};
 
 /// Datacenters that the router knows.
 pub(crate) struct KnownDatacenters {
@@ -33,6 +33,22 @@ impl Datacenters for KnownDatacenters {
     fn maps(&self) -> Vec<DatacenterMap> {
         let maps = self.router.datacenter_maps(|area, name| self.coordinate(area, name));
         maps.into_iter().filter(|map| map.area == Area::Wan).map(map).collect()
+    }
+
+    fn server_versions(&self) -> Vec<ServerVersion> {
+        let members =
+            std::iter::once(&self.lan).chain(&self.wan).flat_map(|pool| pool.members_with_tag("role", "consul"));
+        let versions = members.filter(|member| member.status != Status::Left).map(|member| {
+            let (datacenter, own) = (member.tag("dc"), member.tag(VERSION_TAG));
+            let version = if own.is_empty() { member.tag("build") } else { own };
+            ServerVersion {
+                node: member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name).to_owned(),
+                datacenter: datacenter.to_owned(),
+                is_proconsul: !own.is_empty(),
+                version: version.split(':').next().unwrap_or_default().to_owned(),
+            }
+        });
+        versions.collect()
     }
 }
 

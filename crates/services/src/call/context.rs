@@ -98,6 +98,26 @@ pub trait Datacenters: Send + Sync {
 
     /// Their servers, with network coordinates.
     fn maps(&self) -> Vec<DatacenterMap>;
+
+    /// Their servers that have not left gossip, with the program that each runs.
+    #[doc(hidden)]
+    fn server_versions(&self) -> Vec<ServerVersion> {
+        Vec::new()
+    }
+}
+
+/// The program that a server runs, by its gossip tags.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct ServerVersion {
+    /// Node name of the server.
+    pub node: String,
+    /// Its datacenter.
+    pub datacenter: String,
+    /// True for proconsul, false for Consul.
+    pub is_proconsul: bool,
+    /// Version of that program.
+    pub version: String,
 }
 
 /// Server state that all services share.

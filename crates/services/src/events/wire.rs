@@ -1,5 +1,5 @@
 //! Events as protobuf messages: messages of `subscribe`, and of `pbevents` for private topics.
-use proconsul_convert::{ConvertError, Mirror, add_ports};
+use proconsul_convert::{ConvertError, Mirror, add_ports, narrowed};
 use proconsul_proto::{
     pbevents, pbservice,
     pbsubscribe::{
@@ -31,7 +31,7 @@ pub(super) fn encode(index: u64, payload: &Payload) -> Result<Vec<u8>, Unencodab
                     Op::Removed => UpdateOp::Delete,
                 }
                 .into(),
-                config_entry: Some(entry.to_proto()?),
+                config_entry: Some(narrowed(entry).to_proto()?),
             }),
         ),
         Payload::ServiceName(op, name) => consul(
@@ -123,6 +123,39 @@ mod tests {
     /// Encodes the fields of a message, each with its key.
     fn field(key: &[u8], content: &[u8]) -> Vec<u8> {
         [key, &[content.len() as u8], content].concat()
+    }
+
+    /// Returns the entry that a subscriber gets.
+    fn as_received(document: serde_json::Value) -> serde_json::Value {
+        let entry = proconsul_entries::from_document(&serde_json::from_value(document).unwrap()).unwrap();
+        let encoded = encode(7, &Payload::ConfigEntry(Op::Set, entry.into())).unwrap();
+        let Some(event::Payload::ConfigEntry(update)) = Event::decode(&encoded[..]).unwrap().payload else { panic!() };
+        let entry = proconsul_structs::config_entry::ConfigEntry::from_proto(update.config_entry.unwrap()).unwrap();
+        from_slice(&to_vec(&entry).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_part_of_an_entry_whose_meaning_the_message_would_change_is_left_out() {
+        let header = |name: &str, invert: bool| json!({"Headers": [{"Name": name, "Invert": invert}]});
+        let rules = json!([{"Matches": [header("a", true)]}, {"Matches": [header("b", true), header("c", false)]}]);
+        let route = as_received(json!({"Kind": "http-route", "Name": "shop", "Rules": rules}));
+        assert_eq!(route["Rules"].as_array().unwrap().len(), 1);
+        assert_eq!(route["Rules"][0]["Matches"][0]["Headers"][0]["Name"], "c");
+
+        let listeners = json!([
+            {"Name": "grpc", "Protocol": "grpc"},
+            {"Name": "sds", "TLS": {"SDS": {"ClusterName": "vault", "CertResource": "shop"}}},
+            {"Name": "inline", "TLS": {"Certificates": [{"Name": "shop"}]}},
+            {"Name": "plain"},
+        ]);
+        for (enabled, expected) in [(false, &["inline", "plain"][..]), (true, &["inline"])] {
+            let gateway =
+                json!({"Kind": "api-gateway", "Name": "edge", "TLS": {"Enabled": enabled}, "Listeners": listeners});
+            let gateway = as_received(gateway);
+            let names: Vec<_> =
+                gateway["Listeners"].as_array().unwrap().iter().map(|it| it["Name"].as_str().unwrap()).collect();
+            assert_eq!(names, expected);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! ConfigEntry: settings of the mesh by kind and name. The primary datacenter takes all writes.
 mod access; // permissions by kind
 mod leader_task; // first entries, and copies in secondary datacenters
+mod older_servers; // entries that some server would misread
 mod read; // Get, List, ListAll, ResolveServiceConfig
 mod write; // Apply, Delete
 

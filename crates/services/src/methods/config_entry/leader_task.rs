@@ -15,7 +15,7 @@ use proconsul_structs::{
 };
 use proconsul_types::{ColdSort, metric};
 
-use super::write::stored;
+use super::{older_servers, write::stored};
 use crate::{
     Services, Task,
     call::faults::{because, require},
@@ -62,10 +62,21 @@ async fn initialize(services: Arc<Services>) {
     missing.iter_mut().for_each(|entry| entry.set_raft_index(RaftIndex::default()));
     missing.retain(|entry| stored(&services, entry).is_none());
     let mut changes = missing.into_iter().map(|entry| (ConfigEntryOp::UpsertCas, entry)).collect();
-    while let Err(fault) = apply_all(&services, &mut changes, None).await {
+    while let Err(fault) = create(&services, &mut changes).await {
         tracing::error!(%fault, again_in = ?RETRY_PAUSE, "an entry of config_entries.bootstrap was not created");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Like [`apply_all`], but also leaves the entries in the list for which some server is too old.
+async fn create(services: &Services, changes: &mut Vec<Change>) -> Result<(), Fault> {
+    let (servers, mut refusal) = (older_servers::others(services), None);
+    let is_early =
+        |(_, entry): &mut Change| older_servers::check(entry, &servers).map_err(|text| refusal = Some(text)).is_err();
+    let early: Vec<_> = changes.extract_if(.., is_early).collect();
+    let applied = apply_all(services, changes, None).await;
+    changes.extend(early);
+    applied.and(refusal.map_or(Ok(()), |text| Err(text.into())))
 }
 
 async fn replicate(services: Arc<Services>) {

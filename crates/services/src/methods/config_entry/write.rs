@@ -12,7 +12,7 @@ use proconsul_structs::config_entry::{
 };
 use proconsul_types::WireText;
 
-use super::{access, check_kind};
+use super::{access, check_kind, older_servers};
 use crate::{
     Access, Caller, Failure, Rights, Services,
     acl::authorize,
@@ -54,6 +54,8 @@ pub(super) async fn apply(
             return Ok(true);
         }
     }
+    let (new, servers) = (request.entry.clone(), older_servers::others(&services));
+    run_on_pool(move || older_servers::check(&new, &servers)).await?;
     if request.op != ConfigEntryOp::UpsertCas {
         request.op = ConfigEntryOp::Upsert;
     }
