@@ -17,6 +17,7 @@ mod jwt; // JWT authentication
 pub(crate) mod limits; // the size of a configuration, counted before it is built
 pub(crate) mod listeners; // listeners and filter chains
 pub(crate) mod names; // names of clusters, SNIs and SPIFFE IDs
+mod newer; // settings of Consul 1.22 to 2.1 for every kind of proxy
 pub(crate) mod proxying; // TCP proxies and HTTP connection managers
 mod rbac; // intentions as RBAC filters
 pub(crate) mod routes; // route configurations

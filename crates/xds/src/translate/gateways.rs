@@ -3,6 +3,9 @@
 //! Mesh gateways and terminating gateways have one listener for each bind address, and choose the cluster by SNI. Ingress gateways and
 //! API gateways are at the edge of the mesh: they have the ports of their config entry, and dial services as a sidecar does.
 mod api; // API gateways: listeners, certificates and secrets
+mod api_headers; // API gateways: the `server` header, and the size of request headers
+mod api_limits; // API gateways: limits and passive health checks
+mod api_tls; // API gateways: inherited TLS settings, and certificates from SDS servers
 mod config; // the keys of a gateway's `Config`
 mod edge; // what ingress gateways and API gateways share
 mod forwarding; // what mesh gateways and terminating gateways share

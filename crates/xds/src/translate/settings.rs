@@ -3,14 +3,15 @@
 //! Consul does not validate these maps on registration. Keys match in any letter case, and values are converted weakly, so that
 //! `"5000"` is a number. A value that cannot be converted is reported and the key keeps its default; the other keys still count.
 use proconsul_entries::loose::{self, Mode};
-use proconsul_msgpack::{GoStr, Value};
+use proconsul_msgpack::{GoStr, Rest, Value};
 use proconsul_structs::{
     GoDuration,
     config_entry::{PassiveHealthCheck, UpstreamLimits},
+    newer::entry_fields::{CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ENFORCING_GATEWAY_FAILURE},
     proxy::{MeshGatewayMode, Opaque},
 };
 
-use super::Warnings;
+use super::{Warnings, newer::request_headers_kb};
 
 /// Connect timeout for the application and for upstreams without a discovery chain, unless a key sets another.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT_MS: i64 = 5000;
@@ -167,6 +168,8 @@ pub(crate) struct ProxySettings {
     pub(crate) balances_inbound_exactly: bool,
     /// `xds_fetch_timeout_ms`: how long Envoy waits for first endpoints and routes; 0 is for ever.
     pub(crate) fetch_timeout_ms: Option<i64>,
+    /// `max_request_headers_kb`, for all HTTP listeners of the proxy.
+    pub(crate) max_request_headers_kb: Option<u32>,
 }
 
 impl ProxySettings {
@@ -190,6 +193,7 @@ impl ProxySettings {
                 &["balance_inbound_connections", "balanceinboundconnections"],
             ),
             fetch_timeout_ms: keys.integer(&["xds_fetch_timeout_ms"]).filter(|timeout| *timeout >= 0),
+            max_request_headers_kb: request_headers_kb(keys.integer(&["max_request_headers_kb"]), warnings),
         }
     }
 }
@@ -220,6 +224,9 @@ impl UpstreamSettings {
     pub(crate) fn read(config: &Opaque, warnings: &Warnings) -> Self {
         let keys = Keys::of(config, warnings);
         let protocol = keys.text(&["protocol"]).to_lowercase();
+        let limit_keys = keys.map(&["limits"]);
+        let check_in =
+            |keys: &Keys<'_>| keys.map(&["passive_health_check", "passivehealthcheck"]).as_ref().map(health_check);
         let mode = keys.map(&["mesh_gateway", "meshgateway"]).map(|gateway| gateway.text(&["mode"]));
         Self {
             protocol: (!protocol.is_empty()).then(|| Protocol::named(protocol.as_bytes())),
@@ -228,8 +235,8 @@ impl UpstreamSettings {
             connect_timeout_ms: keys
                 .integer(&["connect_timeout_ms", "connecttimeoutms"])
                 .filter(|timeout| *timeout > 0),
-            limits: keys.map(&["limits"]).as_ref().map(limits),
-            passive_health_check: keys.map(&["passive_health_check", "passivehealthcheck"]).as_ref().map(health_check),
+            limits: limit_keys.as_ref().map(limits),
+            passive_health_check: check_in(&keys).or_else(|| check_in(limit_keys.as_ref()?)),
             mesh_gateway_mode: GoStr::from(mode.unwrap_or_default()).into(),
             balances_outbound_exactly: is_exact_balance(
                 &keys,
@@ -250,13 +257,21 @@ fn limits(keys: &Keys<'_>) -> UpstreamLimits {
 
 fn health_check(keys: &Keys<'_>) -> PassiveHealthCheck {
     let count = |names: &[&str]| keys.integer(names).map(|number| number as u32);
+    let mut rest = Rest::new();
+    for (key, names) in [
+        (CONSECUTIVE_5XX, ["consecutive_5xx", "consecutive5xx"]),
+        (CONSECUTIVE_GATEWAY_FAILURE, ["consecutive_gateway_failure", "consecutivegatewayfailure"]),
+        (ENFORCING_GATEWAY_FAILURE, ["enforcing_consecutive_gateway_failure", "enforcingconsecutivegatewayfailure"]),
+    ] {
+        key.set(&mut rest, count(&names));
+    }
     PassiveHealthCheck {
         interval: keys.duration(&["interval"]).unwrap_or_default(),
         max_failures: count(&["max_failures", "maxfailures"]).unwrap_or(0),
         enforcing_consecutive_5xx: count(&["enforcing_consecutive_5xx", "enforcingconsecutive5xx"]),
         max_ejection_percent: count(&["max_ejection_percent", "maxejectionpercent"]),
         base_ejection_time: keys.duration(&["base_ejection_time", "baseejectiontime"]),
-        ..Default::default()
+        rest,
     }
 }
 

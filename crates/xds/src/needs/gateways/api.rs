@@ -1,20 +1,25 @@
 //! What an API gateway needs.
 //!
 //! The leader decides which routes and certificates belong to which listener, and writes that to the `bound-api-gateway` entry.
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use proconsul_msgpack::GoStr;
+use proconsul_msgpack::{GoStr, Rest};
 use proconsul_structs::{
     List, Shared,
     config_entry::{
         self, ApiGatewayListener, BoundApiGatewayListener, ConditionStatus, ConfigEntry, ConfigEntryKind,
-        FileSystemCertificate, HttpRoute, InlineCertificate, ResourceReference,
+        FileSystemCertificate, GatewayTlsConfig, GatewayTlsSdsConfig, HttpRoute, InlineCertificate, ResourceReference,
+        UpstreamLimits,
     },
     connect_ca::IssuedCert,
+    newer::entry_fields::{GATEWAY_DEFAULTS, GATEWAY_TLS, SERVICE_LIMITS, SERVICE_TLS},
 };
 
 use super::add_upstream;
-use crate::needs::{Reader, Upstreams};
+use crate::needs::{Environment, Reader, Upstreams};
 
 /// What an API gateway needs. The default is a gateway without an `api-gateway` entry.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +28,13 @@ pub(crate) struct ApiGateway {
     pub(crate) listeners: Vec<ApiListener>,
     /// The `file-system-certificate` entries of all listeners, by name.
     pub(crate) file_certificates: BTreeMap<GoStr, Shared<FileSystemCertificate>>,
-    /// The gateway's leaf.
+    /// The TLS settings that the listeners inherit.
+    pub(crate) tls: GatewayTlsConfig,
+    /// The limits for all services.
+    pub(crate) defaults: Option<UpstreamLimits>,
+    /// The limits of single services, each from the first route that sets any.
+    pub(crate) limits: BTreeMap<GoStr, UpstreamLimits>,
+    /// The gateway's leaf. It has DNS names if the gateway enables TLS.
     pub(crate) leaf: Arc<IssuedCert>,
     /// The discovery chains of the listeners' services.
     pub(crate) upstreams: Upstreams,
@@ -39,6 +50,8 @@ pub(crate) struct ApiListener {
     pub(crate) http_routes: Vec<Shared<HttpRoute>>,
     /// The services that the routes lead to. There is at least one.
     pub(crate) services: Vec<GoStr>,
+    /// The certificate of the TCP route's service.
+    pub(crate) tcp_certificate: Option<GatewayTlsSdsConfig>,
 }
 
 /// A certificate that a listener presents.
@@ -55,12 +68,12 @@ pub(super) fn gather(reader: &mut Reader<'_>, name: &GoStr) -> Option<ApiGateway
     let (Some(ConfigEntry::ApiGateway(entry)), Some(ConfigEntry::BoundApiGateway(bound))) = (entry?, bound?) else {
         return Some(ApiGateway::default());
     };
-    let leaf = reader.leaf(name, Vec::new());
-    let mut gateway = ApiGateway::default();
+    let tls = GATEWAY_TLS.get(&entry.rest).unwrap_or_default();
+    let mut gateway = ApiGateway { tls, defaults: GATEWAY_DEFAULTS.get(&entry.rest), ..ApiGateway::default() };
     for listener in entry.listeners.iter().flatten() {
         let Some(bound) = bound.listeners.iter().flatten().find(|bound| bound.name == listener.name) else { continue };
         let mut found = ApiListener { listener: listener.clone(), ..ApiListener::default() };
-        found.read_routes(reader, name, bound);
+        found.read_routes(reader, name, bound, &mut gateway.limits);
         for reference in bound.certificates.iter().flatten() {
             match reader.entry(reference.kind.clone(), &reference.name).flatten() {
                 Some(ConfigEntry::InlineCertificate(inline)) => {
@@ -82,12 +95,52 @@ pub(super) fn gather(reader: &mut Reader<'_>, name: &GoStr) -> Option<ApiGateway
         }
         gateway.listeners.push(found);
     }
-    Some(ApiGateway { leaf: leaf?, ..gateway })
+    let leaf = reader.leaf(name, dns_names(&gateway, reader.environment()))?;
+    Some(ApiGateway { leaf, ..gateway })
+}
+
+/// Returns the DNS names of the gateway's leaf: the names that DNS answers with the gateway, and the hosts of listeners and routes.
+fn dns_names(gateway: &ApiGateway, environment: &Environment) -> Vec<String> {
+    if !gateway.tls.enabled {
+        return Vec::new();
+    }
+    let mut names = BTreeSet::new();
+    // Clients do not accept a name with a final dot in a certificate.
+    for domain in [&environment.dns_domain, &environment.dns_alt_domain].map(|domain| domain.trim_matches('.')) {
+        if !domain.is_empty() {
+            names.insert(format!("*.api-gateway.{domain}"));
+            names.insert(format!("*.api-gateway.{}.{domain}", environment.datacenter));
+        }
+    }
+    for bound in &gateway.listeners {
+        let of_routes = bound.http_routes.iter().flat_map(|route| route.hostnames.iter().flatten());
+        let hosts = of_routes.chain([&bound.listener.hostname]).filter_map(|host| host.to_str());
+        names.extend(hosts.map(|host| host.trim_end_matches('.')).filter(|host| is_dns_name(host)).map(str::to_owned));
+    }
+    names.into_iter().collect()
+}
+
+/// Returns false for a host that no certificate can name. With it the gateway would get no leaf at all.
+fn is_dns_name(host: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    host.strip_prefix("*.").unwrap_or(host).split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
 }
 
 impl ApiListener {
     /// Reads the bound routes. A route that no longer names the listener is left out at once, before the leader has unbound it.
-    fn read_routes(&mut self, reader: &mut Reader<'_>, gateway: &GoStr, bound: &BoundApiGatewayListener) {
+    fn read_routes(
+        &mut self,
+        reader: &mut Reader<'_>,
+        gateway: &GoStr,
+        bound: &BoundApiGatewayListener,
+        limits: &mut BTreeMap<GoStr, UpstreamLimits>,
+    ) {
+        let mut add = |name: &GoStr, rest: &Rest| {
+            if let Some(own) = SERVICE_LIMITS.get(rest) {
+                limits.entry(name.clone()).or_insert(own);
+            }
+            name.clone()
+        };
         let names_listener = |parents: &List<ResourceReference>| {
             parents.iter().flatten().any(|parent| {
                 let is_gateway =
@@ -102,13 +155,18 @@ impl ApiListener {
                 Some(ConfigEntry::HttpRoute(route)) if names_listener(&route.parents) => {
                     let services = route.rules.iter().flatten().flat_map(|rule| rule.services.iter().flatten());
                     let known = self.services.len();
-                    self.services.extend(services.map(|service| service.name.clone()));
+                    self.services.extend(services.map(|service| add(&service.name, &service.rest)));
                     if self.services.len() > known {
                         self.http_routes.push(route);
                     }
                 }
                 Some(ConfigEntry::TcpRoute(route)) if names_listener(&route.parents) => {
-                    self.services.extend(route.services.iter().flatten().map(|service| service.name.clone()));
+                    let Some(service) = route.services.iter().flatten().next() else { continue };
+                    if self.services.is_empty() {
+                        let sds = SERVICE_TLS.get(&service.rest).and_then(|tls| tls.sds);
+                        self.tcp_certificate = sds.filter(|sds| !sds.cert_resource.is_empty());
+                    }
+                    self.services.push(add(&service.name, &service.rest));
                 }
                 _ => {}
             }

@@ -9,13 +9,18 @@ use proconsul_envoy::{
     listener::{Filter, FilterChain},
     tls::{CommonTlsContext, SdsSecretConfig, Secret, TlsParameters, secret},
 };
-use proconsul_structs::config_entry::{ApiGatewayListenerProtocol, TlsVersion};
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{config_entry::GatewayTlsSdsConfig, newer::entry_fields::speaks_http2};
 use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
 
 use super::{
+    api_headers::HeaderSettings,
+    api_limits,
+    api_tls::ListenerTls,
     config::GatewaySettings,
     edge::{EdgePort, STAT_PREFIX},
     http_routes::virtual_hosts,
+    ingress::sds_context,
 };
 use crate::{
     needs::gateways::{ApiGateway, ApiListener, ListenerCertificate},
@@ -34,26 +39,38 @@ pub(super) fn translate(
     needs: &ApiGateway,
     out: &mut Messages,
 ) -> Result<(), TranslateError> {
+    let over_http2 = needs.listeners.iter().filter(|bound| speaks_http2(&bound.listener));
+    let over_http2: BTreeSet<_> = over_http2.flat_map(|bound| &bound.services).collect();
     let mut with_clusters = BTreeSet::new();
     for bound in &needs.listeners {
-        let is_http = bound.listener.protocol == ApiGatewayListenerProtocol::Http;
-        let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
+        let protocol = Protocol::named(&GoStr::from(&bound.listener.protocol));
         let port = EdgePort { context, settings, upstreams: &needs.upstreams, port: bound.listener.port, protocol };
         for service in bound.services.iter().filter(|service| with_clusters.insert(*service)) {
-            port.add_clusters(service, out)?;
+            // A service has one set of clusters for all listeners. They speak HTTP/2 only if the service does.
+            let own = port.chain(service).map(|chain| chain.protocol()).filter(|_| over_http2.contains(service));
+            let first = out.clusters.len();
+            EdgePort { protocol: own.unwrap_or(protocol), ..port }.add_clusters(service, out)?;
+            let clusters = out.clusters.get_mut(first..).unwrap_or_default();
+            api_limits::apply(clusters, needs.defaults.as_ref(), needs.limits.get(service));
         }
-        let inspects_tls = !bound.certificates.is_empty();
-        if is_http {
+        let bound = &mut bound.clone();
+        let tls = &ListenerTls::of(&needs.tls, bound, &context.warnings);
+        let inspects_tls = !bound.certificates.is_empty() || tls.uses_sds();
+        if protocol.is_http() {
             let route_name = port.port.to_string();
+            let headers = HeaderSettings::read(context, &bound.listener);
             let hosts = virtual_hosts(&port, bound)?;
-            if !hosts.is_empty() {
-                out.routes.push(context.route_configuration(&route_name, hosts));
+            // Envoy waits for a listener's routes, so they are sent even if all of them were left out for their certificates.
+            if !hosts.is_empty() || bound.http_routes.is_empty() {
+                out.routes.push(headers.in_routes(context.route_configuration(&route_name, hosts)));
             }
             let normalizes = asks_for_normalization(context);
             let filter = |certificate: Option<&str>| {
-                port.http_filter(certificate.unwrap_or(&route_name), &route_name, normalizes)
+                let filter = port.http_filter(certificate.unwrap_or(&route_name), &route_name, normalizes)?;
+                Ok(headers.in_filter(filter))
             };
-            port.add_listeners("http", &filter_chains(&port, needs, bound, &filter)?, inspects_tls, out);
+            let name = bound.listener.protocol.to_string();
+            port.add_listeners(&name, &filter_chains(&port, needs, bound, tls, &filter)?, inspects_tls, out);
         } else if let Some(service) = bound.services.first() {
             let Some((stat_name, cluster)) = port.tcp_target(service) else { continue };
             let filter = |certificate: Option<&str>| {
@@ -62,7 +79,7 @@ pub(super) fn translate(
             };
             port.add_listeners(
                 &service.to_str_lossy(),
-                &filter_chains(&port, needs, bound, &filter)?,
+                &filter_chains(&port, needs, bound, tls, &filter)?,
                 inspects_tls,
                 out,
             );
@@ -86,27 +103,44 @@ fn asks_for_normalization(context: &Context<'_>) -> bool {
 /// Returns a listener's filter chains. `filter` builds the filter of a chain, from the name of the chain's certificate if it has one.
 ///
 /// One certificate serves all connections. Several certificates are chosen by SNI, and the gateway's leaf serves the other connections.
-/// Without certificates, any TLS setting makes the listener present the leaf.
+/// Without certificates, any TLS setting makes the listener present the leaf. A route's certificate takes precedence for its host names.
 fn filter_chains(
     port: &EdgePort<'_>,
     needs: &ApiGateway,
     bound: &ApiListener,
+    tls: &ListenerTls,
     filter: &dyn Fn(Option<&str>) -> Result<Filter, TranslateError>,
 ) -> Result<Vec<FilterChain>, TranslateError> {
-    let tls = &bound.listener.tls;
-    let parameters = port.tls_parameters(&tls.min_version, &tls.max_version, items(&tls.cipher_suites))?;
+    let merged = &tls.merged;
+    let parameters =
+        port.tls_parameters(&merged.tls_min_version, &merged.tls_max_version, items(&merged.cipher_suites))?;
     let leaf = || port.leaf_socket(&needs.leaf, parameters.clone());
-    if bound.certificates.is_empty() {
-        let has_version = tls.min_version != TlsVersion::Unspecified || tls.max_version != TlsVersion::Unspecified;
-        let has_tls = has_version || !items(&tls.cipher_suites).is_empty() || !items(&tls.certificates).is_empty();
-        return Ok(vec![filter_chain(None, vec![filter(None)?], has_tls.then(leaf))]);
+    let sds_chain = |hosts: Option<Vec<String>>, sds: &GatewayTlsSdsConfig| -> Result<_, TranslateError> {
+        let socket = port.socket(sds_context(sds, parameters.clone()));
+        Ok(filter_chain(hosts.map(matching_sni), vec![filter(Some(&sds.cert_resource.to_str_lossy()))?], Some(socket)))
+    };
+    let mut by_certificate = BTreeMap::new();
+    for (host, sds) in &tls.by_host {
+        let (_, hosts) = by_certificate.entry((&sds.cluster_name, &sds.cert_resource)).or_insert((sds, Vec::new()));
+        hosts.push(host.clone());
+    }
+    let mut chains: Vec<_> =
+        by_certificate.into_values().map(|(sds, hosts)| sds_chain(Some(hosts), sds)).collect::<Result<_, _>>()?;
+    if let Some(sds) = &tls.sds {
+        chains.push(sds_chain(None, sds)?);
+        return Ok(chains);
+    } else if bound.certificates.is_empty() {
+        chains.push(filter_chain(None, vec![filter(None)?], merged.enabled.then(leaf)));
+        return Ok(chains);
     }
     let are_several = bound.certificates.len() > 1;
+    let is_free = |host: &String| !tls.by_host.contains_key(&host.to_ascii_lowercase());
     let hosts = bound.certificates.iter().map(|certificate| match certificate {
-        ListenerCertificate::Inline(entry) if are_several => Some(certificate_hosts(&entry.certificate)),
+        ListenerCertificate::Inline(entry) if are_several => {
+            Some(certificate_hosts(&entry.certificate).into_iter().filter(is_free).collect())
+        }
         _ => None,
     });
-    let mut chains = Vec::new();
     for (certificate, hosts) in bound.certificates.iter().zip(without_repeated(hosts.collect())) {
         if hosts.as_ref().is_some_and(Vec::is_empty) {
             continue;

@@ -9,10 +9,13 @@ use proconsul_envoy::route::{
     Route, RouteAction, VirtualHost, WeightedCluster, route_action::ClusterSpecifier, weighted_cluster::ClusterWeight,
 };
 use proconsul_msgpack::GoStr;
-use proconsul_structs::config_entry::{
-    HttpHeaderFilter, HttpHeaderMatchType, HttpHeaderModifiers, HttpMatch, HttpMatchMethod, HttpPathMatch,
-    HttpPathMatchType, HttpQueryMatchType, HttpRouteRule, HttpService, ServiceRoute, ServiceRouteDestination,
-    ServiceRouteHttpMatch, ServiceRouteHttpMatchHeader, ServiceRouteHttpMatchQueryParam, ServiceRouteMatch,
+use proconsul_structs::{
+    config_entry::{
+        HttpHeaderFilter, HttpHeaderMatchType, HttpHeaderModifiers, HttpMatch, HttpMatchMethod, HttpPathMatch,
+        HttpPathMatchType, HttpQueryMatchType, HttpRouteRule, HttpService, ServiceRoute, ServiceRouteDestination,
+        ServiceRouteHttpMatch, ServiceRouteHttpMatchHeader, ServiceRouteHttpMatchQueryParam, ServiceRouteMatch,
+    },
+    newer::entry_fields::INVERT,
 };
 use proconsul_types::ColdSort;
 
@@ -186,6 +189,7 @@ fn router_match(matching: &HttpMatch) -> ServiceRouteHttpMatch {
         prefix: when(header.matching == HttpHeaderMatchType::Prefix, &header.value),
         suffix: when(header.matching == HttpHeaderMatchType::Suffix, &header.value),
         regex: when(header.matching == HttpHeaderMatchType::RegularExpression, &header.value),
+        invert: INVERT.get(&header.rest).unwrap_or(false),
         ..Default::default()
     });
     let parameters = items(&matching.query).iter().map(|parameter| ServiceRouteHttpMatchQueryParam {

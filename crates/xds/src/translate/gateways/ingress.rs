@@ -18,7 +18,6 @@ use proconsul_envoy::{
 };
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    GoDuration,
     config_entry::{
         GatewayTlsConfig, GatewayTlsSdsConfig, IngressListener, IngressService, IngressServiceConfig,
         PassiveHealthCheck, TlsVersion,
@@ -28,6 +27,7 @@ use proconsul_structs::{
 use prost_types::Duration;
 
 use super::{
+    api_limits::merged_check,
     config::GatewaySettings,
     edge::{EdgePort, domains},
 };
@@ -150,7 +150,7 @@ fn own_certificate(service: &IngressService) -> Option<&GatewayTlsSdsConfig> {
 }
 
 /// Returns the gateway's TLS settings with each one replaced that the listener sets. A listener cannot turn TLS off.
-fn merged_tls(gateway: &GatewayTlsConfig, listener: Option<&GatewayTlsConfig>) -> GatewayTlsConfig {
+pub(super) fn merged_tls(gateway: &GatewayTlsConfig, listener: Option<&GatewayTlsConfig>) -> GatewayTlsConfig {
     let Some(listener) = listener else { return gateway.clone() };
     let version = |own: &TlsVersion, inherited: &TlsVersion| {
         if *own == TlsVersion::Unspecified { inherited.clone() } else { own.clone() }
@@ -166,7 +166,10 @@ fn merged_tls(gateway: &GatewayTlsConfig, listener: Option<&GatewayTlsConfig>) -
     }
 }
 
-fn merged_sds(inherited: Option<&GatewayTlsSdsConfig>, own: Option<&GatewayTlsSdsConfig>) -> GatewayTlsSdsConfig {
+pub(super) fn merged_sds(
+    inherited: Option<&GatewayTlsSdsConfig>,
+    own: Option<&GatewayTlsSdsConfig>,
+) -> GatewayTlsSdsConfig {
     let first_set = |field: fn(&GatewayTlsSdsConfig) -> &GoStr| {
         own.into_iter().chain(inherited).map(field).find(|text| !text.is_empty()).cloned().unwrap_or_default()
     };
@@ -195,7 +198,7 @@ fn listener_socket(
 }
 
 /// A context whose certificate Envoy fetches from a user's SDS server. The server's cluster is defined in Envoy's bootstrap.
-fn sds_context(sds: &GatewayTlsSdsConfig, parameters: TlsParameters) -> CommonTlsContext {
+pub(super) fn sds_context(sds: &GatewayTlsSdsConfig, parameters: TlsParameters) -> CommonTlsContext {
     let cluster = EnvoyGrpc { cluster_name: sds.cluster_name.to_string(), ..Default::default() };
     let service = GrpcService {
         target_specifier: Some(TargetSpecifier::EnvoyGrpc(cluster)),
@@ -238,11 +241,7 @@ fn apply_limits(cluster: &mut Cluster, defaults: Option<&IngressServiceConfig>, 
         (service.passive_health_check.unwrap_or_default(), defaults.passive_health_check.unwrap_or_default());
     let enforcing = |check: &PassiveHealthCheck| check.enforcing_consecutive_5xx.unwrap_or(0);
     cluster.outlier_detection = Some(outlier_detection(Some(&PassiveHealthCheck {
-        interval: if own.interval == GoDuration::ZERO { inherited.interval } else { own.interval },
-        max_failures: count(own.max_failures, inherited.max_failures).unwrap_or(0),
         enforcing_consecutive_5xx: count(enforcing(&own), enforcing(&inherited)),
-        max_ejection_percent: own.max_ejection_percent.or(inherited.max_ejection_percent),
-        base_ejection_time: own.base_ejection_time.or(inherited.base_ejection_time),
-        ..Default::default()
+        ..merged_check(&own, &inherited)
     })));
 }

@@ -1,4 +1,6 @@
 //! The rules in which gateways differ from Consul's, and the rules that the recordings of Consul cannot show.
+mod newer; // the fields of Consul 1.22 to 2.1
+
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 use proconsul_envoy::{
