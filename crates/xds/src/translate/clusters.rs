@@ -149,11 +149,10 @@ pub(crate) fn outlier_detection(check: Option<&PassiveHealthCheck>) -> OutlierDe
     let Some(check) = check else { return OutlierDetection::default() };
     OutlierDetection {
         interval: nonzero_duration(check.interval),
-        consecutive_5xx: Some(check.max_failures).filter(|count| *count != 0),
         enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
         max_ejection_percent: check.max_ejection_percent,
         base_ejection_time: check.base_ejection_time.map(duration),
-        ..Default::default()
+        ..super::newer::failure_thresholds(check)
     }
 }
 

@@ -120,6 +120,7 @@ impl Context<'_> {
             tracing: Some(self.tracing.as_ref().filter(|_| proxying.is_traced).cloned().unwrap_or_else(unsampled)),
             access_log: self.filter_logs.clone(),
             upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..Default::default() }],
+            max_request_headers_kb: self.settings.max_request_headers_kb,
             http2_protocol_options: protocol.is_http2().then(Default::default),
             forward_client_cert_details: client_certificate.unwrap_or_default().into(),
             set_current_client_cert_details: client_certificate.map(|_| whole_certificate()),

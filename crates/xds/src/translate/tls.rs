@@ -142,7 +142,8 @@ fn socket(context: Any) -> TransportSocket {
 
 fn mesh_parameters(config: Option<&MeshDirectionalTlsConfig>) -> TlsParameters {
     let convert = |config: &MeshDirectionalTlsConfig| {
-        parameters(&config.tls_min_version, &config.tls_max_version, items(&config.cipher_suites))
+        let known = parameters(&config.tls_min_version, &config.tls_max_version, items(&config.cipher_suites));
+        TlsParameters { ecdh_curves: super::newer::ecdh_curves(config), ..known }
     };
     config.map(convert).unwrap_or_default()
 }

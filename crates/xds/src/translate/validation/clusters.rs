@@ -29,6 +29,7 @@ pub(super) fn check(report: &Report<'_>, cluster: &mut Cluster) {
         positive("BaseEjectionTime", &mut detection.base_ejection_time);
         for (name, percent) in [
             ("EnforcingConsecutive5xx", &mut detection.enforcing_consecutive_5xx),
+            ("EnforcingConsecutiveGatewayFailure", &mut detection.enforcing_consecutive_gateway_failure),
             ("MaxEjectionPercent", &mut detection.max_ejection_percent),
         ] {
             percent.take_if(|it| !report.keeps(*it <= 100, format_args!("{name}, which must be at most 100")));
