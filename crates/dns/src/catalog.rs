@@ -66,6 +66,14 @@ pub trait Catalog {
     /// They cannot be looked up.
     fn instances(&self, lookup: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError>;
 
+    /// Healthy instances of the API gateways whose routes lead to the lookup's service.
+    ///
+    /// # Errors
+    /// They cannot be looked up.
+    fn api_gateways(&self, _: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError> {
+        Ok(Vec::new())
+    }
+
     /// A node.
     ///
     /// # Errors

@@ -91,6 +91,14 @@ pub fn parse(labels: &[&str], asked_type: u16) -> Option<Target> {
     }
 }
 
+/// Parses `<service>.api-gateway[.<datacenter>]`, for a name that [`parse`] does not take: a datacenter or a peer may be called
+/// `api-gateway` too.
+pub(crate) fn parse_api_gateway(labels: &[&str]) -> Option<(String, Place)> {
+    let at = labels.iter().rposition(|label| *label == "api-gateway")?;
+    let place = place(labels.get(at + 1..)?).filter(|place| place.peer.is_none())?;
+    Some(((*labels.get(at.checked_sub(1)?)?).to_owned(), place))
+}
+
 /// Removes the labels `<name>.port` from those behind the kind of a service's name, and returns the port's name.
 pub(crate) fn take_port_name<'a>(labels: &mut Vec<&'a str>, asked_type: u16) -> Option<&'a str> {
     let (Kind::Service, _, suffixes) = split(labels, asked_type)? else { return None };

@@ -11,12 +11,13 @@ use proconsul_budget::{TURN, move_to_pool, spend, within};
 use proconsul_structs::{
     HasQueryMeta, HasQueryOptions, Shared,
     catalog::{HealthFilterType, NodeSpecificRequest, ServiceSpecificRequest},
+    config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryQuery},
     health::CheckServiceNode,
-    methods::{catalog, health, prepared_query},
+    methods::{catalog, config_entry, health, prepared_query},
     node::Node,
     prepared_query::{PreparedQueryExecuteRequest, PreparedQueryExecuteResponse},
     query::{DcSpecificRequest, QueryOptions, QuerySource},
-    service::ServiceNode,
+    service::{ServiceKind, ServiceNode},
 };
 use proconsul_types::metric;
 
@@ -26,6 +27,9 @@ use crate::{Catalog, ExternalRecord, LookupError, NodeLookup, QueryLookup, Servi
 /// Maximum number of lookups that one response waits for: one for the queried name, and one for each CNAME target.
 const DEFERRED_MAX: usize = 16;
 
+/// Maximum number of API gateways, by name, in the response for one service. Each takes a lookup.
+const API_GATEWAYS_MAX: usize = 8;
+
 /// Age of the data above which a lookup counts in `dns.stale_queries`.
 const STALE_AGE: Duration = Duration::from_secs(5);
 
@@ -34,7 +38,12 @@ enum Lookup {
     Service(ServiceLookup),
     Node(NodeLookup),
     Query(QueryLookup),
-    VirtualIp { service: String, peer: String },
+    VirtualIp {
+        service: String,
+        peer: String,
+    },
+    /// The `bound-api-gateway` entries of a datacenter.
+    BoundGateways(String),
     Nodes,
     InstancesAt(String),
     External(String),
@@ -51,6 +60,7 @@ impl Lookup {
                 return Some(Destination::PreparedQuery(format!("{query}.{datacenter}").into()));
             }
             Self::VirtualIp { peer, .. } => (local, peer.as_str()),
+            Self::BoundGateways(datacenter) => (datacenter.as_str(), ""),
             Self::Nodes | Self::InstancesAt(_) => (local, ""),
             Self::External(_) => return None,
         };
@@ -210,6 +220,28 @@ impl<B: Backend> Catalog for Lookups<'_, B> {
             instances.iter_mut().for_each(wan::translate_instance);
         }
         Ok(instances)
+    }
+
+    fn api_gateways(&self, lookup: &ServiceLookup) -> Result<Vec<CheckServiceNode>, LookupError> {
+        let request = ConfigEntryQuery {
+            kind: ConfigEntryKind::BoundApiGateway,
+            datacenter: lookup.datacenter.as_str().into(),
+            query_options: self.options(),
+            ..ConfigEntryQuery::default()
+        };
+        let reply = self.read::<config_entry::List>(Lookup::BoundGateways(lookup.datacenter.clone()), request)?;
+        let gateways = reply.entries.iter().flatten().filter(|entry| {
+            let ConfigEntry::BoundApiGateway(bound) = entry else { return false };
+            let mut services = bound.services.iter().flat_map(|services| &services.0);
+            spend(bound.services.as_ref().map_or(0, |services| services.0.len()));
+            services.any(|(service, _)| service.name.eq_ignore_ascii_case(lookup.service.as_bytes()))
+        });
+        let mut found = Vec::new();
+        for gateway in gateways.take(API_GATEWAYS_MAX) {
+            found.extend(self.instances(&ServiceLookup { service: gateway.name().to_string(), ..lookup.clone() })?);
+        }
+        found.retain(|one| one.service.as_ref().is_some_and(|service| service.kind == ServiceKind::ApiGateway));
+        Ok(found)
     }
 
     fn prepared_query(&self, lookup: &QueryLookup) -> Result<Option<PreparedQueryExecuteResponse>, LookupError> {

@@ -46,8 +46,16 @@ impl<C: Catalog> Responder<'_, C> {
         let before = self.before_domain(&name);
         let mut labels = name::labels(before);
         let port_name = target::take_port_name(&mut labels, query.record_type);
-        let target = target::parse(&labels, query.record_type).ok_or(Failure::NotFound)?;
         let only_passing = self.settings.only_passing;
+        let Some(target) = target::parse(&labels, query.record_type) else {
+            let (service, place) = target::parse_api_gateway(&labels).ok_or(Failure::NotFound)?;
+            let datacenter = self.datacenter(place);
+            return self.api_gateways(
+                query,
+                &ServiceLookup { service, datacenter, only_passing, ..ServiceLookup::default() },
+                to,
+            );
+        };
         match target {
             Target::Service { name: service, tag, place } => {
                 let (datacenter, peer) = self.datacenter_and_peer(place);

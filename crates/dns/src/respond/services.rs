@@ -61,6 +61,18 @@ impl<C: Catalog> Responder<'_, C> {
         self.add_instances(query, &found, self.settings.ttl_of(&lookup.service), to)
     }
 
+    /// Answers with the instances of the API gateways in front of a service, in random order.
+    pub(super) fn api_gateways(
+        &mut self,
+        query: Query<'_>,
+        lookup: &ServiceLookup,
+        to: &mut Sections,
+    ) -> Result<(), Failure> {
+        let mut found = self.catalog.api_gateways(lookup)?;
+        self.shuffle.list(&mut found);
+        self.add_instances(query, &found, self.settings.ttl_of(&lookup.service), to)
+    }
+
     /// Answers with the instances that a prepared query finds, in its order. Its time to live goes before the service's.
     pub(super) fn prepared(
         &mut self,
