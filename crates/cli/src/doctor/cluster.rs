@@ -1,5 +1,6 @@
 //! `proconsul doctor cluster`: asks a proconsul or Consul cluster about its servers and its data. It changes nothing.
 mod diagnose; // from facts to findings
+mod stored_only; // fields of config entries that have no effect
 mod versions; // versions of Consul, and features of newer ones
 
 use std::{
@@ -61,6 +62,8 @@ struct Facts {
     /// Servers and client agents whose version is known.
     agents: Vec<Agent>,
     newer_addresses: NewerAddresses,
+    /// Fields of config entries that have no effect.
+    stored_only: Vec<String>,
     /// Spellings of each service name that has more than one.
     spellings: Vec<BTreeSet<GoStr>>,
     /// Failure of the question to the server of the command line, which is asked only if it knows no leader.
@@ -146,6 +149,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
             Ok((snapshot, is_secondary)) => {
                 facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));
                 facts.newer_addresses = NewerAddresses::of(&snapshot.tables);
+                facts.stored_only = stored_only::fields(&snapshot.tables);
                 facts.spellings = spellings::conflicts(&snapshot.tables);
             }
             Err(error) => facts.unanswered.push(format!("the leader tasks in use are not known: {error:#}")),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use proconsul_structs::operator::SerfStatus;
 use proconsul_types::ColdSort;
 
-use super::{Facts, Failure, Peer, versions};
+use super::{Facts, Failure, Peer, stored_only, versions};
 use crate::doctor::finding::{Cause, Finding, note, problem, warning};
 
 /// Words in the error with which a proconsul server withholds its figures, so that Consul's autopilot gives it no vote.
@@ -23,6 +23,7 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
     }));
     findings.extend(of_acls(facts));
     findings.extend(versions::diagnose(&facts.agents, &facts.newer_addresses));
+    findings.extend(stored_only::diagnose(&facts.stored_only));
     findings.extend(facts.unanswered.iter().map(|error| problem(Cause::NotExamined, error, "")));
     findings.extend(facts.duties.iter().flatten().map(|duty| {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);

@@ -116,7 +116,7 @@ pub(super) fn diagnose(agents: &[Agent], addresses: &NewerAddresses) -> Vec<Find
 }
 
 /// Joins the first names, and counts the rest; `None`: there are none.
-fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
+pub(super) fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
     let shown = names.by_ref().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
     match names.count() {
         0 => Some(shown).filter(|shown| !shown.is_empty()),

@@ -1,0 +1,26 @@
+//! Fields of config entries that proconsul stores, and gives to no proxy.
+use proconsul_state::{Tables, WatchSet};
+use proconsul_structs::{
+    config_entry::ConfigEntry,
+    newer::entry_fields::{Effect, used_by},
+};
+
+use super::versions::listed;
+use crate::doctor::finding::{Cause, Finding, warning};
+
+/// Lists each such field with its entry.
+pub(super) fn fields(tables: &Tables) -> Vec<String> {
+    let (_, entries) = tables.records::<ConfigEntry>(&mut WatchSet::off());
+    let mut found = Vec::new();
+    for entry in entries {
+        let idle = used_by(&entry).into_iter().filter(|field| field.effect == Effect::StoredOnly);
+        found.extend(idle.map(|field| format!("{} of {}/{}", field.path, entry.kind(), entry.name())));
+    }
+    found
+}
+
+pub(super) fn diagnose(fields: &[String]) -> Option<Finding> {
+    let names = listed(fields.iter().map(|field| crate::print::printable(field)))?;
+    let what = format!("config entries have fields that proconsul stores but does not apply: {names}");
+    Some(warning(Cause::NewerFeature, what, "remove these fields, or let Consul configure the proxies that need them"))
+}
