@@ -46,7 +46,7 @@ pub(super) static AUTO_CONFIG: Keys = Keys(&[
     ),
     key("server_addresses", Texts).applies(
         |to, value| addresses::store_all(to, addresses::AUTO_CONFIG_SERVERS, value),
-        "servers to ask: `HOST`, `HOST:PORT` or `exec=COMMAND`; the default port is `ports.server`",
+        "servers to ask: `HOST`, `HOST:PORT`, `provider=…` or `exec=COMMAND`; the default port is `ports.server`",
     ),
     key("dns_sans", Texts).applies(
         |to, value| fields::list(to, value, |to| &mut to.client.auto_config.dns_sans),
@@ -130,12 +130,14 @@ pub(super) static CONNECT: Keys = Keys(&[
         .sets(connect::enabled, "the service mesh, with its [certificate authority](mesh/connect-ca.md)"),
     key("ca_provider", Text)
         .default("consul")
-        .sets(connect::ca_provider, "CA provider of a new cluster; only `consul` is supported"),
+        .sets(connect::ca_provider, "CA provider of a new cluster: `consul` or `vault`"),
     key("ca_config", Free)
         .sets(connect::ca_config, "[CA configuration](mesh/connect-ca.md#configuration) of a new cluster"),
     key("enable_mesh_gateway_wan_federation", Bool)
         .default("false")
         .sets(gateways::enable, "send WAN gossip through mesh gateways; needs the certificates of `tls.internal_rpc`"),
+    key("virtual_ip_cidr_v4", Text).default("240.0.0.0/4").harmful("virtual IPs are assigned from 240.0.0.0/4"),
+    key("virtual_ip_cidr_v6", Text).harmful("proconsul assigns no IPv6 virtual IPs"),
     key("test_ca_leaf_root_change_spread", Duration).obsolete(),
 ]);
 
@@ -208,10 +210,9 @@ pub(super) static LIMITS: Keys = Keys(&[
         set::rpc_handshake_timeout,
         "time in which a new connection to the server port must select its protocol; 0: no limit",
     ),
-    key("rpc_max_burst", Int).default("1000").applies(
-        |to, value| fields::count(to, value, |all| &mut all.node.rpc_max_burst),
-        "RPCs that may be made at once within `limits.rpc_rate`",
-    ),
+    key("rpc_max_burst", Int)
+        .default("1000")
+        .applies(node::rpc_max_burst, "RPCs that may be made at once within `limits.rpc_rate`"),
     key("rpc_max_conns_per_client", Int).default("100").sets(
         set::rpc_max_conns_per_client,
         "connections to the server port that one client address may hold; 0: no limit",
@@ -352,7 +353,17 @@ pub(super) static AUDIT: Keys =
 pub(super) static SEGMENT: Keys =
     Keys(&[key("advertise", Text), key("bind", Text), key("name", Text), key("port", Int), key("rpc_listener", Bool)]);
 
-pub(super) static REPORTING: Keys = Keys(&[key("license", Table(&LICENSE))]);
+pub(super) static REPORTING: Keys =
+    Keys(&[key("license", Table(&LICENSE)), key("snapshot_retention_time", Text).enterprise()]);
+
+pub(super) static FEATURE_GATES: Keys = Keys(&[key("bootstrap", Table(&GATES))]);
+
+static GATES: Keys = Keys(&[
+    key("api-gateway-upstream-routing", Bool),
+    key("consul-ai", Bool),
+    key("localized-dns", Bool),
+    key("peering-multiport-upstreams", Bool),
+]);
 
 pub(super) static OLD_RAFT_BOLTDB: Keys = Keys(&[key("nofreelistsync", Bool)]);
 
