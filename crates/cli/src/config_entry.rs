@@ -11,6 +11,7 @@ use proconsul_msgpack::{GoStr, Value};
 use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryOp, ConfigEntryQuery, ConfigEntryRequest},
     methods::config_entry as methods,
+    newer::entry_fields::{Effect, used_by},
     proxy::MutualTlsMode,
     query::QueryOptions,
     raft::RaftIndex,
@@ -136,6 +137,9 @@ async fn write(Write { file, change }: &Write) -> Result<Output> {
     let title = title(&request.entry);
     let written = change.remote.call::<methods::Apply>(&request).await;
     ensure!(written.with_context(|| format!("writing config entry {title}"))?, "Config entry not updated: {title}");
+    for field in used_by(&request.entry).iter().filter(|field| field.effect == Effect::StoredOnly) {
+        eprintln!("WARNING: proconsul stores {} but does not apply it to any proxy.", field.path);
+    }
     if weakens_mutual_tls(&request.entry) {
         eprintln!(
             "WARNING: services with MutualTLSMode=permissive accept plaintext, which no intention covers. List them: \

@@ -21,7 +21,7 @@ const KEPT: &[(&str, &str)] = &[
     ("ApiGatewayListener", "Hostname"),
     ("ApiGatewayTlsConfiguration", "Certificates"),
     ("ExposePath", "ParsedFromCheck"),
-    ("GatewayTlsConfig", "Enabled"),
+    ("ExtAuthz GatewayTlsConfig", "Enabled"),
     ("IngressGateway", "Listeners"),
     ("IngressListener", "Port"),
     ("IngressService", "Hosts"),
