@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use proconsul_envoy::{
-    core::transport_socket,
+    core::{config_source::ConfigSourceSpecifier, transport_socket},
     hcm::{HttpConnectionManager, http_connection_manager::ServerHeaderTransformation},
     listener::{FilterChain, filter::ConfigType},
     tls::{DownstreamTlsContext, UpstreamTlsContext},
@@ -55,8 +55,10 @@ fn certificates(snapshot: &Snapshot) -> String {
             return "plaintext".to_owned();
         };
         let common = unpack::<DownstreamTlsContext>(&config).unwrap().common_tls_context.unwrap();
-        let from_server =
-            common.tls_certificate_sds_secret_configs.iter().find(|it| format!("{it:?}").contains("\"vault\""));
+        let from_server = common.tls_certificate_sds_secret_configs.iter().find(|secret| {
+            let source = secret.sds_config.as_ref().and_then(|it| it.config_source_specifier.as_ref());
+            matches!(source, Some(ConfigSourceSpecifier::ApiConfigSource(_)))
+        });
         format!("{names}={}", from_server.map_or("leaf", |secret| &secret.name))
     };
     translated(snapshot).listeners.iter().flat_map(|it| &it.filter_chains).map(describe).collect::<Vec<_>>().join(" ")
