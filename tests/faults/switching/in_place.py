@@ -97,7 +97,7 @@ class _Datacenter:
         for host in self.hosts:
             host.serves()
         for number in range(_BALLAST):
-            write = partial(self.servers[0].api, "PUT", f"kv/ballast/{number}", bytes([number]) * 600_000)
+            write = partial(self.servers[0].api, "PUT", f"kv/ballast/{number}", b"x" * 600_000)
             wait_for("a large value is written", write, 90)
         self.voters = self._await_health()
         self.root = wait_for("a root", lambda: self.agents[0].api("GET", "connect/ca/roots")["ActiveRootID"], 60)
