@@ -213,3 +213,14 @@ fn connections_to_an_upstream_that_is_left_out_do_not_pass_through() {
     let matching = json!({"prefixRanges": [{"addressPrefix": "240.0.0.1", "prefixLen": 32}]});
     assert_eq!(outbound["filterChains"], json!([{"filterChainMatch": matching}]));
 }
+
+#[test]
+fn a_transparent_proxy_that_binds_to_ipv6_also_takes_redirected_ipv6_connections() {
+    let ipv6 = json!([{"address": {"socketAddress": {"address": "::1", "portValue": 15001}}}]);
+    for (bind_address, expected) in [("::", ipv6), ("0.0.0.0", json!(null))] {
+        let mut needs = Sidecar::default();
+        needs.upstreams.implicit.insert(UpstreamId::service("db".into()));
+        let translation = translate(&[("bind_address", bind_address)], needs).unwrap();
+        assert_eq!(listener(&translation.shared, "outbound_listener:127.0.0.1:15001")["additionalAddresses"], expected);
+    }
+}

@@ -3,7 +3,10 @@
 //! Its filter chains match the address that the application has dialled: the virtual IP of an upstream, an instance that is dialled
 //! directly, or a destination behind a terminating gateway. Every other connection goes to its original address without mTLS, unless
 //! the `mesh` entry has `MeshDestinationsOnly`.
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv6Addr,
+};
 
 use proconsul_envoy::{
     cluster::{
@@ -11,7 +14,7 @@ use proconsul_envoy::{
         cluster::{DiscoveryType, LbPolicy},
     },
     core::TrafficDirection,
-    listener::{FilterChain, FilterChainMatch, Listener},
+    listener::{AdditionalAddress, FilterChain, FilterChainMatch, Listener},
     route::VirtualHost,
 };
 use proconsul_msgpack::GoStr;
@@ -31,7 +34,7 @@ use crate::{
         proxying::Proxying,
         routes::{route_for_all, to_cluster, virtual_host},
         settings::{DEFAULT_CONNECT_TIMEOUT_MS, Protocol},
-        values::{duration, host_range, milliseconds, strings},
+        values::{duration, host_range, milliseconds, socket_address, strings},
     },
 };
 
@@ -46,16 +49,19 @@ pub(super) fn add(
     out: &mut Messages,
 ) -> Result<(), TranslateError> {
     let port = Some(context.snapshot.proxy.transparent_proxy.outbound_listener_port).filter(|port| *port != 0);
+    let port = port.unwrap_or(DEFAULT_OUTBOUND_PORT);
     let mut listener = Listener {
         listener_filters: vec![original_destination()],
         filter_chains,
-        ..context.listener(
-            OUTBOUND_LISTENER,
-            "127.0.0.1",
-            port.unwrap_or(DEFAULT_OUTBOUND_PORT),
-            TrafficDirection::Outbound,
-        )
+        ..context.listener(OUTBOUND_LISTENER, "127.0.0.1", port, TrafficDirection::Outbound)
     };
+    // Redirected IPv6 connections arrive at ::1. Envoy rejects the whole listener on a host without IPv6, so the proxy has to show
+    // that it has IPv6.
+    if context.settings.bind_address.parse::<Ipv6Addr>().is_ok() {
+        listener
+            .additional_addresses
+            .push(AdditionalAddress { address: socket_address("::1", port), ..Default::default() });
+    }
     add_destinations(context, needs, &mut listener, out)?;
     for upstream in needs.upstreams.chains.values() {
         let add = |out: &mut Messages| add_direct_targets(context, upstream, &mut listener, out);
