@@ -103,7 +103,7 @@ pub(crate) enum Command {
     /// Manage intentions, which allow or deny connections between services.
     #[command(subcommand)]
     Intention(Box<crate::intention::Command>),
-    /// Start Envoy for the service mesh, and manage its certificate authority.
+    /// Start Envoy, redirect traffic to it, expose services, and manage the mesh's certificate authority.
     #[command(subcommand)]
     Connect(Box<crate::connect::Command>),
     /// Manage peerings, which share services with other proconsul or Consul clusters.
@@ -119,6 +119,9 @@ pub(crate) enum Command {
     /// Show how a proconsul or Consul cluster routes the traffic of a service, or what a proxy is sent.
     #[command(subcommand)]
     Explain(Box<crate::explain::Command>),
+    /// Find out why a service does not reach an upstream through its Envoy.
+    #[command(subcommand)]
+    Troubleshoot(crate::troubleshoot::Command),
     /// Test every route of a server, or examine a cluster, and explain each failed check.
     Doctor(crate::doctor::Arguments),
     /// Put load on a proconsul or Consul test server, and print latencies.

@@ -1,7 +1,10 @@
-//! `proconsul connect ca`: the configuration of the mesh's certificate authority, over the server port or the HTTP API.
+//! `proconsul connect`, and its command `ca`: the configuration of the certificate authority, over the server port or the HTTP API.
 //!
 //! Source: Consul 1.21.4, flags and output of `consul connect ca`.
-use std::path::PathBuf;
+pub(crate) mod expose; // connect expose
+pub(crate) mod redirect; // connect redirect-traffic
+
+use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
@@ -15,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::runtime;
 
 use crate::{
+    api::block_on,
     daily::envoy,
     input,
     operator::{Output, Remote, boolean},
@@ -32,6 +36,11 @@ pub(crate) enum Command {
     /// Start Envoy as a sidecar or a gateway, or print its bootstrap.
     #[command(after_help = envoy::HELP)]
     Envoy(Box<envoy::Arguments>),
+    /// Make a service reachable through a listener of an ingress gateway.
+    Expose(Box<expose::Arguments>),
+    /// Redirect the TCP traffic of this host to its transparent proxy, with nftables.
+    #[command(after_help = redirect::HELP)]
+    RedirectTraffic(Box<redirect::Arguments>),
     #[command(hide = true, about = crate::left_out::PROXY)]
     Proxy,
 }
@@ -64,6 +73,18 @@ pub(crate) fn run(command: &Ca, json: bool) -> Result<()> {
     };
     output.print(json);
     Ok(())
+}
+
+/// Runs a command that fails as Consul's does: its error has no prefix, and its exit code is 1.
+pub(crate) fn finish(command: impl Future<Output = Result<()>>) -> ExitCode {
+    match block_on(Box::pin(command)) {
+        Ok(()) if print::has_failed() => ExitCode::FAILURE,
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error:#}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 async fn get_config(remote: &Remote) -> Result<Output> {

@@ -7,8 +7,8 @@ mod text; // intentions as text
 use std::{path::Path, process};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-pub(crate) use arguments::Command;
-use arguments::{Check, Create, Match, Named, service};
+use arguments::{Check, Create, Match, Named};
+pub(crate) use arguments::{Command, service};
 use proconsul_entries::loose::{self, Mode};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{

@@ -36,6 +36,7 @@ mod rpc; // proconsul rpc
 mod server; // proconsul server and agent
 mod snapshot; // proconsul snapshot
 mod tls; // proconsul tls
+mod troubleshoot; // proconsul troubleshoot
 mod validate; // proconsul validate
 
 use std::process::ExitCode;
@@ -82,6 +83,10 @@ pub fn run() -> ExitCode {
         cli::Command::Connect(command) => match *command {
             connect::Command::Ca(command) => connect::run(&command, json),
             connect::Command::Envoy(arguments) => return daily::run_envoy(&arguments),
+            connect::Command::Expose(arguments) => return connect::finish(connect::expose::run(&arguments, json)),
+            connect::Command::RedirectTraffic(arguments) => {
+                return connect::finish(connect::redirect::run(&arguments, json));
+            }
             connect::Command::Proxy => Err(anyhow::anyhow!(left_out::PROXY)),
         },
         cli::Command::Exec => Err(anyhow::anyhow!(left_out::EXEC)),
@@ -101,6 +106,7 @@ pub fn run() -> ExitCode {
         }
         cli::Command::Decode(arguments) => decode::run(&arguments, json),
         cli::Command::Explain(command) => explain::run(&command, json),
+        cli::Command::Troubleshoot(command) => troubleshoot::run(&command, json).map(|code| success = code),
         cli::Command::Doctor(arguments) => doctor::run(&arguments, json),
         cli::Command::Bench(arguments) => bench::run(&arguments, json),
         cli::Command::GrpcProxy(arguments) => grpc_proxy::run(&arguments, json),

@@ -6,7 +6,10 @@ const GROUPS: [(&str, &str); 5] = [
     ("Run a node", "agent server validate reload maint join leave migrate"),
     ("Use a cluster", "kv catalog services watch lock event config intention connect resource login logout"),
     ("Administer a cluster", "operator acl peering snapshot keyring force-leave"),
-    ("Inspect", "doctor explain members servers info monitor debug top conns streams proxies slow rtt routes"),
+    (
+        "Inspect",
+        "doctor troubleshoot explain members servers info monitor debug top conns streams proxies slow rtt routes",
+    ),
     ("Tools", "rpc decode bench grpc-proxy tls keygen completion version"),
 ];
 
@@ -44,7 +47,7 @@ mod tests {
         assert_eq!(grouped, visible, "add a new command to GROUPS");
 
         let help = Cli::from_words(vec!["proconsul".into(), "--help".into()]).unwrap_err().to_string();
-        assert!(help.contains("\nUse a cluster:\n  kv           Read, write"), "{help}");
+        assert!(help.contains("\nUse a cluster:\n  kv            Read, write"), "{help}");
         assert!(help.contains("\nOptions:\n      --json") && help.contains("\n\nExit codes:"), "{help}");
     }
 }

@@ -19,7 +19,7 @@ use crate::config::parse_bool;
 
 /// Commands that Consul has too, besides the daily commands.
 const CONSULS_COMMANDS: &str = "acl agent config connect event exec force-leave intention join keygen keyring leave members operator \
-    peering rtt snapshot tls validate version";
+    peering rtt snapshot tls troubleshoot validate version";
 
 /// Commands without arguments that reject an argument, with their subcommands. Consul's other commands ignore it.
 const REJECT_ARGUMENTS: [&str; 8] =

@@ -86,7 +86,7 @@ pub(crate) struct Match {
 }
 
 /// Reads `[[default/]default/]NAME`.
-pub(super) fn service(text: &str) -> Result<GoStr> {
+pub(crate) fn service(text: &str) -> Result<GoStr> {
     let mut parts = text.rsplitn(3, '/').map(GoStr::from);
     let name = parts.next().filter(|name| !name.is_empty()).context("the name of a service is missing")?;
     ensure!(

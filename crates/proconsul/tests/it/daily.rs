@@ -6,6 +6,7 @@
 #[cfg(target_os = "linux")]
 mod inheritance; // what child programs inherit, and signals
 mod locks; // locks that are lost
+mod mesh; // connect expose, connect redirect-traffic and troubleshoot
 mod operations; // debug, resource, operator usage and operator feature
 #[cfg(target_os = "linux")]
 mod package; // the scripts and the unit in dist

@@ -1,5 +1,10 @@
-//! Runs the commands of docs/envoy.md, with each port replaced by one that the operating system picks.
-use std::{env, path::Path, process::Command};
+//! Runs the commands of docs/envoy.md: its first part on ports that the operating system picks, and its second in a network namespace.
+use std::{
+    env, fs,
+    io::{self, Write},
+    path::Path,
+    process::Command,
+};
 
 use tempfile::TempDir;
 
@@ -9,6 +14,21 @@ use crate::{
     manual::commands_of,
     support::{BINARY, ReservedPort, err, out},
 };
+
+/// Returns the page's commands before the section about the transparent proxy, and the commands of that section.
+fn parts() -> (Vec<String>, Vec<String>) {
+    let mut first = commands_of("docs/envoy.md");
+    let second = first.split_off(first.iter().position(|command| command.starts_with("ip link")).unwrap());
+    (first, second)
+}
+
+fn search_path() -> String {
+    format!("{}:{}", Path::new(BINARY).parent().unwrap().display(), env::var("PATH").unwrap())
+}
+
+fn is_long_running(script: &str) -> bool {
+    ["agent -dev", "http.server", "connect envoy"].into_iter().any(|words| script.contains(words))
+}
 
 #[test]
 fn two_services_talk_until_an_intention_denies_it() {
@@ -39,14 +59,14 @@ fn two_services_talk_until_an_intention_denies_it() {
     let shell = |script: &str| {
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("exec {script}")).current_dir(folder.path());
-        command.env("PATH", format!("{}:{}", Path::new(BINARY).parent().unwrap().display(), env::var("PATH").unwrap()));
+        command.env("PATH", search_path());
         command
             .env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http}"))
             .env("PROCONSUL_ADMIN", format!("127.0.0.1:{admin}"));
         command.env("CONSUL_GRPC_ADDR", grpc.address.to_string());
         command
     };
-    let commands = commands_of("docs/envoy.md");
+    let (commands, _) = parts();
     for (old, _) in &replacements {
         assert!(commands.iter().any(|command| command.contains(*old)), "the page no longer has {old:?}");
     }
@@ -54,7 +74,7 @@ fn two_services_talk_until_an_intention_denies_it() {
     let mut is_denied = false;
     for command in commands {
         let script = replacements.iter().fold(command, |script, (old, new)| script.replace(*old, new));
-        if ["agent -dev", "http.server", "connect envoy"].into_iter().any(|words| script.contains(words)) {
+        if is_long_running(&script) {
             running.push(Background::start(&mut shell(&script)));
             continue;
         }
@@ -62,6 +82,7 @@ fn two_services_talk_until_an_intention_denies_it() {
             ["curl", ..] if is_denied => (false, "curl: (5"),
             ["curl", ..] => (true, "services.hcl"),
             [_, "proxies" | "explain", ..] => (true, "web-sidecar-proxy"),
+            [_, "troubleshoot", ..] => (true, "No problem found"),
             // The page's server has no ACLs.
             [_, "acl", ..] => (false, "ACL"),
             _ => (true, ""),
@@ -74,4 +95,47 @@ fn two_services_talk_until_an_intention_denies_it() {
         is_denied |= script.contains("-deny");
     }
     assert!(is_denied && running.len() == 4, "the page has changed");
+}
+
+#[test]
+fn a_transparent_proxy_carries_a_call_to_a_virtual_ip_until_an_intention_denies_it() {
+    if !is_installed() {
+        return;
+    }
+    let probe = "ip link && nft list ruleset && setpriv --reuid 1234 true && dig -v";
+    if !Command::new("unshare").args(["--net", "sh", "-c", probe]).output().is_ok_and(|it| it.status.success()) {
+        // The test harness would hide the output of `eprintln!`.
+        let _closed = writeln!(io::stderr(), "skipped the guide's transparent proxy: it needs root, ip, nft and dig");
+        return;
+    }
+    let folder = TempDir::new().unwrap();
+    let holder = Background::start(Command::new("unshare").args(["--net", "sh", "-c", "echo ready; exec sleep 3600"]));
+    // Before that line, the holder may still be in the machine's own namespace.
+    until("the namespace", || fs::read_to_string(holder.log.path()).unwrap(), |log| log.contains("ready"));
+    let shell = |script: &str| {
+        // The proxy's user must be able to read programs in a private directory.
+        let script = script.replace("setpriv", "setpriv --inh-caps +dac_override --ambient-caps +dac_override");
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/proc/{}/ns/net", holder.child.id())).args(["sh", "-c", &format!("exec {script}")]);
+        command.current_dir(folder.path()).env_clear().env("PATH", search_path());
+        command
+    };
+    let expect = |script: &str, succeeds: bool, text: &str| {
+        let run = || shell(script).output().unwrap();
+        until(script, run, |it| it.status.success() == succeeds && (out(it) + &err(it)).contains(text));
+    };
+    let (_, commands) = parts();
+    let mut running = Vec::new();
+    for script in &commands {
+        match script.split(' ').collect::<Vec<_>>()[..] {
+            _ if is_long_running(script) => running.push(Background::start(&mut shell(script))),
+            ["curl", ..] => expect(script, true, "transparent.hcl"),
+            [_, "troubleshoot", ..] => expect(script, true, "No problem found"),
+            _ => expect(script, true, ""),
+        }
+    }
+    let [.., call, troubleshoot] = &commands[..] else { panic!("the page has changed") };
+    expect("proconsul intention create -deny web api", true, "");
+    expect(troubleshoot, false, "First problem: intention");
+    expect(&format!("{call} --max-time 2"), false, "curl: (");
 }
