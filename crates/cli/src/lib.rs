@@ -47,6 +47,9 @@ use proconsul_telemetry as telemetry;
 /// For the fuzz target.
 #[doc(hidden)]
 pub use daily::resource::definition::parse as parse_resource_definition;
+/// For the fuzz target.
+#[doc(hidden)]
+pub use troubleshoot::describe_config_dump as describe_envoy_config_dump;
 
 /// Runs the command that the process's arguments name, and returns its exit code.
 #[doc(hidden)]
@@ -106,7 +109,7 @@ pub fn run() -> ExitCode {
         }
         cli::Command::Decode(arguments) => decode::run(&arguments, json),
         cli::Command::Explain(command) => explain::run(&command, json),
-        cli::Command::Troubleshoot(command) => troubleshoot::run(&command, json).map(|code| success = code),
+        cli::Command::Troubleshoot(command) => return troubleshoot::run(&command, json),
         cli::Command::Doctor(arguments) => doctor::run(&arguments, json),
         cli::Command::Bench(arguments) => bench::run(&arguments, json),
         cli::Command::GrpcProxy(arguments) => grpc_proxy::run(&arguments, json),

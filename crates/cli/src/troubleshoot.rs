@@ -30,7 +30,8 @@ use self::{
 };
 use crate::{
     admin::listener::AdminListener,
-    api::{Client, ConnectionFlags, NativeChoice, block_on, flag_or_variable},
+    api::{Client, ConnectionFlags, Fields, NativeChoice, flag_or_variable},
+    connect::finish,
     print,
 };
 
@@ -89,13 +90,28 @@ pub(crate) struct ProxyArguments {
     common: Common,
 }
 
-pub(crate) fn run(command: &Command, json: bool) -> Result<ExitCode> {
-    match command {
-        Command::Upstreams(flags) => block_on(Box::pin(upstreams::run(&flags.envoy_address(), json)))?,
-        Command::Ports(flags) => block_on(Box::pin(ports::run(flags, json)))?,
-        Command::Proxy(flags) => return block_on(Box::pin(proxy(flags, json))),
-    }
-    Ok(ExitCode::SUCCESS)
+/// Runs a command. As in Consul, an error has no prefix, and its exit code is 1.
+pub(crate) fn run(command: &Command, json: bool) -> ExitCode {
+    let mut verdict = ExitCode::SUCCESS;
+    let code = finish(async {
+        match command {
+            Command::Upstreams(flags) => Box::pin(upstreams::run(&flags.envoy_address(), json)).await,
+            Command::Ports(flags) => Box::pin(ports::run(flags, json)).await,
+            Command::Proxy(flags) => Box::pin(proxy(flags, json)).await.map(|code| verdict = code),
+        }
+    });
+    if code == ExitCode::SUCCESS { verdict } else { code }
+}
+
+/// Describes every upstream in a `/config_dump` of Envoy, as `upstreams` and `proxy` would. `None`: it is not JSON.
+#[doc(hidden)]
+pub fn describe_config_dump(dump: &[u8]) -> Option<String> {
+    let envoy = Envoy { config: serde_json::from_slice(dump).ok()?, ..Envoy::default() };
+    let listed = upstreams::list(&envoy);
+    let ips = listed["transparent"].items().iter().flat_map(|row| row["ips"].texts()).map(Wanted::Ip);
+    let all = listed["explicit"].texts().into_iter().map(Wanted::Service).chain(ips);
+    let checks = all.flat_map(|wanted| validation::resources(&envoy, &Path::find(&envoy, &wanted), wanted.label()));
+    Some(upstreams::text(&listed) + &validation::text(&checks.collect::<Vec<_>>()))
 }
 
 async fn proxy(flags: &ProxyArguments, json: bool) -> Result<ExitCode> {

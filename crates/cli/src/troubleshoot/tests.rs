@@ -118,8 +118,7 @@ fn with_secrets(facts: &mut Facts, leaf: &str) {
 
 fn with_stream(facts: &mut Facts, state: &str) {
     let mut own = ProxyView::default();
-    own.state = state.to_owned();
-    own.last_nack = Some(NackView::default());
+    (own.state, own.last_nack) = (state.to_owned(), Some(NackView::default()));
     facts.streams = Some(Ok(Streams { own: Some(own), ..Streams::default() }));
 }
 
@@ -288,7 +287,7 @@ proptest! {
     fn a_damaged_configuration_gives_a_printable_report(mut position in 1usize..130, text in "[é:?.a\x1b]{0,8}", kind in 0usize..3) {
         let replacement = [json!(text), json!([text]), json!(-1)][kind].clone();
         let facts = facts(|facts| damage(&mut facts.envoy.config, &mut position, &replacement));
-        let printed = Report::new(&facts, findings(&facts)).text() + &upstreams::text(&upstreams::list(&facts.envoy));
+        let printed = Report::new(&facts, findings(&facts)).text() + &super::describe_config_dump(facts.envoy.config.to_string().as_bytes()).unwrap();
         prop_assert!(!printed.contains('\x1b'));
     }
 }

@@ -224,7 +224,10 @@ fn resources(Facts { source, upstream, envoy, path, streams, .. }: &Facts) -> Fi
         .next();
     let is_ejected =
         |cluster: &String| envoy.hosts(cluster).iter().any(|it| it["health_status"]["failed_outlier_check"] == true);
-    let remedy = if path.filter.is_none() {
+    let remedy = if path.id.is_none() && path.filter.is_none() {
+        "Dial an address that `proconsul troubleshoot upstreams` lists. An instance's own address needs DialedDirectly."
+            .to_owned()
+    } else if path.filter.is_none() {
         format!(
             "Add {upstream} to the upstreams of the sidecar of {source}. An upstream of a transparent proxy has no ID: name it with -upstream."
         )
