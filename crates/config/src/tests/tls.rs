@@ -118,8 +118,9 @@ fn versions_are_consuls_and_those_that_are_not_spoken_are_an_error() {
         assert_eq!(settings(&with(version)).internal_rpc.min_version, expected, "{version}");
     }
     for version in ["TLSv1_0", "TLSv1_1"] {
-        let told = problem(&with(version));
-        assert!(told.contains("is older than TLS 1.2") && told.contains("TLSv1_2"), "{told}");
+        let Loaded { server, warnings, .. } = hcl(&with(version)).unwrap();
+        assert_eq!(server.tls.internal_rpc.min_version, MinVersion::Tls12);
+        assert!(warnings[0].harmful && warnings[0].text.contains("is older than TLS 1.2"), "{warnings:?}");
     }
     for version in ["tls12", "1.2", "TLSv1_4"] {
         let told = problem(&with(version));
@@ -164,7 +165,7 @@ fn old_names_work_and_say_their_new_ones() {
 
     let rpc = settings("verify_incoming_rpc = true\nverify_incoming_https = true\n");
     assert!(rpc.internal_rpc.verify_incoming && !rpc.grpc.verify_incoming);
-    assert!(problem("tls_min_version = \"tls10\"\n").contains("is older than TLS 1.2"));
+    assert!(hcl("tls_min_version = \"tls10\"\n").unwrap().warnings[0].text.contains("is older than TLS 1.2"));
 }
 
 #[test]
@@ -311,4 +312,13 @@ fn a_plain_grpc_port_beside_a_certificate_is_told_unless_the_tls_port_is_set() {
         let told = loaded.warnings.iter().any(|w| w.key == "ports.grpc" && w.text.contains("serves no TLS"));
         assert_eq!(told, is_told, "{ports}");
     }
+}
+
+#[test]
+fn cbc_suites_beside_others_are_skipped_with_a_warning() {
+    let (cbc, gcm) = ("TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256");
+    let of = |names: &str| hcl(&format!("tls {{ defaults {{ tls_cipher_suites = {names:?} }} }}")).unwrap();
+    let mixed = of(&format!("{cbc},{gcm}"));
+    assert!(mixed.server.tls.internal_rpc.cipher_suites == [gcm] && mixed.warnings[0].harmful);
+    assert!(mixed.check_certificates().is_ok() && of(cbc).check_certificates().is_err());
 }
