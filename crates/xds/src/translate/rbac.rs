@@ -4,6 +4,7 @@
 //! The filter therefore lists only the intentions that differ from the default policy, and each of them excludes what an earlier
 //! intention has decided. With a default of `deny`, the list `web: deny, *: allow` becomes the one policy "allow `*` and not `web`".
 mod connection_manager; // path normalization, the caller's identity as metadata, and custom listeners
+mod metadata; // the form in which an Envoy gets the rules on JWT claims
 mod permissions; // the HTTP requests that an L7 intention selects
 mod principals; // the callers that an intention selects
 #[cfg(test)]
@@ -48,6 +49,7 @@ pub(crate) struct Authorization<'a> {
     mesh: Option<&'a Mesh>,
     /// The connection manager keeps the header in which a mesh gateway names the caller from a peer.
     keeps_xfcc: bool,
+    envoy_version: Option<[u32; 3]>,
 }
 
 /// An intention that can take effect.
@@ -74,6 +76,7 @@ impl<'a> Authorization<'a> {
             jwt_providers: &snapshot.jwt_providers,
             mesh,
             keeps_xfcc: !mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|it| it.sanitize_x_forwarded_client_cert),
+            envoy_version: snapshot.envoy_version,
         }
     }
 
@@ -165,7 +168,11 @@ impl<'a> Authorization<'a> {
             }
             position += 1;
         }
-        Ok(self.policies(whole_sources, by_request))
+        let mut policies = self.policies(whole_sources, by_request);
+        if self.envoy_version >= Some(metadata::SOURCED_SINCE) {
+            metadata::use_sourced(&mut policies);
+        }
+        Ok(policies)
     }
 
     /// Returns the first HTTP filter of a sidecar's public listener, which verifies tokens; `None`: no intention asks for a token.

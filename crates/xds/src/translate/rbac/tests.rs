@@ -26,6 +26,8 @@ struct Request {
     xfcc: String,
     path: &'static str,
     has_token: bool,
+    /// The Envoy knows only `sourced_metadata`. Otherwise it knows only `metadata`.
+    is_sourced: bool,
 }
 
 /// The inputs of an [`Authorization`].
@@ -35,6 +37,7 @@ struct Service {
     default_allow: bool,
     peers: Vec<PeeringTrustBundle>,
     removes_xfcc: bool,
+    envoy_version: Option<[u32; 3]>,
 }
 
 impl Service {
@@ -56,6 +59,7 @@ impl Service {
             jwt_providers: &[("sso".into(), JwtProvider::default().into())].into(),
             mesh: None,
             keeps_xfcc: !self.removes_xfcc,
+            envoy_version: self.envoy_version,
         })
     }
 
@@ -97,7 +101,8 @@ impl Request {
                 Some(HeaderMatchSpecifier::StringMatch(matcher)) => matches(matcher, &self.xfcc),
                 other => panic!("{other:?}"),
             },
-            Identifier::Metadata(_) => self.has_token,
+            Identifier::Metadata(_) if !self.is_sourced => self.has_token,
+            Identifier::SourcedMetadata(it) if self.is_sourced => self.has_token && it.metadata_matcher.is_some(),
             other => panic!("{other:?}"),
         }
     }
@@ -111,7 +116,8 @@ impl Request {
             permission::Rule::UrlPath(path) => {
                 path.rule.as_ref().is_some_and(|path_matcher::Rule::Path(matcher)| matches(matcher, self.path))
             }
-            permission::Rule::Metadata(_) => self.has_token,
+            permission::Rule::Metadata(_) if !self.is_sourced => self.has_token,
+            permission::Rule::SourcedMetadata(it) if self.is_sourced => self.has_token && it.metadata_matcher.is_some(),
             other => panic!("{other:?}"),
         }
     }
@@ -294,6 +300,23 @@ fn no_caller_escapes_a_denial_by_leaving_out_its_token() {
                 is_allowed && has_token,
                 "{default_allow} {has_token} {caller} {path}"
             );
+        }
+    }
+}
+
+#[test]
+fn each_envoy_gets_the_rules_on_claims_in_a_field_that_it_does_not_deprecate() {
+    let mut by_permission = by_paths("web", &[("/admin", true), ("/", false)]);
+    by_permission.permissions.as_mut().unwrap()[0].jwt = token_of("sso");
+    let by_entry = Intention { jwt: token_of("sso"), ..intention("web", "db", true) };
+    for (envoy_version, is_sourced) in [(None, false), (Some([1, 34, 9]), false), (Some([1, 35, 0]), true)] {
+        for (default_allow, has_token) in [(false, false), (false, true), (true, false), (true, true)] {
+            for guarded in [&by_permission, &by_entry] {
+                let intentions = [guarded.clone(), intention("*", "db", false)];
+                let service = Service { envoy_version, ..Service::new(default_allow, intentions) };
+                let request = Request { path: "/admin", has_token, is_sourced, ..Request::from(OWN, "web") };
+                assert_eq!(service.accepts(&request), has_token, "{envoy_version:?} {default_allow}");
+            }
         }
     }
 }
