@@ -31,13 +31,28 @@ use crate::translate::{
 /// Returns a sidecar's clusters for the providers with a remote key set, whether or not an intention names them.
 pub(crate) fn clusters(providers: &Providers, warnings: &Warnings) -> Vec<Cluster> {
     let cluster_of = |provider: &JwtProvider| {
-        let cluster = cluster(&provider.name, provider.json_web_key_set.as_ref()?.remote.as_ref()?);
+        let remote = provider.json_web_key_set.as_ref()?.remote.as_ref()?;
+        let cluster = cluster(&provider.name, remote);
+        if has_unresolved_host(remote) {
+            warnings.add(format!(
+                "the JWT provider {:?} gets no keys, because its URI has a host name that Envoy does not resolve: set \
+                 DiscoveryType = \"STRICT_DNS\" in its JWKSCluster",
+                provider.name
+            ));
+        }
         if cluster.is_none() {
             warnings.add(format!("the JWT provider {:?} gets no cluster, because its URI has no host", provider.name));
         }
         cluster
     };
     providers.values().filter_map(|provider| cluster_of(provider)).collect()
+}
+
+/// Returns true if the URI has a host name, but the cluster is static, as it is without a `JWKSCluster`.
+fn has_unresolved_host(remote: &RemoteJwks) -> bool {
+    let url = remote.uri.to_str().and_then(|uri| Url::parse(uri).ok());
+    remote.jwks_cluster.as_ref().is_none_or(|it| matches!(it.discovery_type, ClusterDiscoveryType::Static))
+        && url.is_some_and(|url| url.domain().is_some())
 }
 
 pub(super) fn source(provider: &JwtProvider) -> Result<JwksSourceSpecifier, TranslateError> {
@@ -171,6 +186,23 @@ mod tests {
         let fetched = fetched(&"sso".into(), &remote);
         assert_eq!(fetched.cache_duration, Some(Duration { seconds: 600, nanos: 0 }));
         assert_eq!(fetched.http_uri.unwrap().timeout, Some(Duration { seconds: 1, nanos: 500_000_000 }));
+    }
+
+    #[test]
+    fn a_host_name_that_envoy_does_not_resolve_is_reported_with_the_remedy() {
+        for (uri, has_cluster, is_reported) in [
+            ("https://sso.example/keys", false, true),
+            ("https://sso.example/keys", true, false),
+            ("https://192.0.2.1/keys", false, false),
+        ] {
+            let mut provider = JwtProvider::default();
+            let jwks_cluster = has_cluster.then(Default::default);
+            provider.json_web_key_set.get_or_insert_default().remote =
+                Some(RemoteJwks { uri: uri.into(), jwks_cluster, ..Default::default() });
+            let warnings = Warnings::default();
+            clusters(&[("sso".into(), provider.into())].into(), &warnings);
+            assert_eq!(warnings.into_vec().iter().any(|it| it.contains("STRICT_DNS")), is_reported, "{uri}");
+        }
     }
 
     #[test]
