@@ -10,6 +10,7 @@ use proconsul_envoy::{
     pack,
     types::HttpStatus,
 };
+use prost_types::Duration;
 
 use super::{
     Faults, Scope,
@@ -22,6 +23,12 @@ use crate::translate::{
     proxying::http_filter,
     values::{folding_matcher, http_uri, items, non_empty, regex, strings},
 };
+
+/// The timeout of an HTTP service whose `Target` has none. Envoy rejects a listener without it.
+const HTTP_TIMEOUT: Duration = Duration { seconds: 1, nanos: 0 };
+
+/// The first Envoy that gets `allowed_headers` in the filter, and not in the deprecated place inside the HTTP service.
+const FILTER_HEADERS_SINCE: [u32; 3] = [1, 35, 0];
 
 /// Inserts the filter. Unless the extension is `required`, traffic passes while the service cannot be reached.
 pub(super) fn apply(
@@ -69,9 +76,12 @@ fn for_requests(
     callout: &Callout<'_>,
     required: bool,
 ) -> Result<NewFilter, String> {
+    let allowed = config.http_service.as_ref().and_then(|it| matchers(&it.authorization_request.allowed_headers));
+    let (allowed_headers, in_service) =
+        if scope.envoy_version >= Some(FILTER_HEADERS_SINCE) { (allowed, None) } else { (None, allowed) };
     let services = match (&config.grpc_service, &config.http_service) {
         (Some(service), _) => Some(Services::GrpcService(callout.grpc_service(scope, service)?)),
-        (None, Some(service)) => Some(Services::HttpService(http_service(scope, service, callout)?)),
+        (None, Some(service)) => Some(Services::HttpService(http_service(scope, service, in_service, callout)?)),
         (None, None) => None,
     };
     let body = &config.with_request_body;
@@ -82,6 +92,7 @@ fn for_requests(
     metadata_context_namespaces.push("consul".into());
     let filter = http::ExtAuthz {
         services,
+        allowed_headers,
         stat_prefix: stat_prefix(config),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: !required,
@@ -100,15 +111,20 @@ fn for_requests(
     Ok(NewFilter::Http(http_filter("envoy.filters.http.ext_authz", pack(&filter))))
 }
 
-fn http_service(scope: &Scope<'_>, service: &HttpService, callout: &Callout<'_>) -> Result<http::HttpService, String> {
+fn http_service(
+    scope: &Scope<'_>,
+    service: &HttpService,
+    allowed_headers: Option<ListStringMatcher>,
+    callout: &Callout<'_>,
+) -> Result<http::HttpService, String> {
     let cluster = callout.cluster_name(scope)?;
     let request = AuthorizationRequest {
-        allowed_headers: matchers(&service.authorization_request.allowed_headers),
+        allowed_headers,
         headers_to_add: header_values(&service.authorization_request.headers_to_add),
     };
     Ok(http::HttpService {
         // Envoy requires a URI here, and does not use it.
-        server_uri: Some(http_uri(cluster.clone(), cluster, callout.timeout())),
+        server_uri: Some(http_uri(cluster.clone(), cluster, callout.timeout().or(Some(HTTP_TIMEOUT)))),
         path_prefix: service.path_prefix.to_string(),
         authorization_request: (request != AuthorizationRequest::default()).then_some(request),
         authorization_response: service.authorization_response.as_ref().map(|response| AuthorizationResponse {

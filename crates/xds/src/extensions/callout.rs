@@ -4,7 +4,10 @@ use proconsul_entries::extensions::{
     callouts::{GrpcService, Header},
 };
 use proconsul_envoy::{
-    cluster::{Cluster, cluster::DiscoveryType},
+    cluster::{
+        Cluster,
+        cluster::{DiscoveryType, DnsLookupFamily},
+    },
     core::{
         self, HeaderValue,
         grpc_service::{EnvoyGrpc, TargetSpecifier},
@@ -41,7 +44,12 @@ impl Callout<'_> {
         let address = uri.split_once("://").map_or(&*uri, |(_, address)| address);
         let Some((host, Ok(port))) = address.rsplit_once(':').map(|(host, port)| (host, port.parse())) else { return };
         let mut cluster = match host {
-            "" | "localhost" => single_host_cluster(self.local_cluster, DiscoveryType::StrictDns, "localhost", port),
+            // By default Envoy would dial only ::1, and an optional authorizer on 127.0.0.1 would never be asked. A logical cluster
+            // tries all addresses for each connection.
+            "" | "localhost" => Cluster {
+                dns_lookup_family: DnsLookupFamily::All.into(),
+                ..single_host_cluster(self.local_cluster, DiscoveryType::LogicalDns, "localhost", port)
+            },
             address => single_host_cluster(self.local_cluster, DiscoveryType::Static, address, port),
         };
         cluster.connect_timeout = self.timeout();

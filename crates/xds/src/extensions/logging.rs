@@ -3,7 +3,7 @@ use proconsul_entries::extensions::callouts::{AccessLogging, GrpcService, Loggin
 use proconsul_envoy::{
     access_loggers::{grpc::v3::CommonGrpcAccessLogConfig, open_telemetry::v3::OpenTelemetryAccessLogConfig},
     accesslog::{AccessLog, access_log::ConfigType},
-    core::{ApiVersion, BackoffStrategy, RetryPolicy},
+    core::{self, ApiVersion, BackoffStrategy, RetryPolicy},
     opentelemetry::proto::common::v1::{AnyValue, KeyValue, KeyValueList, any_value},
     pack,
 };
@@ -16,6 +16,9 @@ use crate::translate::{
     Messages, Warnings,
     values::{duration, non_empty, strings},
 };
+
+/// The first Envoy that has the settings of `common_config` in the logger itself, and deprecates `common_config`.
+const OWN_SETTINGS_SINCE: [u32; 3] = [1, 37, 0];
 
 /// Adds the logger to every HTTP connection manager of one direction.
 ///
@@ -59,14 +62,29 @@ fn logger(
         ..Default::default()
     };
     let logger = OpenTelemetryAccessLogConfig {
-        common_config: Some(common),
         body: scalar("Body", &config.body)?,
         attributes: Some(attributes(&config.attributes)?),
         resource_attributes: Some(attributes(&config.resource_attributes)?),
-        ..Default::default()
+        ..with_settings(scope, common)
     };
     let config_type = Some(ConfigType::TypedConfig(pack(&logger)));
     Ok(AccessLog { name: "envoy.access_loggers.open_telemetry".into(), filter: None, config_type })
+}
+
+/// Returns a logger that has these settings in the place where the proxy's Envoy expects them.
+fn with_settings(scope: &Scope<'_>, common: CommonGrpcAccessLogConfig) -> OpenTelemetryAccessLogConfig {
+    if scope.envoy_version < Some(OWN_SETTINGS_SINCE) {
+        return OpenTelemetryAccessLogConfig { common_config: Some(common), ..Default::default() };
+    }
+    let retry_policy = common.grpc_stream_retry_policy;
+    OpenTelemetryAccessLogConfig {
+        grpc_service: common.grpc_service.map(|service| core::GrpcService { retry_policy, ..service }),
+        log_name: common.log_name,
+        buffer_flush_interval: common.buffer_flush_interval,
+        buffer_size_bytes: common.buffer_size_bytes,
+        filter_state_objects_to_log: common.filter_state_objects_to_log,
+        ..Default::default()
+    }
 }
 
 fn retry_policy(retries: &Retries) -> RetryPolicy {

@@ -6,7 +6,7 @@ use proconsul_entries::extensions::{
 use proconsul_envoy::{
     core::{AsyncDataSource, BackoffStrategy, RemoteDataSource, RetryPolicy, async_data_source::Specifier},
     envoy::extensions::wasm::v3::{
-        CapabilityRestrictionConfig, EnvironmentVariables, PluginConfig, SanitizationConfig, VmConfig,
+        CapabilityRestrictionConfig, EnvironmentVariables, FailurePolicy, PluginConfig, SanitizationConfig, VmConfig,
         plugin_config::Vm,
     },
     http_filters, network_filters, pack,
@@ -27,6 +27,9 @@ use crate::translate::{
     proxying::http_filter,
     values::{file, http_uri, inline, non_empty, strings},
 };
+
+/// The first Envoy that gets `failure_policy`, and not the deprecated `fail_open`.
+const FAILURE_POLICY_SINCE: [u32; 3] = [1, 35, 0];
 
 /// Inserts the script into every HTTP connection manager of one direction.
 pub(super) fn lua(scope: &Scope<'_>, arguments: &Lua, messages: &mut Messages) -> Result<(), Faults> {
@@ -78,13 +81,19 @@ fn plugin(scope: &Scope<'_>, plugin: &Plugin, required: bool) -> Result<PluginCo
         environment_variables: (environment != EnvironmentVariables::default()).then_some(environment),
         ..Default::default()
     };
+    // Without either field, a plugin that fails rejects the traffic.
+    let (fail_open, policy) = match scope.envoy_version >= Some(FAILURE_POLICY_SINCE) {
+        true if !required => (false, FailurePolicy::FailOpen),
+        _ => (!required, FailurePolicy::Unspecified),
+    };
     Ok(PluginConfig {
         name: plugin.name.to_string(),
         root_id: plugin.root_id.to_string(),
         vm: Some(Vm::VmConfig(machine)),
         configuration: text(&plugin.configuration),
         capability_restriction_config: (!restrictions.allowed_capabilities.is_empty()).then_some(restrictions),
-        fail_open: !required,
+        fail_open,
+        failure_policy: policy.into(),
         ..Default::default()
     })
 }

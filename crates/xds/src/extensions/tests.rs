@@ -1,11 +1,20 @@
 //! What recordings of Consul cannot show: version constraints, rollback, and whose extensions a proxy gets.
 use proconsul_envoy::{
+    access_loggers::open_telemetry::v3::OpenTelemetryAccessLogConfig,
+    accesslog::access_log,
+    cluster::cluster::{ClusterDiscoveryType, DiscoveryType, DnsLookupFamily},
     core::TransportSocket,
-    hcm::HttpConnectionManager,
+    envoy::extensions::wasm::v3::FailurePolicy,
+    hcm::{HttpConnectionManager, http_filter::ConfigType},
+    http_filters::{
+        ext_authz::v3::{ExtAuthz, HttpService, ext_authz::Services},
+        wasm::v3::Wasm,
+    },
     listener::{FilterChain, Listener},
-    pack,
+    pack, unpack,
 };
 use proconsul_msgpack::Value;
+use prost_types::Any;
 
 use super::*;
 use crate::translate::{
@@ -132,4 +141,85 @@ fn a_lambda_function_does_not_take_the_cluster_of_another_upstream() {
     let scope = sidecar(vec![upstream(&CART, &["cart", "db", "spare"], &[]), upstream(&db, &["db", "cart"], &[])]);
     let replaced = ["cart", "spare", "db", "other"].map(|cluster| scope.may_replace(&scope.upstreams[0], cluster));
     assert_eq!(replaced, [true, true, false, false]);
+}
+
+/// Returns the connection manager of the public listener, as this version of Envoy gets it.
+fn public_manager(envoy_version: Option<[u32; 3]>, own: EnvoyExtension) -> HttpConnectionManager {
+    let (scope, mut messages) = (Scope { envoy_version, ..sidecar(Vec::new()) }, messages());
+    scope.apply_all(&"shop".into(), &[own], &mut messages, &Warnings::default()).unwrap();
+    connection_manager_of(&messages.listeners[0].filter_chains[0].filters[0]).unwrap()
+}
+
+fn first_filter(manager: &HttpConnectionManager) -> &Any {
+    let Some(ConfigType::TypedConfig(config)) = &manager.http_filters[0].config_type else { panic!() };
+    config
+}
+
+fn http_authorizer(envoy_version: Option<[u32; 3]>, timeout: &str) -> (ExtAuthz, HttpService) {
+    let target = map(&[("URI", ":9191".into()), ("Timeout", timeout.into())]);
+    let request = map(&[("AllowedHeaders", Value::List(vec![map(&[("Exact", "x-user".into())])]))]);
+    let config = map(&[("HttpService", map(&[("Target", target), ("AuthorizationRequest", request)]))]);
+    let manager = public_manager(envoy_version, extension("ext-authz", true, &[("Config", config)]));
+    let filter: ExtAuthz = unpack(first_filter(&manager)).unwrap();
+    let Some(Services::HttpService(service)) = filter.services.clone() else { panic!() };
+    (filter, service)
+}
+
+#[test]
+fn an_http_authorizer_always_has_the_timeout_that_envoy_requires() {
+    for (timeout, seconds) in [("", 1), ("3s", 3)] {
+        let (_, service) = http_authorizer(None, timeout);
+        assert_eq!(service.server_uri.unwrap().timeout.map(|it| it.seconds), Some(seconds));
+    }
+}
+
+#[test]
+fn newer_envoys_get_the_allowed_headers_in_the_filter() {
+    for (version, in_filter) in [(None, false), (Some([1, 34, 9]), false), (Some([1, 35, 0]), true)] {
+        let (filter, service) = http_authorizer(version, "1s");
+        let in_service = service.authorization_request.and_then(|request| request.allowed_headers).is_some();
+        assert_eq!((filter.allowed_headers.is_some(), in_service), (in_filter, !in_filter), "{version:?}");
+    }
+}
+
+#[test]
+fn newer_envoys_get_a_failure_policy_for_an_optional_plugin() {
+    let code = map(&[("Code", map(&[("Local", map(&[("Filename", "plugin.wasm".into())]))]))]);
+    let arguments =
+        [("Protocol", "http".into()), ("ListenerType", "inbound".into()), ("PluginConfig", map(&[("VmConfig", code)]))];
+    for (minor, required, expected) in [
+        (34, false, (true, FailurePolicy::Unspecified)),
+        (35, false, (false, FailurePolicy::FailOpen)),
+        (35, true, (false, FailurePolicy::Unspecified)),
+    ] {
+        let manager = public_manager(Some([1, minor, 0]), extension("wasm", required, &arguments));
+        let plugin = unpack::<Wasm>(first_filter(&manager)).unwrap().config.unwrap();
+        assert_eq!((plugin.fail_open, plugin.failure_policy()), expected, "{minor} {required}");
+    }
+}
+
+#[test]
+fn newer_envoys_get_the_settings_of_a_logger_without_common_config() {
+    let logger = |minor| {
+        let service = map(&[("Target", map(&[("URI", ":4317".into())]))]);
+        let config = map(&[("GrpcService", service), ("RetryPolicy", map(&[("NumRetries", Value::Int(3))]))]);
+        let manager =
+            public_manager(Some([1, minor, 0]), extension("otel-access-logging", true, &[("Config", config)]));
+        let Some(access_log::ConfigType::TypedConfig(config)) = &manager.access_log[0].config_type else { panic!() };
+        unpack::<OpenTelemetryAccessLogConfig>(config).unwrap()
+    };
+    let (old, new) = (logger(36), logger(37));
+    assert!(old.grpc_service.is_none() && new.common_config.is_none());
+    assert_eq!(old.common_config.unwrap().log_name, new.log_name);
+    assert_eq!(new.grpc_service.unwrap().retry_policy.unwrap().num_retries, Some(3));
+}
+
+#[test]
+fn a_target_on_localhost_is_dialled_in_both_address_families() {
+    let mut messages = messages();
+    let own = [authorization(false, "inbound")];
+    sidecar(Vec::new()).apply_all(&"shop".into(), &own, &mut messages, &Warnings::default()).unwrap();
+    let cluster = &messages.clusters[0];
+    assert_eq!(cluster.cluster_discovery_type, Some(ClusterDiscoveryType::Type(DiscoveryType::LogicalDns.into())));
+    assert_eq!(cluster.dns_lookup_family(), DnsLookupFamily::All);
 }
