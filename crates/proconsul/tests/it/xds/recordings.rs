@@ -71,11 +71,13 @@ fn close_jwt_hole(scenario: &mut Value) {
     *principals = json!([{"andIds": {"ids": [cart, {"notId": token}]}}, others]);
 }
 
-/// Replaces two values that Envoy rejects: an empty key set gets a key, and an ejection time of zero is not sent.
+/// Replaces values that Envoy rejects: an empty key set gets a key, an HTTP authorizer gets a timeout, and an ejection time of zero is
+/// not sent.
 fn with_valid_values(recordings: &str) -> String {
     recordings
         .replace("eyJrZXlzIjpbXX0=", "eyJrZXlzIjpbeyJrdHkiOiJvY3QiLCJrIjoiQUFBQSJ9XX0=")
         .replace(r#"{\"keys\":[]}"#, r#"{\"keys\":[{\"kty\":\"oct\",\"k\":\"AAAA\"}]}"#)
+        .replace(r#""cluster":"local_ext_authz"}"#, r#""cluster":"local_ext_authz","timeout":"1s"}"#)
         .replace(r#""baseEjectionTime":"0s","#, "")
 }
 
@@ -84,6 +86,14 @@ fn adapt_stage(stage: &mut Value) {
     // Envoy rejects the host name in this static cluster.
     if let Some(group) = stage.pointer_mut("/resources/clusters/jwks_cluster_c/loadAssignment/endpoints/0") {
         *group = json!({});
+    }
+    // For `localhost`, Consul's cluster makes Envoy dial only ::1.
+    for name in ["local_ext_authz", "local_access_log"] {
+        let cluster = stage.pointer_mut(&format!("/resources/clusters/{name}"));
+        if let Some(cluster) = cluster.filter(|cluster| cluster["type"] == "STRICT_DNS") {
+            cluster["type"] = json!("LOGICAL_DNS");
+            cluster["dnsLookupFamily"] = json!("ALL");
+        }
     }
     let clusters: Vec<String> =
         stage["resources"]["clusters"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
