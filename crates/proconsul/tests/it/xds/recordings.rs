@@ -145,6 +145,14 @@ fn adapt_stage(stage: &mut Value) {
     if let Some(group) = stage.pointer_mut("/resources/clusters/jwks_cluster_c/loadAssignment/endpoints/0") {
         *group = json!({});
     }
+    // For `localhost`, Consul's cluster makes Envoy dial only ::1.
+    for name in ["local_ext_authz", "local_access_log"] {
+        let cluster = stage.pointer_mut(&format!("/resources/clusters/{name}"));
+        if let Some(cluster) = cluster.filter(|cluster| cluster["type"] == "STRICT_DNS") {
+            cluster["type"] = json!("LOGICAL_DNS");
+            cluster["dnsLookupFamily"] = json!("ALL");
+        }
+    }
     let clusters: Vec<String> =
         stage["resources"]["clusters"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
     for (_, listener) in stage.pointer_mut("/resources/listeners").and_then(Value::as_object_mut).into_iter().flatten()
