@@ -3,6 +3,7 @@
 //! The announcement is a gossip tag, which Consul's members ignore. The node's next start has no such tag, so a crash is never covered.
 use std::{
     collections::HashMap,
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -34,7 +35,8 @@ pub(crate) async fn announce(pool: &Pool, node: &str, grace: Duration) {
     // Gossip would take seconds, and might miss the leader. A join exchanges the state with each server at once.
     let mut servers = pool.members_with_tag("role", "consul");
     servers.retain(|server| server.status == Status::Alive && *server.name != *node);
-    let told = servers.iter().map(|server| async { pool.join(&[server.address.to_string()], false).await.is_ok() });
+    let addresses = servers.iter().map(|server| SocketAddr::new(server.address, server.port).to_string());
+    let told = addresses.map(|address| async move { pool.join(&[address], false).await.is_ok() });
     match timeout(ANNOUNCEMENT_WAIT_MAX, join_all(told)).await {
         Ok(told) if told.iter().all(|is_told| *is_told) => {
             tracing::info!(?grace, "announced a restart (restart_grace)")

@@ -29,14 +29,15 @@ fn target(statuses: Receiver<u16>) -> (SocketAddr, Receiver<()>) {
 
 /// A server, and the command of a client agent `web` that has these further keys. Gossip finds a failure within seconds.
 fn cluster(mut keys: Value) -> (Node, Command) {
-    let gossip = json!({"probe_interval": "500ms", "probe_timeout": "400ms", "suspicion_mult": 4});
+    let gossip =
+        json!({"gossip_interval": "1s", "probe_interval": "500ms", "probe_timeout": "400ms", "suspicion_mult": 4});
     let mut server = Node::new(1);
     server.config["gossip_lan"] = gossip.clone();
     server.start();
-    // The address of an unused server, so that the agent gets the same port at each start.
+    // The address of an unused server, so that the agent gets the same port at each start. It is not the server's gossip port.
     let address = Node::new(0).address.ip();
     keys["gossip_lan"] = gossip;
-    keys["ports"] = json!({"serf_lan": server.config["ports"]["serf_lan"], "admin": -1, "http": -1, "dns": -1});
+    keys["ports"] = json!({"serf_lan": server.config["ports"]["server"], "admin": -1, "http": -1, "dns": -1});
     let mut command = proconsul();
     command.args(["agent", "--json", "-node=web", "-datacenter=east", "-retry-join", &server.gossip()]);
     command.args(["-bind", &address.to_string(), "-hcl", &keys.to_string(), "-data-dir"]);

@@ -87,11 +87,21 @@ impl Bolt {
         bucket: &str,
         visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
+        self.for_each_after(bucket, &[], visit)
+    }
+
+    /// Does the same as [`for_each`](Self::for_each) for the keys after `after`, and reads only the pages that may have such keys.
+    pub(super) fn for_each_after(
+        &self,
+        bucket: &str,
+        after: &[u8],
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let mut found = None;
         // No page is in a tree twice. So this budget ends the walk of a tree that damage has turned into a graph.
         let mut unread_bytes = self.size;
         let root = self.page(self.meta.root, &mut unread_bytes)?;
-        self.walk(&root, 0, &mut unread_bytes, &mut |name, value, is_bucket| {
+        self.walk(&root, &[], 0, &mut unread_bytes, &mut |name, value, is_bucket| {
             if is_bucket && name == bucket.as_bytes() {
                 found = Some(value);
             }
@@ -104,12 +114,12 @@ impl Bolt {
             number => self.page(number, &mut unread_bytes)?,
         };
         let mut previous: Option<Bytes> = None;
-        self.walk(&root, 0, &mut unread_bytes, &mut |key, value, is_bucket| {
+        self.walk(&root, after, 0, &mut unread_bytes, &mut |key, value, is_bucket| {
             if is_bucket || previous.as_ref().is_some_and(|previous| *previous >= key) {
                 return Err(self.damaged(format!("the keys of its bucket {bucket} are out of order")));
             }
             previous = Some(key.clone());
-            visit(key, value)
+            if after.is_empty() || key > after { visit(key, value) } else { Ok(()) }
         })
     }
 
@@ -117,7 +127,14 @@ impl Bolt {
         StorageError::consul_damaged(&self.path, damage)
     }
 
-    fn walk(&self, page: &Bytes, depth: usize, unread_bytes: &mut u64, visit: Visit<'_>) -> Result<(), StorageError> {
+    fn walk(
+        &self,
+        page: &Bytes,
+        after: &[u8],
+        depth: usize,
+        unread_bytes: &mut u64,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
         let mut header = page.get(..PAGE_HEADER_BYTES).ok_or_else(|| self.damaged("a bucket's page is cut short"))?;
         let number = header.get_u64_le();
         let kind = header.get_u16_le();
@@ -127,12 +144,17 @@ impl Bolt {
         }
         // Keys and values do not overlap either.
         let mut unvisited_bytes = page.len();
-        for start in (0..usize::from(header.get_u16_le())).map(|at| PAGE_HEADER_BYTES + at * ELEMENT_BYTES) {
+        let elements_end = PAGE_HEADER_BYTES + usize::from(header.get_u16_le()) * ELEMENT_BYTES;
+        for start in (PAGE_HEADER_BYTES..elements_end).step_by(ELEMENT_BYTES) {
             let mut element = page.get(start..start + ELEMENT_BYTES).ok_or_else(damaged)?;
             if kind == BRANCH {
+                let next = Some(start + ELEMENT_BYTES).filter(|next| *next < elements_end && !after.is_empty());
+                if next.and_then(|next| branch_key(page, next)).is_some_and(|next_key| next_key <= after) {
+                    continue;
+                }
                 element.advance(8);
                 let child = self.page(element.get_u64_le(), unread_bytes)?;
-                self.walk(&child, depth + 1, unread_bytes, visit)?;
+                self.walk(&child, after, depth + 1, unread_bytes, visit)?;
                 continue;
             }
             let is_bucket = element.get_u32_le() & BUCKET != 0;
@@ -173,6 +195,13 @@ impl Bolt {
         }
         Ok(bytes.into())
     }
+}
+
+/// Returns the first key below the element of a branch that begins at `start`.
+fn branch_key(page: &[u8], start: usize) -> Option<&[u8]> {
+    let from_element = page.get(start..)?;
+    let mut element = from_element.get(..ELEMENT_BYTES)?;
+    from_element.get(element.get_u32_le() as usize..)?.get(..element.get_u32_le() as usize)
 }
 
 impl Meta {

@@ -17,6 +17,8 @@ use crate::{
 pub(super) const FILE: &str = "raft.db";
 pub(super) const STABLE_BUCKET: &str = "conf";
 pub(super) const LOG_BUCKET: &str = "logs";
+/// Walks in a row that fail at their first entry, before a file that Consul is writing counts as damaged.
+const FRUITLESS_WALKS_MAX: usize = 5;
 
 /// An open BoltDB log store.
 pub(super) struct BoltDb(pub(super) Bolt);
@@ -31,13 +33,42 @@ impl BoltDb {
     /// Calls `visit` with each stored entry, in the order of the indexes. There may be gaps.
     pub(super) fn for_each(&self, visit: Visit<'_>) -> Result<(), StorageError> {
         let Self(bolt) = self;
-        bolt.for_each(LOG_BUCKET, &mut |key, value| {
-            let index = key[..].try_into().map(u64::from_be_bytes);
-            let index = index.map_err(|_| bolt.damaged("a key of its log is no index"))?;
-            let entry = decode(&value).filter(|entry| entry.index == index);
-            visit(entry.ok_or_else(|| bolt.damaged(format!("entry {index} cannot be decoded")))?, &bolt.path)
-        })
+        bolt.for_each(LOG_BUCKET, &mut |key, value| visit(entry(bolt, &key, &value)?, &bolt.path))
     }
+
+    /// Does the same as [`for_each`](Self::for_each) while Consul writes to the file.
+    ///
+    /// Each transaction frees pages for the next, so a walk that takes longer than two transactions may meet pages with other content.
+    /// Therefore a fault or a gap ends a walk, and the next one continues from the newest meta page. It counts only if that walk begins
+    /// with it too.
+    pub(super) fn for_each_live(&self, disk: &dyn Disk, visit: Visit<'_>) -> Result<(), StorageError> {
+        let mut last_index = None::<u64>;
+        let mut fruitless_walks = 0;
+        loop {
+            let bolt = Bolt::open(disk, &self.0.path)?;
+            let began_after = last_index;
+            let mut is_refused = false;
+            let after = began_after.map(|index| index.to_be_bytes().to_vec()).unwrap_or_default();
+            let walked = bolt.for_each_after(LOG_BUCKET, &after, &mut |key, value| {
+                let entry = entry(&bolt, &key, &value)?;
+                if last_index != began_after && last_index != entry.index.checked_sub(1) {
+                    return Err(bolt.damaged("its log has a gap"));
+                }
+                last_index = Some(entry.index);
+                visit(entry, &bolt.path).inspect_err(|_| is_refused = true)
+            });
+            fruitless_walks = if last_index == began_after { fruitless_walks + 1 } else { 0 };
+            if walked.is_ok() || is_refused || fruitless_walks == FRUITLESS_WALKS_MAX {
+                return walked;
+            }
+        }
+    }
+}
+
+fn entry(bolt: &Bolt, key: &[u8], value: &Bytes) -> Result<Entry, StorageError> {
+    let index = key.try_into().map(u64::from_be_bytes).map_err(|_| bolt.damaged("a key of its log is no index"))?;
+    let entry = decode(value).filter(|entry| entry.index == index);
+    entry.ok_or_else(|| bolt.damaged(format!("entry {index} cannot be decoded")))
 }
 
 /// An [`Entry`] whose time is not decoded yet.

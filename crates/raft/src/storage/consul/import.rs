@@ -64,7 +64,7 @@ pub fn inspect(
             machine.replace(restored_index, image);
         }
     }
-    let summary = source.read_log(disk, &mut |change| match (change, machine) {
+    let summary = source.read_log(disk, is_locked, &mut |change| match (change, machine) {
         (Change::Append(entry), Some(machine)) if entry.index > restored_index => {
             // A copy, so that the state does not pin the buffer of a whole segment.
             let entry = Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
@@ -105,7 +105,7 @@ pub fn import(
         let staging = snapshot::stage(disk, raft, source.snapshot.as_ref(), &mut |bytes| progress.advance(bytes));
         staging.map_err(snapshot::as_consuls)?;
         let mut log = LogBuilder::create(disk, staged(raft, LOG), segment_bytes)?;
-        let summary = source.read_log(disk, &mut |change| match change {
+        let summary = source.read_log(disk, false, &mut |change| match change {
             Change::Restart(start) => log.restart(start),
             Change::Append(entry) => {
                 progress.advance(entry.size() as u64);

@@ -102,10 +102,11 @@ impl Source {
         log_bytes.saturating_add(self.snapshot.as_ref().map_or(0, |meta| meta.size))
     }
 
-    /// Reads the log from its first entry to its last.
+    /// Reads the log from its first entry to its last. `is_live`: Consul is running.
     pub(super) fn read_log(
         &self,
         disk: &dyn Disk,
+        is_live: bool,
         receive: &mut dyn FnMut(Change) -> Result<(), StorageError>,
     ) -> Result<Summary, StorageError> {
         let snapshot = self.snapshot.as_ref();
@@ -136,6 +137,7 @@ impl Source {
         };
         match &self.entries {
             Entries::Wal(wal) => wal.for_each(disk, &mut visit)?,
+            Entries::BoltDb(store) if is_live => store.for_each_live(disk, &mut visit)?,
             Entries::BoltDb(store) => store.for_each(&mut visit)?,
         }
         sequence.finish().map(Change::Restart).into_iter().try_for_each(&mut apply)?;

@@ -5,11 +5,13 @@
 //! 1.7.3 wrote snapshots at 30 and 40. The BoltDB store has the times of go-msgpack 1.1.5; the binary's tests have those of Consul 1.21.
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
+use parking_lot::Mutex;
 use proconsul_raft::storage::{
     FileSystem, StorageError,
     consul::{export, import, inspect, is_consuls},
     read_file, write_durably,
 };
+use proconsul_raft::{Image, Output, StateMachine};
 
 use super::*;
 use crate::{
@@ -272,4 +274,48 @@ fn a_bolt_file_wins_over_a_wal_and_two_programs_logs_are_refused() {
     assert_eq!(import_and_open(&disk, RAFT.as_ref()).unwrap(), expected());
     write_durably(&*disk, &Path::new(RAFT).join("raft.db"), &files[Path::new("raft.db")]).unwrap();
     assert!(matches!(import(&*disk, RAFT.as_ref(), 8000, &mut || Ok(())), Err(StorageError::TwoLogs(_))));
+}
+
+/// Stands in for a running Consul: when the inspection applies entry 100, the whole file gets another layout.
+struct Rewriter {
+    file: PathBuf,
+    content: Vec<u8>,
+    applied: Mutex<Vec<u64>>,
+}
+
+impl StateMachine for Rewriter {
+    fn apply(&self, entries: &[Entry]) -> Result<Vec<Output>, String> {
+        self.applied.lock().extend(entries.iter().map(|entry| entry.index));
+        if entries[0].index == 100 {
+            fs::write(&self.file, &self.content).unwrap();
+        }
+        Ok(Vec::new())
+    }
+
+    fn image(&self) -> Arc<dyn Image> {
+        unreachable!("an inspection takes no snapshot")
+    }
+
+    fn read(&self, _: &mut dyn Read) -> io::Result<Arc<dyn Image>> {
+        unreachable!("the directory has no snapshot")
+    }
+
+    fn replace(&self, _: u64, _: Arc<dyn Image>) {}
+}
+
+#[test]
+fn an_inspection_follows_a_bolt_file_whose_pages_are_reused_meanwhile() {
+    let disk: Arc<dyn Disk> = Arc::new(FileSystem);
+    let [raft, later] = [(300, 3000), (400, 5000)].map(|(count, bytes)| {
+        let raft = tempfile::tempdir().unwrap();
+        let entries: Vec<_> = (1..=count).map(|index| entry(1, index, bytes)).collect();
+        open(&disk, &raft).unwrap().0.append(&entries, 0).unwrap();
+        export(&disk, raft.path(), &mut drop).unwrap();
+        raft
+    });
+    let file = raft.path().join("raft.db");
+    let _running = disk.lock(&file).unwrap();
+    let consul = Rewriter { file, content: fs::read(later.path().join("raft.db")).unwrap(), applied: Mutex::default() };
+    assert_eq!(inspect(&*disk, raft.path(), Some(&consul)).unwrap().unwrap().last, at(1, 400));
+    assert_eq!(*consul.applied.lock(), Vec::from_iter(1..=400));
 }
