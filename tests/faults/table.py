@@ -101,6 +101,8 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "open connections outlast leaf renewals and a root rotation", _MESH, _NONE),
         Scenario("mesh-server-killed", "mesh.server_killed", "2 min",
                  "the server that feeds 50 proxies is killed under traffic", _MESH, _NONE),
+        Scenario("mesh-moving", "mesh.moving", "1 min",
+                 "sidecars move between a Consul server and proconsul", _MESH, _PEER),
         Scenario("mesh-gateways", "mesh.gateways", "1 min",
                  "an API gateway with the newer fields, and a terminating gateway", _MESH, _NONE),
         Scenario("mesh-transparent", "mesh.transparent", "1 min",

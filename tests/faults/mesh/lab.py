@@ -87,7 +87,9 @@ class Envoy:
 
     def is_content(self) -> bool:
         """Whether it has rejected no update, and met no deprecated field."""
-        return self.count("update_rejected") == 0 and self.count("deprecated_feature_use") == 0
+        counted = self.count("update_rejected") + self.count("deprecated_feature_use")
+        # The counter leaves out the bootstrap.
+        return counted == 0 and "Deprecated field" not in self.log.read_text(errors="replace")
 
 
 def sidecar(host: Host, service: str, port: int, upstreams: dict[str, int] | None = None, **proxy: Json) -> Envoy:

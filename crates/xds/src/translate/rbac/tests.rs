@@ -60,7 +60,7 @@ impl Service {
             jwt_providers: &[("sso".into(), JwtProvider::default().into())].into(),
             mesh: None,
             keeps_xfcc: !self.removes_xfcc,
-            envoy_version: self.envoy_version,
+            sources_metadata: deprecated::gets_successors(self.envoy_version),
         })
     }
 
