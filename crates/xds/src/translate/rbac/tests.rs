@@ -52,7 +52,6 @@ impl Service {
 
     fn with<T>(&self, work: impl FnOnce(Authorization<'_>) -> T) -> T {
         work(Authorization {
-            sources_metadata: false,
             intentions: &self.intentions,
             default_allow: self.default_allow,
             trust_domain: &OWN.into(),
