@@ -8,6 +8,12 @@ use super::Shell;
 /// Prints the setting for transparent huge pages and the ignored signals, without those around 32, which glibc uses itself.
 const SETTINGS: &str = "grep -e THP_enabled -e SigIgn /proc/self/status | cut -c 1-14,18-";
 
+/// Returns the line of the huge pages, and the mask of the ignored signals.
+fn parse(settings: &str) -> (String, u64) {
+    let (huge_pages, mask) = settings.split_once("SigIgn:").unwrap_or_else(|| panic!("{settings}"));
+    (huge_pages.to_owned(), u64::from_str_radix(mask.trim(), 16).unwrap())
+}
+
 #[test]
 fn every_child_program_has_the_callers_setting_for_huge_pages_and_ignores_no_further_signal() {
     let shell = Shell::new(|folder| {
@@ -17,7 +23,7 @@ fn every_child_program_has_the_callers_setting_for_huge_pages_and_ignores_no_fur
         json!({"enable_local_script_checks": true, "check": {"name": "a", "args": record("check"), "interval": "1s"},
             "watches": [{"type": "nodes", "args": record("watch")}]})
     });
-    let expected = shell.prints(SETTINGS);
+    let (huge_pages, ignored) = parse(&shell.prints(SETTINGS));
     let agent = fs::read_to_string(format!("/proc/{}/status", shell.agent.id())).unwrap();
     assert!(agent.contains("THP_enabled:\t0"), "{agent}");
     shell.prints(&format!("printf '#!/bin/sh\\n{SETTINGS}\\n' > bin/envoy; chmod +x bin/envoy"));
@@ -29,7 +35,9 @@ fn every_child_program_has_the_callers_setting_for_huge_pages_and_ignores_no_fur
         format!("proconsul watch -type nodes '{SETTINGS}; exit 1' || true"),
         "proconsul connect envoy -gateway mesh -grpc-addr $CONSUL_HTTP_ADDR -ignore-envoy-compatibility".to_owned(),
     ] {
-        assert_eq!(shell.prints(&script), expected, "{script}");
+        // A caller in the background ignores SIGINT. A parent that handles the signal gives its child the default again.
+        let found = parse(&shell.prints(&script));
+        assert_eq!((&found.0, found.1 & !ignored), (&huge_pages, 0), "{script}");
     }
 }
 
