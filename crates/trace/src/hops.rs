@@ -1,0 +1,176 @@
+//! Spans that return to the caller with the response, so that it sees the path of a call without a collector.
+//!
+//! Wire form: JSON objects in printable ASCII, each followed by a comma. A server appends the text that it got from the next server
+//! without parsing it. An empty text says that the caller may not see the hops.
+use std::{
+    fmt::Write,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::UNIX_EPOCH,
+};
+
+use crate::{Kind, Record, Value};
+
+/// Metadata key with which a gRPC request asks for its hops, and under which the response has them.
+pub const HOPS_KEY: &str = "x-proconsul-hops";
+
+/// Largest text of hops in a response. Spans beyond it are left out.
+pub const HOPS_BYTES_MAX: usize = 12 * 1024;
+
+/// The spans of one call in this process and in the processes behind it.
+#[derive(Debug, Default)]
+pub struct Hops(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    own: Vec<Record>,
+    /// `None`: no later process has responded with hops.
+    received: Option<String>,
+    is_claimed: bool,
+    /// Name of this node, once the caller is permitted to see the hops.
+    node: Option<String>,
+}
+
+impl Hops {
+    /// Returns a collector whose [`encode`](Self::encode) gives this text again, for a response that is written later.
+    pub fn encoded(text: String) -> Self {
+        Self(Mutex::new(State { received: Some(text), node: Some(String::new()), ..State::default() }))
+    }
+
+    /// Returns true once only. The code that gets true decides whether to [`permit`](Self::permit), so that a nested call with a stronger
+    /// token cannot decide for the caller.
+    pub fn claim(&self) -> bool {
+        !std::mem::replace(&mut self.state().is_claimed, true)
+    }
+
+    /// Lets the caller see the hops, with `node` as the name of this process.
+    pub fn permit(&self, node: &str) {
+        self.state().node = Some(node.to_owned());
+    }
+
+    /// Adds the hops from the response of another process.
+    pub fn receive(&self, text: &[u8]) {
+        let mut state = self.state();
+        let received = state.received.get_or_insert_default();
+        if received.len() + text.len() <= HOPS_BYTES_MAX && text.iter().all(|byte| matches!(byte, b' '..=b'~')) {
+            received.extend(text.iter().copied().map(char::from));
+        }
+    }
+
+    /// Returns the hops that other processes have sent. `None`: no response had the key, as with Consul.
+    pub fn received(&self) -> Option<String> {
+        self.state().received.clone()
+    }
+
+    /// Returns the text for the response: empty, unless the caller is permitted.
+    pub fn encode(&self) -> String {
+        let state = self.state();
+        let mut text = String::new();
+        let Some(node) = &state.node else { return text };
+        // Outer spans finish last, and matter most.
+        let own = state.own.iter().rev().map(|record| to_json(record, node));
+        for part in own.chain(state.received.clone()) {
+            if text.len() + part.len() <= HOPS_BYTES_MAX {
+                text += &part;
+            }
+        }
+        text
+    }
+
+    pub(crate) fn add(&self, record: Record) {
+        self.state().own.push(record);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn to_json(record: &Record, node: &str) -> String {
+    let kind = match record.kind {
+        Kind::Server => "server",
+        Kind::Client => "client",
+        Kind::Internal => "internal",
+    };
+    let attribute = |(key, value): &(&str, Value)| match value {
+        Value::Text(text) => format!("{}:{}", quoted(key), quoted(text)),
+        Value::Number(number) => format!("{}:{number}", quoted(key)),
+    };
+    format!(
+        r#"{{"ID":"{:016x}","Parent":"{:016x}","Node":{},"Name":{},"Kind":"{kind}","StartMicros":{},"Micros":{},"Error":{},"Attributes":{{{}}}}},"#,
+        record.id.span_id,
+        record.parent_id,
+        quoted(node),
+        quoted(&record.name),
+        record.start.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros(),
+        record.duration.as_micros(),
+        quoted(record.error_type.unwrap_or_default()),
+        record.attributes.iter().map(attribute).collect::<Vec<_>>().join(","),
+    )
+}
+
+/// Returns a JSON string in printable ASCII, which a header of HTTP/2 can carry.
+fn quoted(text: &str) -> String {
+    let mut json = String::from('"');
+    for unit in text.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(plain @ b' '..=b'~') if plain != b'"' && plain != b'\\' => json.push(plain.into()),
+            _ => write!(json, "\\u{unit:04x}").unwrap_or_default(),
+        }
+    }
+    json + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Context, SPANS_PER_CALL_MAX, Span};
+
+    /// Runs a call with this many steps, and returns its collector.
+    fn call(steps: u32) -> std::sync::Arc<Hops> {
+        let caller = Context::collecting_hops();
+        let span = Span::server(|| "call".into(), Some(caller.clone()));
+        let _entered = span.enter();
+        (0..steps).for_each(|_| drop(Span::child("step")));
+        caller.hops().unwrap().clone()
+    }
+
+    fn parsed(text: &str) -> Vec<serde_json::Value> {
+        serde_json::from_str(&format!("[{}]", text.trim_end_matches(','))).unwrap()
+    }
+
+    #[test]
+    fn hops_are_withheld_until_they_are_permitted() {
+        let hops = call(1);
+        hops.receive(br#"{"Name":"later"},"#);
+        assert_eq!(hops.encode(), "");
+        assert!(hops.claim() && !hops.claim());
+        hops.permit("s1");
+        let spans = parsed(&hops.encode());
+        assert_eq!(spans.iter().map(|span| &span["Name"]).collect::<Vec<_>>(), ["call", "step", "later"]);
+        assert_eq!(spans[1]["Parent"], spans[0]["ID"]);
+    }
+
+    #[test]
+    fn a_call_with_many_steps_has_a_bounded_response_that_begins_with_its_own_span() {
+        let hops = call(10 * SPANS_PER_CALL_MAX);
+        assert_eq!(hops.state().own.len(), SPANS_PER_CALL_MAX as usize + 1);
+        hops.receive(&[b' '; HOPS_BYTES_MAX + 1]);
+        hops.receive(b"\n");
+        hops.permit("s1");
+        assert!(hops.encode().len() <= HOPS_BYTES_MAX && hops.received().unwrap().is_empty());
+        assert_eq!(parsed(&hops.encode())[0]["Name"], "call");
+    }
+
+    proptest! {
+        #[test]
+        fn any_name_stays_text(node in "(?s).{0,20}") {
+            let hops = call(0);
+            hops.permit(&node);
+            let text = hops.encode();
+            prop_assert!(text.bytes().all(|byte| matches!(byte, b' '..=b'~')));
+            prop_assert_eq!(&parsed(&text)[0]["Node"], &node);
+        }
+    }
+}

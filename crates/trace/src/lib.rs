@@ -1,0 +1,46 @@
+//! Traces of calls across processes: the W3C trace context, sampling, and spans.
+//!
+//! A listener begins a [`Span::server`] for each call, and runs the handler inside it. Code below adds a [`Span::child`] without being
+//! passed anything, and a client sends [`Context::current`] to the next process. Finished spans go to the process's [`Tracer`].
+//!
+//! ```
+//! use proconsul_trace::Span;
+//!
+//! # async fn query_the_database() {}
+//! async fn handler() {
+//!     Span::child("query").instrument(query_the_database()).await;
+//! }
+//! ```
+//!
+//! Outside a recorded call a span is a null pointer, and making one reads a thread-local. Not here: the export, which is in
+//! `proconsul-otlp`, and the place of the context in each protocol.
+mod context; // the trace that the current thread works for
+mod hops; // spans that return to the caller with the response
+mod parent; // the `traceparent` header
+mod record; // finished spans
+mod span; // spans in progress
+mod tracer; // sampling, and the destination of spans
+
+pub use context::{Context, Entered};
+pub use hops::{HOPS_BYTES_MAX, HOPS_KEY, Hops};
+pub use parent::TraceParent;
+pub use record::{Kind, Record, Value, error_type};
+pub use span::{Fallible, Instrumented, SPANS_PER_CALL_MAX, Span};
+pub use tracer::{Sampler, Sink, TRACES_PER_SECOND_DEFAULT, Tracer};
+
+/// A request that may be part of its caller's trace.
+pub trait Carrier {
+    /// Returns the caller's context, if the request has a valid one.
+    fn trace_context(&self) -> Option<Context>;
+
+    /// Returns the full name of the method, if the method table does not have it.
+    fn method_name(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// An error, as a span shows it.
+pub trait ErrorType {
+    /// Returns the class of the error, for the attribute `error.type`. It is never the error's text, which may repeat the request.
+    fn error_type(&self) -> &'static str;
+}

@@ -1,0 +1,90 @@
+//! Finished spans.
+use std::{
+    borrow::Cow,
+    time::{Duration, SystemTime},
+};
+
+use proconsul_types::WireText;
+
+use crate::TraceParent;
+
+/// Role of a span in a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Kind {
+    /// The handling of a request.
+    Server,
+    /// A request to another process.
+    Client,
+    /// A step within a process.
+    Internal,
+}
+
+/// Value of an attribute.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Value {
+    /// A text.
+    Text(Cow<'static, str>),
+    /// A whole number.
+    Number(i64),
+}
+
+impl From<&'static str> for Value {
+    fn from(text: &'static str) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+impl From<i64> for Value {
+    fn from(number: i64) -> Self {
+        Self::Number(number)
+    }
+}
+
+/// A finished span.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Record {
+    /// Its trace and its own ID.
+    pub id: TraceParent,
+    /// ID of its parent; zero for the root of a trace.
+    pub parent_id: u64,
+    /// The parent is a span of another process.
+    pub has_remote_parent: bool,
+    /// Its name.
+    pub name: Cow<'static, str>,
+    /// Its role.
+    pub kind: Kind,
+    /// Its beginning, by this machine's clock.
+    pub start: SystemTime,
+    /// Its length, by the monotonic clock.
+    pub duration: Duration,
+    /// Attributes, under the names of OpenTelemetry's conventions where those have one.
+    pub attributes: Vec<(&'static str, Value)>,
+    /// Class of its error; `None` for success.
+    pub error_type: Option<&'static str>,
+}
+
+/// Classifies the text of a net/rpc error for the attribute `error.type`. An error without a class of its own is `_OTHER`.
+pub fn error_type(text: &[u8]) -> &'static str {
+    // ACL errors come first, because they quote names that a user chose.
+    let classes = [
+        (WireText::PERMISSION_DENIED, "permission_denied"),
+        (WireText::ACL_NOT_FOUND, "acl_not_found"),
+        (WireText::RATE_LIMITED, "rate_limited"),
+        (WireText::RATE_LIMITED_AT_LEADER, "rate_limited"),
+        (WireText::RPC_RATE_EXCEEDED, "rate_limited"),
+        (WireText::NO_LEADER, "no_leader"),
+        (WireText::NO_PATH_TO_DATACENTER, "no_path_to_datacenter"),
+    ];
+    // The phrases follow only the prefixes of forwarding servers, and the rest of an error may be megabytes of its request.
+    let beginning = String::from_utf8_lossy(&text[..text.len().min(512)]);
+    classes.iter().find(|(phrase, _)| beginning.contains(phrase.as_str())).map_or("_OTHER", |(_, class)| class)
+}

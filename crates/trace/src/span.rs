@@ -1,0 +1,299 @@
+//! Spans in progress.
+use std::{
+    borrow::Cow,
+    net::SocketAddr,
+    ops::Range,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    task::{self, Poll},
+    time::{Duration, Instant, SystemTime},
+};
+
+use crate::{Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value};
+
+/// Spans that one call records in one process, beside its own. A stream may otherwise add spans for days.
+pub const SPANS_PER_CALL_MAX: u32 = 128;
+
+/// A span that ends when it is dropped, or nothing. The default is nothing.
+///
+/// Put no secret and no user's data into its name or attributes.
+#[derive(Debug, Default)]
+#[must_use]
+pub struct Span(Option<Box<Active>>);
+
+#[derive(Debug)]
+struct Active {
+    context: Context,
+    /// `None`: the span only carries its context.
+    open: Option<Box<Open>>,
+}
+
+#[derive(Debug)]
+struct Open {
+    record: Record,
+    began: Instant,
+}
+
+impl Span {
+    /// Begins the span of a request, and decides whether it is recorded. `name` runs only then.
+    ///
+    /// A request that is not recorded still passes its trace on, so that the next process does not begin another one. Without a
+    /// [`Tracer`] and a `caller`, the span is nothing.
+    #[inline]
+    pub fn server(name: impl FnOnce() -> Cow<'static, str>, caller: Option<Context>) -> Self {
+        let tracer = Tracer::installed();
+        if tracer.is_none() && caller.is_none() {
+            return Self(None);
+        }
+        let is_remote = caller.is_some();
+        let mut context = caller.unwrap_or_else(|| Context::remote(TraceParent::random(), false));
+        if context.spans_left.is_some() {
+            return context.child(name(), Kind::Internal);
+        }
+        if let Some(tracer) = tracer {
+            context.parent.is_sampled = tracer.samples(context.parent, is_remote, Instant::now);
+        }
+        let is_recorded = context.hops.is_some() || (tracer.is_some() && context.parent.is_sampled);
+        if is_recorded { context.begin_call(name(), is_remote) } else { Self::carrying(context) }
+    }
+
+    /// Begins a step of the current call. It is nothing unless that call is recorded.
+    #[inline]
+    pub fn child(name: &'static str) -> Self {
+        Context::recording().map_or(Self(None), |context| context.child(name.into(), Kind::Internal))
+    }
+
+    /// As [`child`](Self::child), for a request to another process.
+    #[inline]
+    pub fn client(name: impl FnOnce() -> Cow<'static, str>) -> Self {
+        Context::recording().map_or(Self(None), |context| context.child(name(), Kind::Client))
+    }
+
+    /// Returns a span that records nothing and carries the current context, for work that moves to another thread or task.
+    #[inline]
+    pub fn current() -> Self {
+        Context::current().map_or(Self(None), Self::carrying)
+    }
+
+    /// Returns a span that records nothing and carries `context`.
+    pub fn carrying(context: Context) -> Self {
+        Self(Some(Box::new(Active { context, open: None })))
+    }
+
+    /// Returns true if the span is nothing.
+    #[inline]
+    pub fn is_none(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns true if the span is recorded, so that attributes are worth computing.
+    #[inline]
+    pub fn is_recording(&self) -> bool {
+        self.0.as_ref().is_some_and(|active| active.open.is_some())
+    }
+
+    /// Adds an attribute.
+    #[inline]
+    pub fn set(&mut self, key: &'static str, value: impl Into<Value>) {
+        if let Some(open) = self.open() {
+            open.record.attributes.push((key, value.into()));
+        }
+    }
+
+    /// Adds the attributes `client.address` and `client.port`.
+    pub fn set_client(&mut self, address: SocketAddr) {
+        self.set_address(["client.address", "client.port"], address);
+    }
+
+    /// Adds the attributes `server.address` and `server.port`.
+    pub fn set_server(&mut self, address: SocketAddr) {
+        self.set_address(["server.address", "server.port"], address);
+    }
+
+    fn set_address(&mut self, [host, port]: [&'static str; 2], address: SocketAddr) {
+        if self.is_recording() {
+            self.set(host, address.ip().to_canonical().to_string());
+            self.set(port, i64::from(address.port()));
+        }
+    }
+
+    /// Sets the class of the span's error, or success.
+    #[inline]
+    pub fn set_error(&mut self, error_type: Option<&'static str>) {
+        if let Some(open) = self.open() {
+            open.record.error_type = error_type;
+        }
+    }
+
+    /// Makes the span current until the guard is dropped.
+    #[inline]
+    pub fn enter(&self) -> Option<Entered> {
+        self.0.as_ref().map(|active| active.context.clone().enter())
+    }
+
+    /// Makes the span current whenever `future` is polled, and ends it with that future.
+    #[inline]
+    pub fn instrument<F: Future>(self, future: F) -> Instrumented<F> {
+        Instrumented { future, span: self }
+    }
+
+    /// As [`instrument`](Self::instrument), and gives the span the class of the future's error. It is `cancelled` if the future is dropped.
+    #[inline]
+    pub fn instrument_fallible<F: Future>(mut self, future: F) -> Fallible<F> {
+        self.set_error(Some("cancelled"));
+        Fallible { future, span: self }
+    }
+
+    #[inline]
+    fn open(&mut self) -> Option<&mut Open> {
+        self.0.as_mut()?.open.as_deref_mut()
+    }
+}
+
+impl Context {
+    /// Records a step that is over already, such as one that another thread has timed.
+    pub fn record(&self, name: &'static str, time: Range<Instant>) {
+        if let Some(Open { mut record, began }) = self.clone().child(name.into(), Kind::Internal).take() {
+            record.start -= began.saturating_duration_since(time.start);
+            record.duration = time.end.saturating_duration_since(time.start);
+            self.finish(record);
+        }
+    }
+
+    #[inline(never)]
+    fn begin_call(mut self, name: Cow<'static, str>, is_remote: bool) -> Span {
+        self.spans_left = Some(Arc::new(AtomicU32::new(SPANS_PER_CALL_MAX)));
+        let parent_id = if is_remote { self.parent.span_id } else { 0 };
+        self.begin(name, Kind::Server, parent_id, is_remote)
+    }
+
+    #[inline(never)]
+    fn child(self, name: Cow<'static, str>, kind: Kind) -> Span {
+        let take_one = |left: &Arc<AtomicU32>| left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
+        if !self.spans_left.as_ref().is_some_and(take_one) {
+            // The next process would record spans below a parent that nobody has.
+            let parent = TraceParent { is_sampled: false, ..self.parent };
+            return Span::carrying(Self::remote(parent, false));
+        }
+        let parent_id = self.parent.span_id;
+        self.begin(name, kind, parent_id, false)
+    }
+
+    fn begin(mut self, name: Cow<'static, str>, kind: Kind, parent_id: u64, has_remote_parent: bool) -> Span {
+        self.parent = self.parent.child();
+        let record = Record {
+            id: self.parent,
+            parent_id,
+            has_remote_parent,
+            name,
+            kind,
+            start: SystemTime::now(),
+            duration: Duration::ZERO,
+            attributes: Vec::new(),
+            error_type: None,
+        };
+        Span(Some(Box::new(Active { context: self, open: Some(Box::new(Open { record, began: Instant::now() })) })))
+    }
+
+    fn finish(&self, record: Record) {
+        if let Some(hops) = &self.hops {
+            hops.add(record.clone());
+        }
+        if let Some(tracer) = Tracer::installed().filter(|_| record.id.is_sampled) {
+            tracer.sink.record(record);
+        }
+    }
+}
+
+impl Span {
+    /// Returns the open record, which is then not finished by a drop.
+    fn take(self) -> Option<Open> {
+        self.0?.open.take().map(|open| *open)
+    }
+}
+
+impl Drop for Active {
+    fn drop(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.context.finish(Record { duration: open.began.elapsed(), ..open.record });
+        }
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// The future of [`Span::instrument`].
+    #[derive(Debug)]
+    #[must_use]
+    pub struct Instrumented<F> {
+        #[pin]
+        future: F,
+        span: Span,
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// The future of [`Span::instrument_fallible`].
+    #[derive(Debug)]
+    #[must_use]
+    pub struct Fallible<F> {
+        #[pin]
+        future: F,
+        span: Span,
+    }
+}
+
+impl<T, E: ErrorType, F: Future<Output = Result<T, E>>> Future for Fallible<F> {
+    type Output = F::Output;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let _entered = this.span.enter();
+        let polled = this.future.poll(cx);
+        if let Poll::Ready(result) = &polled
+            && this.span.is_recording()
+        {
+            std::mem::take(this.span).set_error(result.as_ref().err().map(ErrorType::error_type));
+        }
+        polled
+    }
+}
+
+impl<F: Future> Future for Instrumented<F> {
+    type Output = F::Output;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let _entered = this.span.enter();
+        this.future.poll(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, task::Waker};
+
+    use super::*;
+
+    #[test]
+    fn without_a_tracer_and_a_caller_there_is_no_span() {
+        let span = Span::server(|| unreachable!("no name is needed"), None);
+        assert!(span.is_none() && Span::child("step").is_none() && Span::current().is_none());
+        assert_eq!(size_of::<Span>(), size_of::<usize>());
+    }
+
+    #[test]
+    fn a_process_that_records_nothing_passes_the_callers_header_on_unchanged() {
+        let caller = TraceParent { is_sampled: true, ..TraceParent::random() };
+        let span = Span::server(|| unreachable!("no name is needed"), Some(Context::remote(caller, false)));
+        let call =
+            span.instrument(async { Span::client(|| "call".into()).instrument(async { Context::current() }).await });
+        let Poll::Ready(sent) = pin!(call).poll(&mut task::Context::from_waker(Waker::noop())) else { unreachable!() };
+        assert_eq!(sent.unwrap().parent(), caller);
+        assert!(Context::current().is_none(), "the context lasts for the poll only");
+    }
+}
