@@ -1,0 +1,144 @@
+//! The connection to the collector: one for each batch, by HTTP/1 or gRPC, in clear or with TLS.
+//!
+//! The exporter's own clients would bring a second version of reqwest and tonic's transport, and install a process-wide TLS provider.
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderValue, Request, Response, StatusCode, Version,
+    header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, TE},
+};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{
+    body::Incoming,
+    client::conn::{http1, http2},
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use opentelemetry_http::{HttpClient, HttpError};
+use parking_lot::Mutex;
+use proconsul_http_client::{Connection, Stream, drive};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::{
+    Error,
+    environment::{Environment, Protocol, invalid},
+};
+
+/// Largest response of a collector.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+
+/// Bytes in front of a gRPC message: a flag for compression, and its length.
+const GRPC_PREFIX_BYTES: usize = 5;
+
+#[derive(Debug)]
+pub(crate) struct Collector {
+    is_grpc: bool,
+    timeout: Duration,
+    tls: Arc<ClientConfig>,
+    /// Cause of the last request's failure, which the exporter would report only as a network error.
+    last_error: Arc<Mutex<Option<String>>>,
+}
+
+impl Collector {
+    pub(crate) fn new(environment: &Environment) -> Result<Self, Error> {
+        let is_grpc = environment.protocol == Protocol::Grpc;
+        let mut tls = tls_config(environment)?;
+        tls.alpn_protocols = vec![if is_grpc { "h2" } else { "http/1.1" }.into()];
+        Ok(Self { is_grpc, timeout: environment.timeout, tls: Arc::new(tls), last_error: Arc::default() })
+    }
+
+    pub(crate) fn last_error(&self) -> Arc<Mutex<Option<String>>> {
+        Arc::clone(&self.last_error)
+    }
+
+    async fn exchange(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let is_tls = request.uri().scheme_str() == Some("https");
+        let host = request.uri().host().ok_or("the URL has no host")?.trim_matches(['[', ']']).to_owned();
+        let port = request.uri().port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let tcp = TcpStream::connect((host.as_str(), port)).await?;
+        tcp.set_nodelay(true)?;
+        let stream: Box<dyn Stream> = match is_tls {
+            true => {
+                Box::new(TlsConnector::from(Arc::clone(&self.tls)).connect(ServerName::try_from(host)?, tcp).await?)
+            }
+            false => Box::new(tcp),
+        };
+        if self.is_grpc { by_grpc(stream, request).await } else { by_http(stream, request).await }
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpClient for Collector {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let timed = tokio::time::timeout(self.timeout, self.exchange(request)).await;
+        let result = timed.unwrap_or_else(|_| Err(format!("no response within {:?}", self.timeout).into()));
+        *self.last_error.lock() = result.as_ref().err().map(ToString::to_string);
+        result
+    }
+}
+
+async fn by_http(stream: Box<dyn Stream>, mut request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+    let url = request.uri().clone();
+    let authority = url.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default();
+    request.headers_mut().insert(HOST, HeaderValue::from_str(authority)?);
+    *request.uri_mut() = url.path_and_query().map_or("/", |target| target.as_str()).parse()?;
+    let mut connection = Connection::open(stream, &http1::Builder::new()).await?;
+    let response = connection.send(request.map(Full::new)).await?;
+    Ok(connection.during(read(response)).await?.0)
+}
+
+/// Sends the protobuf body of an OTLP/HTTP request as a unary call, and gives its status the form of an HTTP response.
+async fn by_grpc(stream: Box<dyn Stream>, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+    let (mut head, message) = request.into_parts();
+    let encoding = head.headers.remove(CONTENT_ENCODING);
+    let framed = [&[u8::from(encoding.is_some())][..], &u32::try_from(message.len())?.to_be_bytes(), &message].concat();
+    head.headers.extend(encoding.map(|encoding| (http::HeaderName::from_static("grpc-encoding"), encoding)));
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    head.headers.insert(TE, HeaderValue::from_static("trailers"));
+    head.version = Version::HTTP_2;
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    let call =
+        async { read(sender.send_request(Request::from_parts(head, Full::new(Bytes::from(framed)))).await?).await };
+    let (mut response, trailers) = drive(connection, call).await?;
+    let code = trailers.get("grpc-status").or_else(|| response.headers().get("grpc-status"));
+    *response.status_mut() = match code.map(HeaderValue::as_bytes) {
+        Some(b"0") => StatusCode::OK,
+        // CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS, after which OTLP sends a batch again.
+        Some(b"1" | b"4" | b"10" | b"11" | b"14" | b"15") => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    Ok(response.map(|body| body.slice(body.len().min(GRPC_PREFIX_BYTES)..)))
+}
+
+/// Reads a response, and returns it with its trailers.
+async fn read(response: Response<Incoming>) -> Result<(Response<Bytes>, HeaderMap), HttpError> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
+    let trailers = body.trailers().cloned().unwrap_or_default();
+    Ok((Response::from_parts(head, body.to_bytes()), trailers))
+}
+
+fn tls_config(environment: &Environment) -> Result<ClientConfig, Error> {
+    const CA: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
+    const CERTIFICATE: &str = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE";
+    let certificates = |name, file| {
+        let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        read.map_err(|error| invalid(name, format!("its file is not readable PEM: {error}")))
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match &environment.ca_file {
+        Some(file) => certificates(CA, file)?,
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| invalid(CA, error))?.with_root_certificates(roots);
+    let Some((chain, key)) = &environment.identity else { return Ok(builder.with_no_client_auth()) };
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid("OTEL_EXPORTER_OTLP_CLIENT_KEY", error))?;
+    builder.with_client_auth_cert(certificates(CERTIFICATE, chain)?, key).map_err(|error| invalid(CERTIFICATE, error))
+}
