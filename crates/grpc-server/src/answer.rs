@@ -73,6 +73,12 @@ impl StreamEnd {
 pub struct Refusal(pub(crate) Box<Response<Body>>);
 
 impl Refusal {
+    /// Returns the status with which a layer refuses a call.
+    #[doc(hidden)]
+    pub fn status_of(rejected: Rejected) -> Status {
+        status_of(rejected)
+    }
+
     pub(crate) fn new(status: &Status) -> Self {
         Self(Box::new(status.clone().into_http()))
     }

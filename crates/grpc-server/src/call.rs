@@ -21,6 +21,8 @@ pub struct GrpcCall {
     pub(crate) row: &'static GrpcRow,
     pub(crate) request: Request<Body>,
     pub(crate) handler: std::sync::Arc<dyn Handler>,
+    /// The trace that the call continues.
+    pub(crate) trace: Option<proconsul_trace::Context>,
 }
 
 impl Call for GrpcCall {

@@ -16,6 +16,7 @@ mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers
 mod surface; // services behind one kind of connection
 mod timeout; // the header `grpc-timeout`
+mod traced; // the trace of a call
 mod unfinished; // bound on unfinished messages
 mod whole_service; // rows for services without a table
 
@@ -37,5 +38,7 @@ pub use reflection::reflection;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,
 };
+#[doc(hidden)]
+pub use traced::code_name;
 pub use unfinished::UNFINISHED_BYTES_MAX;
 pub use whole_service::whole_service;

@@ -13,16 +13,19 @@ use std::{
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_budget::Work;
-use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, stack};
+use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, Trace, TraceLayer, stack};
+use proconsul_trace::Span;
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
 use tokio::time::Instant;
 use tonic::{Status, body::Body, server::NamedService};
+use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
     Answer, EXTERNAL_KEEPALIVE_TIMEOUT, GrpcCall, Handler, KEEPALIVE_TIMEOUT, MethodFilter, Peer, Refusal,
     go_status::{in_gos_words, malformed_method, unknown_method, unknown_service},
     long_status, request_headers,
+    traced::{self, ReturnHops},
 };
 
 /// Largest message of a client on the internal surface, in bytes: grpc-go's default.
@@ -49,7 +52,7 @@ pub struct Surface {
 }
 
 /// The layers, and behind them the handlers.
-pub(crate) type Layers = Stack<Dispatch>;
+pub(crate) type Layers = ReturnHops<Trace<Stack<Dispatch>>>;
 
 /// Registered method.
 struct Method {
@@ -102,7 +105,13 @@ impl Surface {
             listener,
             methods: HashMap::new(),
             services: HashSet::new(),
-            stack: stack(Dispatch, rows.len(), RpcType::Grpc, slow, limits),
+            stack: ReturnHops(TraceLayer::new(RpcType::Grpc).layer(stack(
+                Dispatch,
+                rows.len(),
+                RpcType::Grpc,
+                slow,
+                limits,
+            ))),
             rows,
             counts: Counts::new(listener),
         }
@@ -261,7 +270,8 @@ impl Surface {
         request.extensions_mut().insert(Peer { address: peer, deadline });
         filter.annotate(request.extensions_mut());
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };
-        Ok(GrpcCall { info, row: method.row, request, handler: Arc::clone(&method.handler) })
+        let trace = traced::caller(request.headers());
+        Ok(GrpcCall { info, row: method.row, request, handler: Arc::clone(&method.handler), trace })
     }
 
     /// Returns the layers through which calls are answered. A connection keeps its clone, so that no call pays for cloning them.
@@ -292,11 +302,12 @@ impl Service<GrpcCall> for Dispatch {
     }
 
     fn call(&mut self, call: GrpcCall) -> Dispatched {
-        let GrpcCall { info, row, request, handler } = call;
+        let GrpcCall { info, row, request, handler, .. } = call;
         Box::pin(async move {
             // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
             // large message, or before a scan.
-            let mut response = match Work::write(info.method_index, 0).complete(handler.call(request)).await {
+            let handling = Span::current().instrument(handler.call(request));
+            let mut response = match Work::write(info.method_index, 0).complete(handling).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             };

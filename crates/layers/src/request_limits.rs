@@ -26,7 +26,7 @@ use proconsul_types::{Operation, Rejected};
 pub const REQUEST_BURST_SECONDS: u32 = 10;
 
 /// Longest period between two calls; lower rates count as this one.
-const PERIOD_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const PERIOD_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Treatment of calls beyond a rate: `limits.request_limits.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -245,7 +245,7 @@ impl<C: Clock + Clone> Bucket<C> {
 }
 
 /// Burst of a rate: ten seconds' worth of whole calls, as in Consul. At least one: Consul's is zero for rates below 1, and refuses all.
-fn burst(rate: f64) -> NonZeroU32 {
+pub(crate) fn burst(rate: f64) -> NonZeroU32 {
     let a_second = rate.trunc() as u32; // saturates at the largest `u32`
     NonZeroU32::new(a_second.saturating_mul(REQUEST_BURST_SECONDS)).unwrap_or(NonZeroU32::MIN)
 }

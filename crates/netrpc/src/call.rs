@@ -1,5 +1,8 @@
 //! One request: header facts and body.
-use std::cell::RefCell;
+use std::{
+    cell::{Cell, RefCell},
+    net::SocketAddr,
+};
 
 use proconsul_msgpack::GoStr;
 use proconsul_types::CallInfo;
@@ -7,6 +10,8 @@ use proconsul_types::CallInfo;
 thread_local! {
     /// The token of the call that a server is passing to its service. A released [`Call`] cannot get another field.
     pub(crate) static TOKEN: RefCell<Option<GoStr>> = const { RefCell::new(None) };
+    /// The address of that call's connection, if its header names another caller.
+    pub(crate) static FORWARDER: Cell<Option<SocketAddr>> = const { Cell::new(None) };
 }
 
 /// One request: the facts of its header, and its body, borrowed from the read buffer.
@@ -26,10 +31,32 @@ impl Call<'_> {
     pub fn token(&self) -> Option<GoStr> {
         TOKEN.with_borrow(Clone::clone)
     }
+
+    /// Returns the address of the connection, if the header says that the call is forwarded. [`CallInfo::peer`] is then only what that
+    /// peer claims. Ask for it within the service's `call`.
+    pub fn forwarder(&self) -> Option<SocketAddr> {
+        FORWARDER.get()
+    }
 }
 
 impl proconsul_types::Call for Call<'_> {
     fn info(&self) -> &CallInfo {
         &self.info
+    }
+}
+
+/// A server enters the caller's context while it passes the call to its service.
+#[cfg(feature = "tokio")]
+impl proconsul_trace::Carrier for Call<'_> {
+    #[inline]
+    fn trace_context(&self) -> Option<proconsul_trace::Context> {
+        proconsul_trace::Context::current()
+    }
+}
+
+#[cfg(feature = "tokio")]
+impl proconsul_trace::ErrorType for crate::Fault {
+    fn error_type(&self) -> &'static str {
+        proconsul_trace::error_type(&self.text)
     }
 }

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::{
     HEADER_BYTES_MAX, ResponseHeader,
-    header::{read_usual_response, write_header_with_token},
+    header::{HopsOfResponse, Written, read_usual_response, write_header_with_additions},
 };
 
 /// Largest reply that a client accepts.
@@ -28,7 +28,7 @@ pub const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
 const READ_BYTES: usize = 16 * 1024;
 
 /// Room for a request's header, which is shorter for every method of Consul.
-const HEADER_ROOM_BYTES: usize = 160;
+const HEADER_ROOM_BYTES: usize = 192;
 
 /// Size up to which a body is copied behind its header. A larger body is written from where it is.
 const COPY_BYTES_MAX: usize = 4 * 1024;
@@ -150,7 +150,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             let is_copied = body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored();
             let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { body.len() } else { 0 });
             let token = self.token.as_ref().map(|token| token.reveal().as_bytes());
-            write_header_with_token(&mut request, method, seq, timeout, caller, token);
+            write_header_with_additions(&mut request, method, seq, timeout, additions(caller, token));
             if is_copied {
                 request.extend_from_slice(body);
                 self.io.write_all(&request).await?;
@@ -168,7 +168,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
                 self.input.advance(length);
                 ResponseHeader { seq, ..ResponseHeader::default() }
             }
-            None => proconsul_msgpack::from_slice(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
+            None => decode_response_header(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
         };
         if header.seq != seq.0 {
             return Err(CallError::OutOfStep { got: header.seq, expected: seq.0 });
@@ -213,6 +213,23 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     fn read_more(&mut self) -> impl Future<Output = io::Result<usize>> {
         poll_fn(|cx| (self.read)(&mut self.io, cx, &mut self.input))
     }
+}
+
+/// Returns the additions of a request's header, with the trace that the current task works for.
+fn additions(caller: Option<SocketAddr>, token: Option<&[u8]>) -> Written<'_> {
+    let trace = proconsul_trace::Context::current();
+    let traceparent = trace.as_ref().map(|trace| trace.parent().to_bytes());
+    Written { caller, token, traceparent, wants_hops: trace.is_some_and(|trace| trace.hops().is_some()) }
+}
+
+/// Decodes the header of a response, and passes its hops to the current trace if that has asked for them.
+fn decode_response_header(header: &[u8]) -> Result<ResponseHeader, DecodeError> {
+    if let Some(collector) = proconsul_trace::Context::current_hops()
+        && let Ok(HopsOfResponse { hops: Some(hops) }) = proconsul_msgpack::from_slice(header)
+    {
+        collector.receive(&hops);
+    }
+    proconsul_msgpack::from_slice(header)
 }
 
 /// The [`Read`] of any byte stream.

@@ -1,7 +1,7 @@
 //! Request and response headers: one msgpack value each.
 use std::{borrow::Cow, fmt, net::SocketAddr, time::Duration};
 
-use proconsul_msgpack::{DecodeError, Decoder, GoStr, Wire};
+use proconsul_msgpack::{DecodeError, Decoder, GoStr, Value, Wire};
 use proconsul_types::RequestSeq;
 
 /// Largest request header that is read. The longest method name of the protocol has 38 bytes; the rest is room for unknown
@@ -26,7 +26,7 @@ struct RequestFields {
     seq: u64,
 }
 
-/// The header as a map, with this project's `Timeout`, `Caller` and `Token`.
+/// The header as a map, with this project's `Timeout`, `Caller`, `Token`, `Traceparent` and `Hops`.
 #[derive(Clone, Debug, Default, Wire)]
 struct NamedFields {
     #[wire(embed)]
@@ -37,13 +37,32 @@ struct NamedFields {
     caller: GoStr,
     /// Credential of the caller, for services other than Consul's, which have theirs in the argument.
     token: GoStr,
+    /// A W3C `traceparent`. A value of any other type is ignored.
+    traceparent: Value,
+    /// True if the caller wants the spans of its call in the response's header.
+    hops: Value,
 }
 
-/// The rare keys of a header.
-#[derive(Default)]
+/// Length of a W3C `traceparent` in version 0.
+const TRACEPARENT_BYTES: usize = 55;
+
+/// The keys of a header that Go peers neither send nor read, beside `Timeout`.
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Additions {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
+    pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
+    pub(crate) wants_hops: bool,
+}
+
+impl Additions {
+    fn boxed_if_any(self) -> Option<Box<Self>> {
+        (self.caller.is_some() || self.token.is_some() || self.traceparent.is_some()).then(|| Box::new(self))
+    }
+}
+
+fn address(text: &[u8]) -> Option<SocketAddr> {
+    str::from_utf8(text).ok()?.parse().ok()
 }
 
 impl fmt::Debug for Additions {
@@ -68,8 +87,8 @@ type Read<'b> = (RequestHeader<'b>, Option<Box<Additions>>, usize);
 
 /// As [`read_request_header`], with the rare keys.
 pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>, DecodeError> {
-    if let Some((header, used)) = read_usual(data) {
-        return Ok(Some((header, None, used)));
+    if let Some(read) = read_usual(data) {
+        return Ok(Some(read));
     }
     let mut decoder = Decoder::new(data);
     let listed = matches!(data.first(), Some(0x90..=0x9f | 0xdc | 0xdd));
@@ -79,16 +98,19 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
         decoder.decode::<NamedFields>()
     };
     match decoded {
-        Ok(NamedFields { usual, timeout, caller, token }) => {
+        Ok(NamedFields { usual, timeout, caller, token, traceparent, hops }) => {
             let header = RequestHeader {
                 method: Cow::Owned(usual.service_method.as_bytes().to_vec()),
                 seq: RequestSeq(usual.seq),
                 timeout: u64::try_from(timeout).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos),
             };
-            let caller = std::str::from_utf8(caller.as_bytes()).ok().and_then(|address| address.parse().ok());
-            let token = Some(token).filter(|token| !token.as_bytes().is_empty());
-            let additions = (caller.is_some() || token.is_some()).then(|| Box::new(Additions { caller, token }));
-            Ok(Some((header, additions, decoder.position())))
+            let additions = Additions {
+                caller: address(&caller),
+                token: Some(token).filter(|token| !token.as_bytes().is_empty()),
+                traceparent: traceparent.as_str().and_then(|text| text.as_bytes().try_into().ok()),
+                wants_hops: hops == Value::Bool(true),
+            };
+            Ok(Some((header, additions.boxed_if_any(), decoder.position())))
         }
         Err(error) if error.is_incomplete() => Ok(None),
         Err(error) => Err(error),
@@ -98,17 +120,41 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
 const SEQ_KEY: &[u8] = b"\xa3Seq";
 const USUAL_METHOD: &[u8] = b"\xadServiceMethod";
 const TIMEOUT_KEY: &[u8] = b"\xa7Timeout";
+const CALLER_KEY: &[u8] = b"\xa6Caller";
+const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
+const HOPS_KEY: &[u8] = b"\xa4Hops";
 
-/// Reads the form that every Go client writes, and the same with `Timeout`, without a decoder. `None` means another form, or an incomplete
-/// header.
-fn read_usual(data: &[u8]) -> Option<(RequestHeader<'_>, usize)> {
-    let (&keys @ (0x82 | 0x83), rest) = data.split_first()? else { return None };
+/// Reads the form that every Go client writes without a decoder, also with `Timeout`, `Caller` and `Traceparent` in this order. `None`
+/// means another form, or an incomplete header.
+fn read_usual(data: &[u8]) -> Option<Read<'_>> {
+    let (&keys @ 0x82..=0x85, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
-    let (method, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
-    let (nanos, rest) = if keys == 0x83 { read_uint(rest.strip_prefix(TIMEOUT_KEY)?)? } else { (0, rest) };
-    // The decoder has the error for a number beyond Go's durations.
-    let timeout = (i64::try_from(nanos).ok()? > 0).then(|| Duration::from_nanos(nanos));
-    Some((RequestHeader { method: Cow::Borrowed(method), seq: RequestSeq(seq), timeout }, data.len() - rest.len()))
+    let (method, mut rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
+    let mut keys_left = keys - 0x82;
+    let mut timeout = None;
+    if let Some(value) = rest.strip_prefix(TIMEOUT_KEY).filter(|_| keys_left > 0) {
+        let nanos;
+        (nanos, rest) = read_uint(value)?;
+        // The decoder has the error for a number beyond Go's durations.
+        timeout = (i64::try_from(nanos).ok()? > 0).then(|| Duration::from_nanos(nanos));
+        keys_left -= 1;
+    }
+    let additions = if keys_left == 0 { None } else { read_usual_additions(&mut rest, keys_left)?.boxed_if_any() };
+    let header = RequestHeader { method: Cow::Borrowed(method), seq: RequestSeq(seq), timeout };
+    Some((header, additions, data.len() - rest.len()))
+}
+
+/// Reads the last `keys` keys of a header, if they are `Caller` and `Traceparent`.
+fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
+    let mut text_of = |key: &[u8]| {
+        let (text, after) = read_raw(rest.strip_prefix(key).filter(|_| keys > 0)?)?;
+        *rest = after;
+        keys -= 1;
+        Some(text)
+    };
+    let caller = text_of(CALLER_KEY).and_then(address);
+    let traceparent = text_of(TRACEPARENT_KEY).and_then(|text| text.try_into().ok());
+    (keys == 0).then(|| Additions { caller, traceparent, ..Additions::default() })
 }
 
 /// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
@@ -155,19 +201,28 @@ pub fn write_passed_on_header(
     timeout: Option<Duration>,
     caller: Option<SocketAddr>,
 ) {
-    write_header_with_token(out, method, seq, timeout, caller, None);
+    write_header_with_additions(out, method, seq, timeout, Written { caller, ..Written::default() });
 }
 
-/// As [`write_passed_on_header`], plus `Token` if there is one.
-pub(crate) fn write_header_with_token(
+/// The [`Additions`] of a header that is written.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Written<'a> {
+    pub(crate) caller: Option<SocketAddr>,
+    pub(crate) token: Option<&'a [u8]>,
+    pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
+    pub(crate) wants_hops: bool,
+}
+
+/// As [`write_request_header`], plus the additions that are set.
+pub(crate) fn write_header_with_additions(
     out: &mut Vec<u8>,
     method: &str,
     seq: RequestSeq,
     timeout: Option<Duration>,
-    caller: Option<SocketAddr>,
-    token: Option<&[u8]>,
+    Written { caller, token, traceparent, wants_hops }: Written<'_>,
 ) {
-    out.push(0x82 + u8::from(timeout.is_some()) + u8::from(caller.is_some()) + u8::from(token.is_some()));
+    let optional = [timeout.is_some(), caller.is_some(), token.is_some(), traceparent.is_some(), wants_hops];
+    out.push(0x82 + optional.into_iter().map(u8::from).sum::<u8>());
     out.extend_from_slice(SEQ_KEY);
     write_uint(out, seq.0);
     out.extend_from_slice(USUAL_METHOD);
@@ -177,12 +232,20 @@ pub(crate) fn write_header_with_token(
         write_uint(out, u64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX as u64).min(i64::MAX as u64));
     }
     if let Some(caller) = caller {
-        out.extend_from_slice(b"\xa6Caller");
+        out.extend_from_slice(CALLER_KEY);
         write_raw(out, caller.to_string().as_bytes());
     }
     if let Some(token) = token {
         out.extend_from_slice(b"\xa5Token");
         write_raw(out, token);
+    }
+    if let Some(traceparent) = traceparent {
+        out.extend_from_slice(TRACEPARENT_KEY);
+        write_raw(out, &traceparent);
+    }
+    if wants_hops {
+        out.extend_from_slice(HOPS_KEY);
+        out.push(0xc3);
     }
 }
 
@@ -205,6 +268,31 @@ pub fn write_response_header(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, m
     write_uint(out, seq.0);
     out.extend_from_slice(USUAL_METHOD);
     write_raw(out, method);
+}
+
+/// A response header with the key `Hops`, which only a caller that has asked for it gets.
+#[cfg(feature = "tokio")]
+#[derive(Clone, Debug, Default, Wire)]
+pub(crate) struct HopsOfResponse {
+    pub(crate) hops: Option<GoStr>,
+}
+
+/// As [`write_response_header`], plus `Hops` if there are any.
+#[cfg(feature = "tokio")]
+pub(crate) fn write_response_header_with_hops(
+    out: &mut Vec<u8>,
+    error: &[u8],
+    seq: RequestSeq,
+    method: &[u8],
+    hops: Option<&str>,
+) {
+    let map = out.len();
+    write_response_header(out, error, seq, method);
+    if let Some(hops) = hops {
+        out[map] += 1;
+        out.extend_from_slice(HOPS_KEY);
+        write_raw(out, hops.as_bytes());
+    }
 }
 
 /// Appends a whole answer that is an error: the header, and the empty map that stands in for a body.
@@ -312,6 +400,38 @@ mod tests {
         let (_, additions, _) =
             read_header_and_additions(b"\x83\xa3Seq\x01\xa6Caller\xa1x\xadServiceMethod\xa1x").unwrap().unwrap();
         assert!(additions.is_none(), "no address");
+    }
+
+    #[test]
+    fn every_combination_of_additions_is_read_back_however_it_is_cut() {
+        for bits in 0..32 {
+            let has = |bit: u8| bits >> bit & 1 == 1;
+            let timeout = has(0).then_some(Duration::from_secs(1));
+            let written = Written {
+                caller: has(1).then(|| ([10, 0, 0, 7], 9).into()),
+                token: has(2).then_some(b"t"),
+                traceparent: has(3).then_some([b'0'; TRACEPARENT_BYTES]),
+                wants_hops: has(3) && has(4),
+            };
+            let mut out = Vec::new();
+            write_header_with_additions(&mut out, "KVS.Get", RequestSeq(1), timeout, written);
+            check(&out, b"KVS.Get", 1);
+            // A body that begins like a key is not a part of the header.
+            out.extend_from_slice(b"\xa6Caller\xa71.1.1.1");
+            let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
+            let Written { caller, token, traceparent, wants_hops } = written;
+            let expected = Additions { caller, token: token.map(GoStr::from), traceparent, wants_hops };
+            assert_eq!((header.timeout, read), (timeout, expected.boxed_if_any()), "{bits:05b}");
+        }
+    }
+
+    #[test]
+    fn a_traceparent_of_another_type_or_length_is_ignored() {
+        for value in [&b"\x07"[..], b"\xc0", b"\xa1x", b"\x91\xc3", b"\x81\xa1a\x01"] {
+            let header = [b"\x84\xa3Seq\x01\xadServiceMethod\xa1x", TRACEPARENT_KEY, value, HOPS_KEY, value].concat();
+            let (_, additions, used) = read_header_and_additions(&header).unwrap().unwrap();
+            assert_eq!((additions, used), (None, header.len()), "{value:02x?}");
+        }
     }
 
     #[test]

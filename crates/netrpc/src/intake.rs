@@ -263,6 +263,11 @@ impl Intake {
         self.additions.as_ref()?.token.as_ref()
     }
 
+    #[cfg(feature = "tokio")]
+    pub(crate) fn additions(&self) -> Option<&Additions> {
+        self.additions.as_deref()
+    }
+
     /// Returns true while a call is being answered.
     pub fn is_busy(&self) -> bool {
         matches!(self.phase, Phase::Busy)

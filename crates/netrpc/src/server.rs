@@ -2,6 +2,7 @@
 //!
 //! In one turn, a connection reads the available bytes, answers every call that can be answered now, and writes once. A call that
 //! has to wait is kept as a small record that names its stream. See `docs/rpc/netrpc.md`.
+mod asked_hops; // calls whose responses carry their spans
 mod buffers; // per-thread read and write buffers
 mod calls; // pending calls of one connection
 mod connection; // shared handle of a connection: wake, answer, stop, describe

@@ -8,6 +8,7 @@ mod opened; // connections outside of sessions
 mod options; // settings and bounds
 mod session; // session over yamux and net/rpc
 mod silence; // when a silent server is pinged and given up
+mod spans; // the span of an attempt
 mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
@@ -29,6 +30,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
+use proconsul_trace::Span;
 use proconsul_yamux::OpenError;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub use silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE};
@@ -99,12 +101,15 @@ impl Pool {
     }
 
     pub(crate) async fn send(&self, to: &Arc<Peer>, call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
-        match call.timeout {
-            None => self.attempt(to, call, is_impatient).await,
-            Some(limit) => {
-                timeout(limit, self.attempt(to, call, is_impatient)).await.unwrap_or(Err(Cause::TimedOut(limit)))
+        let limited = async {
+            match call.timeout {
+                None => self.attempt(to, call, is_impatient).await,
+                Some(limit) => {
+                    timeout(limit, self.attempt(to, call, is_impatient)).await.unwrap_or(Err(Cause::TimedOut(limit)))
+                }
             }
-        }
+        };
+        spans::attempt(to, call.method).instrument_fallible(limited).await
     }
 
     async fn attempt(&self, to: &Arc<Peer>, mut call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
@@ -119,7 +124,9 @@ impl Pool {
                 Some(pooled) => pooled,
                 None => {
                     let began = Instant::now();
-                    let pooled = Box::pin(Inner::session(&self.0, to, is_impatient)).await?;
+                    let connecting = Span::child("connect");
+                    let pooled =
+                        Box::pin(connecting.instrument_fallible(Inner::session(&self.0, to, is_impatient))).await?;
                     call.timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
                     pooled
                 }

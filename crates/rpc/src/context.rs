@@ -13,6 +13,7 @@ use tokio::time::Instant;
 pub struct Context {
     pub(crate) method: Cow<'static, str>,
     pub(crate) caller: Caller,
+    pub(crate) is_repeatable: bool,
     pub(crate) deadline: Option<Instant>,
     pub(crate) token: Option<Secret>,
     pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
@@ -37,6 +38,11 @@ impl Context {
     /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
     pub fn method(&self) -> &str {
         &self.method
+    }
+
+    /// Returns true for a net/rpc method that is `repeatable` or a `watch`, and false for every gRPC method.
+    pub fn is_repeatable(&self) -> bool {
+        self.is_repeatable
     }
 
     /// Returns the remote address of the connection, whatever the request claims. In memory it is `127.0.0.1:0`.

@@ -8,6 +8,7 @@ mod context; // what a handler knows about its call
 mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire
 mod layers; // tower layers on either side
+mod limit_callers; // a layer that gives each caller its own rates
 mod method; // services as lists of methods
 mod server; // the server and its builder
 mod watched; // values that blocking queries wait for
@@ -20,7 +21,9 @@ pub use client::{CALL_TIMEOUT, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, 
 pub use context::Context;
 pub use error::{BoxError, BuildError, CallError, Denied, Result};
 pub use layers::{Next, Response};
+pub use limit_callers::{LimitCallers, LimitedCallers, RateLimited};
 pub use method::{Message, Method, Service};
+pub use proconsul_layers::{CallerRates, LimitMode};
 pub use proconsul_mux::{Route, driver::OwnProtocol};
 pub use proconsul_netrpc::server::Limits;
 /// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
@@ -52,6 +55,8 @@ pub use proconsul_netrpc::server::Limits;
 ///
 /// On the wire, one argument is sent as it is, several as a list, and none as an empty map.
 pub use proconsul_rpc_macros::service;
+/// Spans of your own, and the tracer of the process. Every server continues its callers' traces, and every client passes the current one on.
+pub use proconsul_trace as trace;
 pub use server::{Incoming, OwnConnection, Server, ServerBuilder};
 pub use watched::Watched;
 

@@ -12,16 +12,23 @@ use std::{
 use bytes::Bytes;
 use proconsul_budget::{Account, LARGE_REQUEST_BYTES, Scoped, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
+use proconsul_trace::{Entered, Hops, TraceParent};
 use proconsul_types::{CallInfo, MethodRow, Rejected, RequestSeq};
 
 use super::{
     Connection, RpcService, Server,
+    asked_hops::AskedHops,
     calls::{Calls, To, millis_since},
     large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
     late_encoding::LateEncoding,
     spans,
 };
-use crate::{Answer, Call, Fault, Intake, Park, Reply, Step, Then, call::TOKEN, write_error, write_response_header};
+use crate::{
+    Answer, Call, Fault, Intake, Park, Reply, Step, Then,
+    call::{FORWARDER, TOKEN},
+    header::{Additions, write_response_header_with_hops},
+    write_error,
+};
 
 /// Longest incomplete body that is checked for errors.
 const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
@@ -85,6 +92,7 @@ pub(super) struct Turn<S, F, K> {
     pub(super) calls: Calls<K, F>,
     pub(super) large_answers: LargeAnswers,
     pub(super) account: Account,
+    asked_hops: AskedHops,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
     pub(super) errors: u64,
@@ -111,6 +119,7 @@ where
             calls: Calls::default(),
             large_answers: LargeAnswers::default(),
             account: Account::default(),
+            asked_hops: AskedHops::default(),
             served: 0,
             errors: 0,
             refused: false,
@@ -167,8 +176,11 @@ where
                     let to = To { stream, seq, method: row };
                     let waiting = sink.waiting();
                     let token = intake.token().map(|token| Scoped::set(&TOKEN, token.clone()));
+                    let forwarder = intake.caller().map(|_| Scoped::set(&FORWARDER, self.connection.peer()));
+                    let trace =
+                        intake.additions().and_then(|additions| self.enter_trace(additions, sink.id(stream), seq));
                     let answered = self.call(sink, to, Call { info, body }, cx);
-                    drop(token);
+                    drop((token, forwarder, trace));
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
                         Answered::Open => intake.answered(),
@@ -186,6 +198,16 @@ where
                 }
             }
         }
+    }
+
+    /// Makes the caller's trace the current one, if its header names a valid one.
+    fn enter_trace(&mut self, additions: &Additions, stream: Option<u32>, seq: RequestSeq) -> Option<Entered> {
+        let parent = TraceParent::parse(additions.traceparent.as_ref()?)?;
+        let context = proconsul_trace::Context::remote(parent, additions.wants_hops);
+        if let Some(hops) = context.hops() {
+            self.asked_hops.insert((stream, seq), Arc::clone(hops));
+        }
+        Some(context.enter())
     }
 
     fn call<L: AnswerSink<Stream = K>>(
@@ -288,15 +310,17 @@ where
         received_ms: impl FnOnce(&Self) -> u32,
     ) -> Answered {
         let (seq, name) = (to.seq, to.method.name.as_bytes());
+        let hops = self.asked_hops.take(|| (sink.id(to.stream), seq));
+        let write_header = |out: &mut Vec<u8>| write_response_header_with_hops(out, b"", seq, name, hops.as_deref());
         match reply {
             Reply::Encoded(body) => {
-                sink.send_shared(to.stream, |out| write_response_header(out, b"", seq, name), body);
+                sink.send_shared(to.stream, write_header, body);
             }
             Reply::Value(value) => {
                 let mut is_interrupted = false;
                 sink.send(to.stream, |out| {
                     let start = out.len();
-                    write_response_header(out, b"", seq, name);
+                    write_header(out);
                     match catch_unwind(AssertUnwindSafe(|| within(TURN, || value.encode(out)))) {
                         Ok(Some(Ok(()))) => {}
                         Err(_panic) => {
@@ -318,6 +342,9 @@ where
                     }
                 });
                 if is_interrupted {
+                    if let Some(hops) = hops {
+                        self.asked_hops.insert((sink.id(to.stream), seq), Hops::encoded(hops).into());
+                    }
                     let work = Work::read(self.index_of(to.method), 0).used_up_its_turn();
                     return self.park(to, received_ms(self), Box::new(LateEncoding { work, value }));
                 }
@@ -332,7 +359,13 @@ where
         // The text is not logged: it may repeat what the caller sent.
         tracing::trace!(then = ?fault.then, "answered with an error");
         let text = shortened(fault.text.as_bytes());
-        sink.send(to.stream, |out| write_error(out, &text, to.seq, to.method.name.as_bytes()));
+        // Together they must fit the header that a forwarding server reads.
+        let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
+        let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
+        sink.send(to.stream, |out| {
+            write_response_header_with_hops(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref());
+            out.push(0x80); // the empty map that stands in for a body
+        });
         match fault.then {
             Then::KeepOpen => Answered::Open,
             Then::Close | Then::ReadOn => {

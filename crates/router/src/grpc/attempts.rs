@@ -7,6 +7,7 @@ use http::{
     request::Parts,
     uri::{Authority, PathAndQuery, Scheme},
 };
+use proconsul_trace::{Context, HOPS_KEY, Span, TraceParent};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status, body::Body};
 
@@ -59,13 +60,46 @@ pub async fn call(
     options: &GrpcOptions,
     request: Request<Body>,
 ) -> Result<Response<AnswerBody>, Status> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    let mut span = begin_span(&mut parts);
     let deadline = deadline::read(&parts.headers).and_then(|limit| Instant::now().checked_add(limit));
     let attempts = attempts(target, options, parts, body, deadline);
-    match deadline {
+    let mut result = match deadline {
         None => attempts.await,
         Some(at) => timeout_at(at, attempts).await.unwrap_or_else(|_| Err(answer::deadline_exceeded())),
+    };
+    if let Ok(response) = &mut result
+        && let Some(collector) = Context::current_hops()
+        && let Some(hops) = response.headers_mut().remove(HOPS_KEY)
+    {
+        collector.receive(hops.as_bytes());
     }
+    let has_failed =
+        |response: &Response<_>| response.headers().get(Status::GRPC_STATUS).is_some_and(|code| code != "0");
+    span.set_error(result.as_ref().map_or(Some("UNAVAILABLE"), |response| has_failed(response).then_some("_OTHER")));
+    result
+}
+
+/// Begins the client span of a call, which lasts until the head of the response, and puts the current trace into the request.
+fn begin_span(request: &mut Parts) -> Span {
+    let method = request.uri.path().trim_start_matches('/');
+    let mut span = Span::client(|| method.to_owned().into());
+    if span.is_recording() {
+        span.set("rpc.system.name", "grpc");
+        span.set("rpc.method", method.to_owned());
+        span.set_error(Some("cancelled"));
+    }
+    let _entered = span.enter();
+    if let Some(trace) = Context::current()
+        && let Ok(parent) = HeaderValue::from_bytes(&trace.parent().to_bytes())
+    {
+        request.headers.insert(TraceParent::KEY, parent);
+        match trace.hops() {
+            Some(_) => request.headers.insert(HOPS_KEY, HeaderValue::from_static("1")),
+            None => request.headers.remove(HOPS_KEY),
+        };
+    }
+    span
 }
 
 async fn attempts(

@@ -4,6 +4,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_trace::Span;
 use tokio::time::sleep;
 
 use super::{
@@ -31,7 +32,10 @@ impl Inner {
         let holds = persistence == Persistence::Hold && !self.options.hold.is_zero();
         loop {
             made += 1;
-            let mut attempt = self.begin(to, &attempts, plan)?;
+            let choice = Span::child("choose server");
+            let chosen = self.begin(to, &attempts, plan);
+            describe_choice(choice, made, chosen.as_ref().ok().map(|attempt| &attempt.pick));
+            let mut attempt = chosen?;
             let server = Arc::clone(&attempt.pick.server);
             let is_impatient = match to {
                 _ if plan.is_repeatable => true,
@@ -68,7 +72,7 @@ impl Inner {
             }
             tracing::debug!(%server, %cause, ?pause, "retrying a call");
             if !pause.is_zero() {
-                sleep(pause).await;
+                Span::child("pause before retry").instrument(sleep(pause)).await;
             }
         }
     }
@@ -123,6 +127,16 @@ impl Inner {
             Some(BreakerChange::Back) => tracing::info!(server = %pick.server, "a server answers again"),
             None => {}
         }
+    }
+}
+
+/// Ends the span of the choice of a server for the attempt with this number.
+fn describe_choice(mut span: Span, attempt: u32, pick: Option<&Pick>) {
+    span.set("consul.attempt", i64::from(attempt));
+    match pick {
+        Some(pick) if span.is_recording() => span.set("consul.server.name", pick.server.name.to_string()),
+        Some(_) => {}
+        None => span.set_error(Some("no_server")),
     }
 }
 

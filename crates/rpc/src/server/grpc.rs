@@ -18,7 +18,7 @@ use tower::{load_shed::error::Overloaded, timeout::error::Elapsed};
 
 use super::incoming::{Incoming, Request};
 use crate::{
-    BoxError, BuildError, Context, Denied, Next, Response,
+    BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
     connections::OpenConnections,
     context::Caller,
     layers::{Calling, FOREIGN_RESPONSE, Reply, Stopped},
@@ -118,6 +118,7 @@ impl Handler for BehindLayers {
         let context = Context {
             method: request.uri().path().to_owned().into(),
             caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
+            is_repeatable: false,
             deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
             token: request.headers().get(TOKEN_KEY).and_then(|token| token.to_str().ok()).map(Secret::new),
             values: Vec::new(),
@@ -162,7 +163,7 @@ pub(crate) fn status_of(error: BoxError) -> Status {
         Code::PermissionDenied
     } else if error.is::<Elapsed>() {
         Code::DeadlineExceeded
-    } else if error.is::<Overloaded>() {
+    } else if error.is::<Overloaded>() || error.is::<RateLimited>() {
         Code::ResourceExhausted
     } else {
         Code::Unknown

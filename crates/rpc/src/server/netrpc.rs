@@ -8,9 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_layers::{RpcType, Stack, StackLayer};
+use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Registry, server::Server};
 use proconsul_router::ErrorChain;
+use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
 use tokio::sync::watch;
 use tower_layer::Layer;
@@ -72,8 +73,9 @@ impl NetRpc {
     }
 
     /// Returns the server for the connection of `caller`.
-    pub(super) fn server_for(&self, caller: Caller) -> Server<Stack<Dispatch>> {
-        self.server.with_service(self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller }))
+    pub(super) fn server_for(&self, caller: Caller) -> Server<Trace<Stack<Dispatch>>> {
+        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller });
+        self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack))
     }
 }
 
@@ -116,6 +118,7 @@ impl tower_service::Service<Call<'_>> for Dispatch {
         let context = Context {
             method: call.info.method.name.into(),
             caller: self.caller.clone(),
+            is_repeatable: call.info.method.operation == Operation::Read,
             deadline: call.info.deadline.map(Into::into),
             token: call.token().and_then(|token| str::from_utf8(token.as_bytes()).ok().map(Secret::new)),
             values: Vec::new(),
@@ -138,7 +141,7 @@ impl Methods {
             Reply::Watched(subscription) if !subscription.has_news() => {
                 let mut stop = self.stop.clone();
                 tokio::select! {
-                    () = subscription.wait() => {}
+                    () = Span::child("blocking query").instrument(subscription.wait()) => {}
                     _ = stop.wait_for(|stop| *stop != Stop::No) => {}
                 }
                 // The caller may have lost its permission meanwhile.

@@ -37,6 +37,7 @@ pub(crate) struct Seen {
     pub(crate) seconds_left: Option<u64>,
     pub(crate) token: Option<String>,
     pub(crate) user: Option<String>,
+    pub(crate) trace: Option<String>,
 }
 
 /// The value that an authentication layer inserts.
@@ -51,6 +52,7 @@ impl Seen {
             seconds_left: context.deadline().map(|deadline| (deadline - Instant::now()).as_secs_f64().ceil() as u64),
             token: context.token().map(String::from),
             user: context.get::<User>().map(|user| user.0.clone()),
+            trace: proconsul_rpc::trace::Context::current().map(|trace| format!("{:032x}", trace.parent().trace_id)),
         }
     }
 }

@@ -147,6 +147,15 @@ async fn a_server_replies_to_the_typed_client() {
 }
 
 #[tokio::test]
+async fn a_server_ignores_the_trace_in_a_header() {
+    let Some((_server, client)) = go_server().await else { return };
+    let trace = proconsul_rpc::trace::Context::collecting_hops();
+    let greeter = GreeterClient::new(&client);
+    let reply = proconsul_rpc::trace::Span::carrying(trace.clone()).instrument(greeter.hello("Rust".into())).await;
+    assert_eq!((reply.unwrap().as_str(), trace.hops().unwrap().received()), ("Hello, Rust!", None));
+}
+
+#[tokio::test]
 async fn errors_of_a_server_say_whether_the_handler_has_run() {
     let Some((_server, client)) = go_server().await else { return };
     let error = GreeterClient::new(&client).hello(String::new()).await.unwrap_err();

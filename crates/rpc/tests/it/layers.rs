@@ -2,7 +2,10 @@
 use std::{future::Ready, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_rpc::{BoxError, Client, Denied, Incoming, Outgoing, Response};
+use proconsul_rpc::{
+    BoxError, CallerRates, Client, Denied, Incoming, LimitCallers, Outgoing, Response,
+    trace::{self, Span, TraceParent},
+};
 use tonic::Code;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{
@@ -147,4 +150,39 @@ async fn a_retry_that_reaches_no_server_does_not_hide_the_attempt_before_it() {
     };
     let lab = LaboratoryClient::new(&client);
     assert_unknown(tokio::join!(lab.sleep(MINUTE), lose).0, "connection refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_beyond_its_rate_is_refused_in_both_systems_and_others_are_not() {
+    let node = Node::new("alpha");
+    let limits = LimitCallers::by(CallerRates::enforcing(1e6, 1e6).with_override("greedy", 1e6, 0.0), |call| {
+        call.get::<User>().map(|user| user.0.clone()).unwrap_or_default()
+    });
+    let server = node.builder().layer(FilterLayer::new(authenticate)).layer(limits.clone()).in_memory().await.unwrap();
+    let client = async |token: &str| Client::builder().in_memory(&server).token(token).build().await.unwrap();
+    let greedy = client("token-of-greedy").await;
+    assert_not_run(LaboratoryClient::new(&greedy).sleep(Duration::ZERO).await, "rate limit is exceeded");
+    let refused = query::<String>(greedy.channel(), "name").await;
+    assert_eq!(refused.as_ref().unwrap_err().code(), Code::ResourceExhausted);
+    assert_not_run(refused, "rate limit is exceeded");
+    assert_eq!(node.begun(), 0);
+    LaboratoryClient::new(&greedy).name().await.expect("reads have their own rate");
+    LaboratoryClient::new(&client("token-of-modest").await).sleep(Duration::ZERO).await.unwrap();
+
+    limits.set_rates(CallerRates::default());
+    LaboratoryClient::new(&greedy).sleep(Duration::ZERO).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_of_either_system_continues_its_callers_trace() {
+    let server = Node::new("alpha").builder().in_memory().await.unwrap();
+    let client = server.client().await.unwrap();
+    let both = async || {
+        let by_netrpc = LaboratoryClient::new(&client).seen().await.unwrap();
+        [by_netrpc.trace, query::<Seen>(client.channel(), "seen").await.unwrap().trace]
+    };
+    assert_eq!(both().await, [None, None]);
+    let parent = TraceParent::parse(b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01").unwrap();
+    let traces = Span::carrying(trace::Context::remote(parent, false)).instrument(both()).await;
+    assert_eq!(traces.each_ref().map(Option::as_deref), [Some("4bf92f3577b34da6a3ce929d0e0e4736"); 2]);
 }

@@ -63,8 +63,12 @@ metrics! {
         "duration of `ACL.TokenClone` requests";
     ACL_TOKEN_DELETE = "acl.token.delete", Histogram, Milliseconds, [],
         "duration of `ACL.TokenDelete` requests";
+    ACL_TOKEN_UNKNOWN = "acl.token.unknown", Counter, Count, [],
+        "calls with a token that does not exist; `acl token usage` lists their addresses";
     ACL_TOKEN_UPSERT = "acl.token.upsert", Histogram, Milliseconds, [],
         "duration of `ACL.TokenSet` requests";
+    ACL_TOKEN_USAGE_EVICTED = "acl.token_usage.evicted", Counter, Count, ["table"],
+        "rows that were removed from a full table of token usage: `tokens` or `addresses`";
     AGENT_CHECKS_RESTORED = "agent.checks.restored", Counter, Count, [],
         "checks that began with the status which they had before this start";
     AGENT_TLS_CERT_EXPIRY = "agent.tls.cert.expiry", Gauge, Seconds, ["listener", "node"],
@@ -75,6 +79,10 @@ metrics! {
         "open connections of the HTTP API";
     API_HTTP_REJECTED = "api.http.rejected", Counter, Count, ["limit"],
         "HTTP connections and requests that reached a limit";
+    AUDIT_DROPPED = "audit.dropped", Counter, Count, [],
+        "audit events that a sink lost, because its queue was full or its file could not be written";
+    AUDIT_EVENTS = "audit.events", Counter, Count, [],
+        "audit events that were passed to the sinks";
     AUTOPILOT_FAILURE_TOLERANCE = "autopilot.failure_tolerance", Gauge, Count, [],
         "voters that can fail without loss of quorum";
     AUTOPILOT_HEALTHY = "autopilot.healthy", Gauge, Count, [],
@@ -424,6 +432,12 @@ metrics! {
         "lines for statsd that were not sent";
     TLS_RELOAD = "tls.reload", Counter, Count, ["outcome"],
         "certificate reloads, by outcome: `swapped`, or `failed`, which is retried until the files are valid";
+    TRACE_SAMPLING_LIMITED = "trace.sampling_limited", Counter, Count, [],
+        "calls that were not traced because of `telemetry.traces_per_second`";
+    TRACE_SPANS_DROPPED = "trace.spans.dropped", Counter, Count, ["reason"],
+        "spans that were lost: `queue_full` or `export_failed`";
+    TRACE_SPANS_EXPORTED = "trace.spans.exported", Counter, Count, [],
+        "spans that the collector has accepted";
     TXN_APPLY = "txn.apply", Histogram, Milliseconds, [],
         "duration of `Txn.Apply` requests";
     TXN_READ = "txn.read", Histogram, Milliseconds, [],

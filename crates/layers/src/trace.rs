@@ -1,0 +1,116 @@
+//! The span of each call, by OpenTelemetry's conventions for RPC.
+use std::{
+    future::Future,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use proconsul_trace::{Carrier, ErrorType, Span};
+use proconsul_types::{Call, Category, MethodRow, Outcome};
+use tower_layer::Layer;
+use tower_service::Service;
+
+use crate::RpcType;
+
+/// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack), so that
+/// refused calls have spans too. While the process has no tracer, a call without a `traceparent` costs two loads.
+#[derive(Clone, Copy, Debug)]
+pub struct TraceLayer(RpcType);
+
+impl TraceLayer {
+    /// Makes a layer for the calls of one RPC system.
+    pub fn new(rpc_type: RpcType) -> Self {
+        Self(rpc_type)
+    }
+}
+
+impl<S> Layer<S> for TraceLayer {
+    type Service = Trace<S>;
+
+    fn layer(&self, inner: S) -> Trace<S> {
+        Trace { inner, rpc_type: self.0 }
+    }
+}
+
+/// See [`TraceLayer`].
+#[derive(Clone, Debug)]
+pub struct Trace<S> {
+    inner: S,
+    rpc_type: RpcType,
+}
+
+impl<S, R> Service<R> for Trace<S>
+where
+    R: Call + Carrier,
+    S: Service<R, Response: Outcome, Error: ErrorType, Future: Unpin>,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = TraceFuture<S::Future>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    #[inline]
+    fn call(&mut self, request: R) -> Self::Future {
+        let info = request.info();
+        let caller = request.trace_context();
+        let name = || request.method_name().unwrap_or(info.method.name).to_owned();
+        let mut span = match caller {
+            None if is_probe(info.method) => Span::default(),
+            _ => Span::server(|| name().into(), caller),
+        };
+        if span.is_recording() {
+            span.set("rpc.system.name", if self.rpc_type == RpcType::Grpc { "grpc" } else { "netrpc" });
+            span.set("rpc.method", name());
+            span.set_client(info.peer);
+            // The outcome replaces this, unless the call is dropped first.
+            span.set_error(Some("cancelled"));
+        }
+        let _entered = span.enter();
+        TraceFuture { inner: self.inner.call(request), span }
+    }
+}
+
+/// Returns true for the pings and health checks that peers make all the time. They begin no trace.
+#[inline]
+fn is_probe(method: &MethodRow) -> bool {
+    method.category == Category::Status || method.name == "Status.Ping" || method.name.starts_with("grpc.health.")
+}
+
+/// The future of [`Trace`].
+#[derive(Debug)]
+pub struct TraceFuture<F> {
+    inner: F,
+    span: Span,
+}
+
+impl<F, T, E> Future for TraceFuture<F>
+where
+    F: Future<Output = Result<T, E>> + Unpin,
+    T: Outcome,
+    E: ErrorType,
+{
+    type Output = Result<T, E>;
+
+    #[inline]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if self.span.is_none() {
+            return Pin::new(&mut self.inner).poll(cx);
+        }
+        let _entered = self.span.enter();
+        let result = ready!(Pin::new(&mut self.inner).poll(cx));
+        let mut span = std::mem::take(&mut self.span);
+        Poll::Ready(match result {
+            Ok(response) if span.is_recording() => {
+                Ok(response.when_done(move |ok| span.set_error((!ok).then_some("_OTHER"))))
+            }
+            Ok(response) => Ok(response),
+            Err(error) => {
+                span.set_error(Some(error.error_type()));
+                Err(error)
+            }
+        })
+    }
+}
