@@ -40,6 +40,8 @@ pub enum Permission<'a> {
     ServiceRead(&'a str),
     /// `acl:write`: the configuration of a proxy, which has everything that the proxy's own token may read.
     AclWrite,
+    /// `acl:read`: the calls of each token.
+    AclRead,
 }
 
 /// Permissions of one ACL token, as [`Source::authorizer`](crate::Source::authorizer) resolves them.
@@ -140,6 +142,7 @@ impl Endpoint {
             | Self::Snapshot => Some(Permission::AgentRead),
             Self::Servers | Self::Raft => Some(Permission::OperatorRead),
             Self::AgentToken | Self::Kill(_) => Some(Permission::AgentWrite),
+            Self::Tokens => Some(Permission::AclRead),
             Self::Proxy(_) => Some(Permission::AclWrite),
             // Members are filtered one by one, and the permissions of a gossip request depend on its body.
             Self::Page | Self::Healthz | Self::Members { .. } | Self::Gossip => None,

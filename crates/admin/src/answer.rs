@@ -139,6 +139,10 @@ impl<S: Source> Handler<S> {
                 Some(agent) => json(&caller.filter_agent(agent)),
                 None => plain(StatusCode::NOT_FOUND, "this process has no agent\n"),
             },
+            Endpoint::Tokens => match source.tokens().await {
+                Ok(tokens) => json(&tokens),
+                Err(why) => plain(StatusCode::NOT_FOUND, why + "\n"),
+            },
             Endpoint::Proxies => {
                 let caller = caller.clone();
                 self.about_proxies(move |proxies| json(&caller.filter_proxies(proxies.list()))).await

@@ -42,6 +42,7 @@ pub(crate) enum Endpoint {
     Servers,
     Raft,
     Agent,
+    Tokens,
     Proxies,
     /// Explains the configuration of an xDS stream.
     Proxy(u64),
@@ -94,6 +95,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     ("/v1/servers", Endpoint::Servers),
     ("/v1/raft", Endpoint::Raft),
     ("/v1/agent", Endpoint::Agent),
+    ("/v1/tokens", Endpoint::Tokens),
     ("/v1/proxies", Endpoint::Proxies),
 ];
 

@@ -5,6 +5,7 @@ use crate::Authorizer;
 use crate::view::{
     AgentTokenRequest, AgentTokenSet, AgentView, ClosedView, ConnView, GossipAnswer, GossipRequest, Health, MemberView,
     MethodView, ProxiesView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
+    TokensView,
 };
 
 /// Error of a source without gossip.
@@ -71,6 +72,14 @@ pub trait Source: Send + Sync + 'static {
     /// The state of the node's own services in the catalog. The default is for a source without an agent.
     fn agent(&self) -> impl Future<Output = Option<AgentView>> + Send {
         async { None }
+    }
+
+    /// The busiest ACL tokens of the datacenter. The default is for a source without ACLs.
+    ///
+    /// # Errors
+    /// The process counts no tokens.
+    fn tokens(&self) -> impl Future<Output = Result<TokensView, String>> + Send {
+        async { Err("this server has no ACLs".to_owned()) }
     }
 
     /// The xDS streams of the process. The default is for a source that serves none.

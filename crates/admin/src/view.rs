@@ -7,6 +7,7 @@ mod gossip; // members of the gossip pools, requests to them
 mod proxies; // Envoy's xDS streams
 mod raft; // a server's place in its cluster
 mod routed; // servers that calls are forwarded to
+mod tokens; // the busiest ACL tokens
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,7 @@ pub use gossip::{GossipAnswer, GossipRequest, KeyringOperation, KeyringView, Mem
 pub use proxies::{LeafView, NackView, ProxiesView, ProxyView};
 pub use raft::{PeerView, RaftView};
 pub use routed::RoutedServerView;
+pub use tokens::{TokenView, TokensView};
 
 /// A connection on the server port, at `/v1/conns`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

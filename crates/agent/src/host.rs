@@ -73,6 +73,12 @@ pub trait Host: Send + Sync + 'static {
         None
     }
 
+    /// Returns the auditor of the HTTP API; `None`: the audit log is off.
+    #[doc(hidden)]
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        None
+    }
+
     /// Replaces one of the agent's own tokens. With `acl.enable_token_persistence` it is on disk when this returns.
     ///
     /// # Errors

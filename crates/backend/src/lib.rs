@@ -2,6 +2,8 @@
 mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
 mod shared; // a backend as a trait object
+#[doc(hidden)]
+pub mod token_usage; // the method that reports the use of tokens
 mod watch; // repeats a blocking query
 
 use std::{

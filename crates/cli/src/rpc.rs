@@ -5,6 +5,7 @@ mod call; // rpc call
 mod describe; // rpc describe
 mod exchange; // a connection, and calls on it
 mod grpc; // rpc call of a gRPC method
+mod hops; // the spans of a call, for --trace
 mod list; // rpc list
 mod meaning; // explanations of ambiguous replies
 mod method; // look-up of methods by name

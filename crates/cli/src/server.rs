@@ -5,6 +5,7 @@ mod changes; // auto_reload_config
 mod pid_file; // pid_file
 mod reload; // reads the configuration again
 mod systemd; // notifications for systemd
+mod traces; // the export of traces
 
 use std::{
     path::{Path, PathBuf},
@@ -125,6 +126,7 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    let _exporter = traces::export(&config);
     raise_file_limit();
     config.server.restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;

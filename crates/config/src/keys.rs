@@ -5,6 +5,7 @@
 mod acl; // the `acl` block
 mod agent; // keys of the top level
 mod blocks; // keys of the blocks below it
+mod callers; // the blocks `audit` and `limits.token_limits`
 #[cfg(test)]
 mod docs; // the generated tables in docs/
 mod gossip; // keys of gossip_lan and gossip_wan

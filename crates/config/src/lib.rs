@@ -5,6 +5,7 @@ mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
 mod agent; // the node's own services, checks and watches; rules of the command `agent`
 mod auto_config; // auto_config.authorization
+mod callers; // setters of the audit log and of the limits for each token
 mod check; // checks a file's content by the table of keys
 mod client; // keys, defaults and rules of a client agent
 mod cluster; // keys, defaults and rules of a server without --dev
@@ -280,6 +281,7 @@ fn examine_over(
     settings.check_listeners(&mut problems);
     settings.finish_http(&mut warnings);
     settings.finish_agent(&mut problems, &mut warnings);
+    settings.finish_callers(client.is_some(), &mut warnings);
     settings.log.level.clone_from(&settings.log_level);
     settings.metrics.data_dir.clone_from(&settings.admin.data_dir);
     let cluster = settings.clustered(&mut problems, &mut warnings);

@@ -27,6 +27,10 @@ const VALUE_BYTES_MAX: usize = 512;
 pub struct NodeSettings {
     /// `client_addr`, expanded.
     pub client_addresses: Vec<IpAddr>,
+    /// The `audit` block.
+    pub audit: proconsul_telemetry::AuditSettings,
+    /// `telemetry.traces_per_second`.
+    pub traces_per_second: u32,
     /// `pid_file`.
     pub pid_file: Option<PathBuf>,
     /// `auto_reload_config`.
@@ -77,6 +81,8 @@ impl Default for NodeSettings {
     fn default() -> Self {
         Self {
             client_addresses: vec![Ipv4Addr::LOCALHOST.into()],
+            audit: proconsul_telemetry::AuditSettings::default(),
+            traces_per_second: proconsul_trace::TRACES_PER_SECOND_DEFAULT,
             pid_file: None,
             auto_reload_config: false,
             disable_host_node_id: true,

@@ -32,6 +32,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "limits.rpc_max_burst",
     "limits.rpc_max_conns_per_client",
     "limits.rpc_rate",
+    "limits.token_limits",
     "log_level",
     "node_meta",
     "raft_snapshot_interval",

@@ -9,6 +9,7 @@ use proconsul_telemetry::{LogSettings, MetricsSettings};
 use super::{
     addresses::Addresses,
     admin::{Admin, AdminPort},
+    callers::TokenOverrides,
     client::ClientKeys,
     cluster::{Cluster, Mode},
     duration::{self, DurationError},
@@ -50,6 +51,7 @@ pub(super) struct Settings {
     pub(super) ports: ClientPorts,
     /// `enable_local_script_checks`, if it was set.
     pub(super) local_script_checks: Option<bool>,
+    pub(super) token_overrides: TokenOverrides,
     pub(super) fingerprints: Fingerprints,
     /// Invalid values that were only warned of.
     pub(super) skipped: Vec<PlacedProblem>,
@@ -106,6 +108,7 @@ impl Settings {
             node: NodeSettings::default(),
             ports: ClientPorts::default(),
             local_script_checks: None,
+            token_overrides: TokenOverrides::new(),
             fingerprints: Fingerprints::default(),
             skipped: Vec::new(),
             is_agent: false,

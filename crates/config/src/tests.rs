@@ -13,6 +13,7 @@ mod acl; // the acl block
 mod addresses; // keys that hold addresses
 mod agent; // HTTP, own services and checks, log and metrics
 mod auto_config;
+mod callers; // the audit log, and the limits for each token
 mod client; // client agents
 mod cluster; // a server without --dev
 mod connect; // the certificate authority
@@ -229,6 +230,7 @@ fn every_key_in_effect_is_set_from_either_language() {
         agent::XDS_HCL,
         client::CLIENT_HCL,
         newer::NEWER_HCL,
+        callers::CALLERS_HCL,
     ]
     .concat();
     let texts = [(ALL_HCL, gossip::GOSSIP_HCL), (ALL_JSON, gossip::GOSSIP_JSON)];
@@ -257,7 +259,7 @@ fn defaults_in_the_table_are_those_of_the_server() {
     let base = Config::dev();
     let defaults = keys::all().into_iter().filter(|(_, key)| matches!(key.effect, keys::Effect::Sets(..)));
     let mut text = String::new();
-    for (path, key) in defaults.filter(|(_, key)| !key.default.is_empty()) {
+    for (path, key) in defaults.filter(|(path, key)| !key.default.is_empty() && !path.starts_with("audit.sink.")) {
         let bare = matches!(key.kind, keys::Kind::Int | keys::Kind::Uint | keys::Kind::Float | keys::Kind::Bool);
         let value = if bare { key.default.to_owned() } else { format!("{:?}", key.default) };
         let mut names = path.rsplit('.');

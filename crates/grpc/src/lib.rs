@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 mod acl; // login and logout
 mod append; // writes to the log
+mod attribution; // the token of a call: audit log, usage and limits
 mod blocking; // blocking queries
 mod client_surface; // the services of a client agent
 mod cluster; // the other servers of this datacenter

@@ -27,6 +27,7 @@ use tonic_reflection::server::Error;
 use crate::{
     BUILTIN_METHODS, Cluster, EXTERNAL_MESSAGE_BYTES_MAX, Health, OtherDatacenters, Surface, XDS_METHODS, XdsRoute,
     acl::Acl,
+    attribution::Attribution,
     config_entry::ConfigEntries,
     connect_ca::ConnectCa,
     dataplane::Dataplane,
@@ -137,7 +138,8 @@ impl Surfaces {
             Some(cluster) => Arc::clone(&cluster.consensus),
             None => Arc::new(SoleServer::new(&deps.context, &deps.node_id, deps.version)),
         };
-        let routing = Routing { context: Arc::clone(&deps.context), cluster: cluster.clone() };
+        let attribution = Attribution { context: Arc::clone(&deps.context), auditor: services.rpc_auditor() };
+        let routing = Routing { attribution, cluster: cluster.clone() };
         let rows = || proconsul_proto::methods::all().chain(&BUILTIN_METHODS).chain(&XDS_METHODS);
         let new = |listener| Surface::with_methods(rows(), listener, Arc::clone(&deps.slow), Arc::clone(&deps.limits));
         let xds = XdsRoute::default();
@@ -189,7 +191,7 @@ impl Surfaces {
         Ok(Self {
             internal: Arc::new(with_reflection(internal)),
             // Reflection does not list xDS, because it does not have Envoy's descriptors.
-            external: Arc::new(with_reflection(external).with(xds.clone())),
+            external: Arc::new(routing.serve(with_reflection(external)).with(xds.clone()).surface),
             raft_forwarding: Arc::new(raft_forwarding),
             health,
             reaper: Reaper::new(&deps.context, &resource_watches),

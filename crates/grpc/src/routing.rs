@@ -1,14 +1,19 @@
 //! Choice of the server that handles a call, by the method's row: this server, or the leader.
 //!
 //! Source: Consul 1.21.4, the callers of `ForwardGRPC`.
-use std::{convert::Infallible, sync::Arc};
+use std::convert::Infallible;
 
 use http::{HeaderMap, Request, Response};
 use proconsul_services::{Context, call::Consistency};
 use proconsul_types::{AnsweredBy, GrpcListener, GrpcRow, MethodRow, Operation};
 use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 
-use crate::{Cluster, Handler, Surface, field_limit::FieldLimit, options};
+use crate::{
+    Cluster, Handler, Surface, XDS_METHODS,
+    attribution::{self, Attribution},
+    field_limit::FieldLimit,
+    options,
+};
 
 /// Methods that a server may handle before it has caught up with its cluster, by the end of their path. Every other method for any server
 /// waits for that, so that it never replies from an empty state store.
@@ -16,6 +21,9 @@ const NEEDS_NO_DATA: &[&str] = &[
     ".DataplaneService/GetSupportedDataplaneFeatures",
     ".ResourceService/MutateAndValidate",
     ".ServerDiscoveryService/WatchServers",
+    // The methods of xDS wait for their data in the calls that they make.
+    ".AggregatedDiscoveryService/DeltaAggregatedResources",
+    ".AggregatedDiscoveryService/StreamAggregatedResources",
 ];
 
 /// Methods whose message names a datacenter. Their handlers decode it first, and then ask [`Context::forward_target`].
@@ -31,7 +39,7 @@ fn is_routed(method: &GrpcRow) -> bool {
 /// Maker of [`Routed`] services.
 #[derive(Clone)]
 pub(crate) struct Routing {
-    pub(crate) context: Arc<Context>,
+    pub(crate) attribution: Attribution,
     /// `None`: the server is alone, and answers every call.
     pub(crate) cluster: Option<Cluster>,
 }
@@ -72,24 +80,46 @@ impl<S: NamedService> NamedService for Routed<S> {
 
 impl<S: Handler + Clone + 'static> Handler for Routed<S> {
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
-        if let Some(cluster) = &self.routing.cluster
-            && let Some(method) =
-                proconsul_proto::methods::find(request.uri().path()).filter(|method| is_routed(method))
-        {
-            let (service, cluster, context) =
-                (self.service.clone(), cluster.clone(), Arc::clone(&self.routing.context));
-            return Box::pin(async move {
-                let (head, body) = request.into_parts();
-                let destination = destination(&cluster, &context, &method.row, &head.headers).await;
-                let request = Request::from_parts(head, body);
-                match destination {
-                    Ok(None) => service.call(request).await,
-                    Ok(Some(leader)) => leader.call(request).await,
-                    Err(status) => Ok(status.into_http()),
-                }
-            });
+        let is_attributed = self.routing.attribution.is_needed();
+        if !is_attributed && self.routing.cluster.is_none() {
+            return self.service.call(request);
         }
-        self.service.call(request)
+        let path = request.uri().path();
+        // As in grpc-go, the first slash may be missing.
+        let is_it = |method: &&GrpcRow| method.path.trim_start_matches('/') == path.trim_start_matches('/');
+        let method = proconsul_proto::methods::find(path)
+            .or_else(|| XDS_METHODS.iter().chain(proconsul_proto::methods::all()).find(is_it));
+        match method.filter(|method| is_attributed || is_routed(method)) {
+            Some(method) => Box::pin(self.routing.clone().route(method, self.service.clone(), request)),
+            None => self.service.call(request),
+        }
+    }
+}
+
+impl Routing {
+    async fn route(
+        self,
+        method: &'static GrpcRow,
+        service: impl Handler,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Infallible> {
+        let Self { attribution, cluster } = self;
+        let (head, body) = request.into_parts();
+        let audited = attribution.arrive(method, &head).await;
+        let destination = match cluster.filter(|_| is_routed(method)) {
+            Some(cluster) => destination(&cluster, &attribution.context, &method.row, &head.headers).await,
+            None => Ok(None),
+        };
+        let request = Request::from_parts(head, body);
+        let response = match destination {
+            Ok(None) => attribution.handle(method, &service, request).await,
+            Ok(Some(leader)) => leader.call(request).await?,
+            Err(status) => status.into_http(),
+        };
+        if let Some(operation) = audited {
+            operation.complete(attribution::status_name(&response)).await;
+        }
+        Ok(response)
     }
 }
 

@@ -3,6 +3,7 @@
 //! Events are encoded once for all subscribers, so this service passes their bytes on as they are.
 use std::{
     convert::Infallible,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context as TaskContext, Poll, ready},
@@ -14,17 +15,19 @@ use http_body::Frame;
 use proconsul_budget::move_to_pool;
 use proconsul_grpc_server::Handler;
 use proconsul_netrpc::Fault;
+use proconsul_proto::methods::state_change_subscription::Subscribe as SubscribeMethod;
 use proconsul_proto::pbsubscribe::{
     SubscribeRequest, state_change_subscription_server::StateChangeSubscriptionServer, subscribe_request::Subject,
 };
 use proconsul_services::{
     Context,
+    acl::OpenUse,
     call::Consistency,
     events::{Ended, Refused, Subscription},
 };
 use proconsul_stream::End;
 use proconsul_structs::Token;
-use proconsul_types::{AnsweredBy, WireText};
+use proconsul_types::{AnsweredBy, GrpcMethod, WireText};
 use tonic::{
     Code, Status,
     body::Body,
@@ -34,7 +37,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::{Cluster, OtherDatacenters, options, other_datacenters::one_message};
+use crate::{Cluster, OtherDatacenters, attribution, options, other_datacenters::one_message};
 
 /// Service that streams the events of a [`Feed`](proconsul_services::events::Feed).
 #[derive(Clone)]
@@ -61,7 +64,7 @@ impl Handler for Subscribe {
                         let datacenter = request.datacenter.clone();
                         return others.call(&datacenter, Request::from_parts(head, one_message(request))).await;
                     }
-                    None => service.subscribe(request).await,
+                    None => service.subscribe(request, attribution::peer(&head.extensions)).await,
                 },
                 Err(status) => Err(status),
             };
@@ -91,21 +94,23 @@ impl Subscribe {
             .is_some()
     }
 
-    async fn subscribe(&self, request: SubscribeRequest) -> Result<Events, Status> {
+    async fn subscribe(&self, request: SubscribeRequest, peer: SocketAddr) -> Result<Events, Status> {
         self.caught_up(request.index).await?;
         if self.is_for_another(&request) {
             return Err(options::unknown(&Fault::from(WireText::NO_PATH_TO_DATACENTER)));
         }
         // Another server may have to be asked for the token first.
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
-        let rights = self.context.rights(token.as_ref()).await.map_err(|fault| options::unknown(&fault))?;
+        let rights = self.context.rights(token.as_ref()).await;
+        let token_use = attribution::count(&self.context, &rights, SubscribeMethod::ROW, peer).await?;
+        let rights = rights.map_err(|fault| options::unknown(&fault))?;
         if matches!(request.subject, Some(Subject::WildcardSubject(true))) {
             // The snapshot of a whole topic grows with the state store, and building it cannot be interrupted.
             move_to_pool().await;
         }
         let subscription =
             self.context.feed.serve_resolved(&request, token, &rights, &*self.context.authorizers).map_err(refused)?;
-        Ok(Events { service: self.clone(), subscription, has_ended: false })
+        Ok(Events { service: self.clone(), subscription, has_ended: false, _open: token_use.open() })
     }
 
     /// Status for a subscription that ended. Texts are Consul's.
@@ -146,6 +151,7 @@ struct Events {
     service: Subscribe,
     subscription: Subscription,
     has_ended: bool,
+    _open: Option<OpenUse>,
 }
 
 impl Events {

@@ -1,9 +1,11 @@
 //! From a request whose head has been read to its response: routing, access rules, the handler, logging and encoding.
+mod audit; // a request in the audit log
 mod body; // the body of a response, as hyper takes it
 mod gzip; // compresses responses
 mod log; // the log lines of a request
 mod profiles; // profiles of CPU time and memory
 mod router; // finds the rows of a path
+mod trace; // the span of a request
 mod ui; // the files of the web UI
 mod url; // paths and queries as Go reads them
 
@@ -121,6 +123,9 @@ pub(crate) fn respond_to(
     let accepts_gzip = parts.headers.get(ACCEPT_ENCODING).is_some_and(|value| gzip::is_accepted(value.as_bytes()));
     let mut request = Request::new(Arc::clone(state), Arc::clone(connection), parts.headers, body);
     let target = find_target(&mut request, &parts.method, &parts.uri, parts.version);
+    let span = trace::begin(&request, &parts.method, &target);
+    let audited = state.auditor.as_ref().filter(|_| !matches!(target, Target::Ui));
+    let audited = audited.map(|auditor| audit::Audited::new(auditor, &request, &parts.method, &parts.uri));
     let may_block = parts.method == Method::GET && !has_body && (request.has("index") || request.has("hash"));
     if may_block {
         in_flight.set_blocking();
@@ -134,7 +139,14 @@ pub(crate) fn respond_to(
         started: Instant::now(),
         _head_room: head_room,
     };
-    (Box::pin(Box::new(exchange).run(target, in_flight)), may_block)
+    let mut response: ResponseFuture = Box::pin(Box::new(exchange).run(target, in_flight));
+    if let Some(audited) = audited {
+        response = Box::pin(audited.around(response));
+    }
+    if !span.is_none() {
+        response = Box::pin(trace::around(span, response));
+    }
+    (response, may_block)
 }
 
 /// Returns the size of a decoded head. In HTTP/2 it may be thousands of times the size on the wire.

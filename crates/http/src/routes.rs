@@ -25,6 +25,7 @@ mod resource; // resources, under `/api/`
 mod session; // sessions
 mod snapshot; // snapshots
 mod status; // the Raft leader and its peers
+mod token_usage; // the use of each token
 mod txn; // transactions
 mod ui; // the summaries that the UI reads
 mod wan_addresses; // `translate_wan_addrs`

@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) backend: SharedBackend,
     pub(crate) agent: Agent,
     pub(crate) host: Arc<dyn Host>,
+    /// `None`: the audit log is off.
+    pub(crate) auditor: Option<proconsul_audit::Auditor>,
     pub(crate) router: Router,
     pub(crate) cached_queries: CachedQueries,
     pub(crate) compressed_bodies: CompressedBodies,
@@ -49,6 +51,7 @@ impl State {
             datacenter: node.datacenter.clone(),
             node_name: node.name.clone(),
             backend: agent.backend().clone(),
+            auditor: host.auditor(),
             router: Router::new(),
             cached_queries: CachedQueries::default(),
             compressed_bodies: CompressedBodies::default(),

@@ -98,8 +98,9 @@ impl Param {
         Self::new("hash", "Makes a blocking query, which waits until `X-Consul-ContentHash` differs from this value."),
         Self::WAIT,
     ]);
+    pub(crate) const STALE: Self = Self::new("stale", "Lets any server respond, not only the leader.");
     pub(crate) const CONSISTENCY: Self = Self::group(&[
-        Self::new("stale", "Lets any server respond, not only the leader."),
+        Self::STALE,
         Self::new("consistent", "Makes the leader confirm its leadership before it responds."),
     ]);
     /// The parameters of most reads: datacenter, blocking and consistency.

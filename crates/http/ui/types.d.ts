@@ -94,6 +94,14 @@ declare namespace Api {
   interface IntentionsEntry { Kind: string; Name: string; Sources: Source[]; ModifyIndex: number; JWT?: unknown }
 
   interface Link { ID: string; Name: string }
+  interface TokenUse {
+    AccessorID: string; Description: string; LastUsed: string | null; LastAddress: string;
+    Reads: number; Writes: number; Denied: number; Limited: number; Open: number; Rate: number;
+  }
+  interface TokenUsage {
+    CountedSince: string | null; Caveats: string[]; Tokens: TokenUse[];
+    UnknownTokens: { Address: string; Calls: number; LastSeen: string | null }[];
+  }
   /** A token, a policy or a role. */
   interface AclRecord {
     ID?: string; AccessorID?: string; SecretID?: string; Name?: string; Description: string; Rules?: string;

@@ -40,6 +40,9 @@ pub enum StartError {
     /// The node's saved services and checks cannot be read.
     #[error("cannot load the node's services and checks")]
     Agent(#[from] LoadError),
+    /// A thread of the audit log cannot be started.
+    #[error("the audit log cannot start")]
+    Audit(#[source] io::Error),
 }
 
 /// Parts of a node that rejected their new settings and keep their previous ones. The other parts have the new settings.

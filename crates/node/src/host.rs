@@ -13,6 +13,7 @@ use proconsul_agent::host::{
     AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
     HostError, LogLevel, Member, MemberDiagnosis, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
 };
+use proconsul_audit::Auditor;
 use proconsul_backend::CallError;
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
@@ -71,6 +72,7 @@ pub(crate) struct NodeHost {
     identity: Mutex<(watch::Receiver<RegisterRequest>, Option<Arc<NodeIdentity>>)>,
     telemetry: Option<Telemetry>,
     log: Option<Log>,
+    auditor: Option<Auditor>,
     user_events: broadcast::Sender<GossipEvent>,
     reloads: mpsc::Sender<ReloadRequest>,
 }
@@ -86,6 +88,7 @@ impl NodeHost {
         config: &Loaded,
         settings: HostSettings,
         Observability { log, telemetry }: Observability,
+        auditor: Option<Auditor>,
     ) -> (Arc<Self>, mpsc::Receiver<ReloadRequest>) {
         let user_events = broadcast::Sender::new(USER_EVENTS_MAX);
         let events = user_events.clone();
@@ -105,6 +108,7 @@ impl NodeHost {
             settings: RwLock::new(Arc::new(settings)),
             telemetry,
             log,
+            auditor,
             user_events,
             reloads,
         });
@@ -165,6 +169,10 @@ impl Host for NodeHost {
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
         self.local.acls().rights(token)
+    }
+
+    fn auditor(&self) -> Option<Auditor> {
+        self.auditor.clone()
     }
 
     fn token(&self, kind: TokenKind) -> Token {

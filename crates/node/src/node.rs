@@ -32,6 +32,7 @@ pub struct Node {
     watches: Watches,
     /// The gRPC ports serve xDS for as long as this exists.
     xds: Arc<Xds>,
+    audit: Option<proconsul_telemetry::AuditFiles>,
     observability: Observability,
     reload_requests: mpsc::Receiver<ReloadRequest>,
     /// The configuration of the start, which holds for every key that needs a restart.
@@ -127,7 +128,7 @@ impl Node {
 
     /// Stops the node. Calls on the server port and the gRPC ports that are in flight have `grace` to finish.
     pub async fn stop(self, grace: Duration) {
-        let Self { role, host, agent, http, dns, watches, reload_requests, .. } = self;
+        let Self { role, host, agent, http, dns, watches, reload_requests, audit, .. } = self;
         drop(reload_requests);
         host.local().set_agent_view(None);
         watches.stop().await;
@@ -136,6 +137,9 @@ impl Node {
         // Requests in flight need the servers.
         http.stop().await;
         role.stop(grace).await;
+        if let Some(files) = audit {
+            let _runtime_stops = tokio::task::spawn_blocking(move || files.flush()).await;
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use proconsul_client::{changes_nothing, views::Source};
 use proconsul_msgpack::from_slice;
 use proconsul_router::Persistence;
 use proconsul_structs::{GoDuration, query::QueryOptions};
+use proconsul_trace::Span;
 use proconsul_types::MethodRow;
 use tokio::time::Instant;
 
@@ -78,7 +79,11 @@ impl EncodedBackend for RemoteBackend {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         let parts = &*self.0.0;
         match special_path(&call) {
-            Some((path, key, options)) => Box::pin(parts.queries.query(path, key, options, call)),
+            Some((path, key, options)) => {
+                let mut span = Span::child(if options.min_query_index > 0 { "blocking query" } else { "agent cache" });
+                span.set("rpc.method", call.method.name);
+                Box::pin(span.instrument(parts.queries.query(path, key, options, call)))
+            }
             None => Box::pin(async move { Ok(parts.servers.call(plain_request(&call)).await?) }),
         }
     }

@@ -20,6 +20,7 @@ use proconsul_router::{
     PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TRIAL_TIME, TimeLimits,
     pool::{CLIENT_IDLE_MAX, SILENCE},
 };
+use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};
 use tokio::{
     sync::watch,
@@ -168,7 +169,7 @@ impl Servers {
             if !holds || !goes_on || held + pause >= times.hold {
                 break error;
             }
-            sleep(pause).await;
+            Span::child("pause before retry").instrument(sleep(pause)).await;
         };
         self.failed.increment(1);
         match &error {

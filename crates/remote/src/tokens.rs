@@ -8,6 +8,7 @@ use proconsul_services::{
     acl::{DownPolicy, Identity, Resolver},
 };
 use proconsul_structs::Token;
+use proconsul_trace::Span;
 use proconsul_types::WireText;
 
 use crate::{
@@ -55,7 +56,7 @@ impl Tokens {
         }
         let resolved = match self.resolver.resolve_locally(Some(token)).transpose() {
             Some(resolved) => resolved,
-            None => self.resolver.fetch(Some(token)).await,
+            None => Span::child("fetch token").instrument(self.resolver.fetch(Some(token))).await,
         };
         resolved.map_err(|fault| CallError::Failed(fault.text))
     }

@@ -1,6 +1,7 @@
 //! Admin listeners of a server or a client agent, and the data source behind them.
 mod acl; // ACL tokens on the TCP listener
 mod raft; // admin view of the server's place in its cluster
+mod tokens; // admin view of the busiest tokens
 mod views; // admin views of connections, streams, calls and routes
 
 pub(crate) use views::millis;
@@ -18,6 +19,7 @@ use proconsul_admin::{
     view::{
         AgentTokenRequest, AgentTokenSet, AgentView, ClosedView, ConnView, GossipAnswer, GossipRequest, Health,
         MemberView, MethodView, RaftView, ResetView, RouteView, RoutedServerView, ServerView, SlowView, StreamView,
+        TokensView,
     },
 };
 use proconsul_layers::SlowCalls;
@@ -32,6 +34,7 @@ use proconsul_raft::{
     storage::{FileSystem, write_durably},
 };
 use proconsul_router::Router;
+use proconsul_services::Services;
 use proconsul_types::ColdSort;
 use tokio::{
     sync::watch,
@@ -80,6 +83,8 @@ pub(crate) struct Facts {
     pub(crate) raft: Option<Raft>,
     pub(crate) agent_tokens: Arc<AgentTokens>,
     pub(crate) agent_view: AgentViewSlot,
+    /// `None`: the node is a client agent.
+    pub(crate) services: Option<Arc<Services>>,
     /// Recorded metrics; `None`: the process records none.
     pub(crate) recorded: Option<Arc<dyn Recorded>>,
 }
@@ -207,6 +212,10 @@ impl Source for AdminSource {
     async fn agent(&self) -> Option<AgentView> {
         let source = self.0.agent_view.read().clone()?;
         Some(source().await)
+    }
+
+    async fn tokens(&self) -> Result<TokensView, String> {
+        tokens::view(self.0.services.as_ref().ok_or("only servers count the calls of tokens")?).await
     }
 
     fn proxies(&self) -> Option<Arc<dyn proconsul_admin::Proxies>> {

@@ -210,6 +210,7 @@ impl Client {
             left: Arc::clone(&local.left),
         };
         let source = AdminSource::new(Facts {
+            services: None,
             node,
             datacenter,
             rpc_address: String::new(),

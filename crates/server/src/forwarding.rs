@@ -5,6 +5,7 @@
 //!
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
 mod addressed; // datacenter and token of any request
+mod audited; // writes in the audit log
 mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
 mod grpc; // gRPC calls for other datacenters
@@ -21,6 +22,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{TryFutureExt, future::BoxFuture};
+use proconsul_audit::Auditor;
 use proconsul_client::{Cause, Options, changes_nothing, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
@@ -31,12 +33,14 @@ use proconsul_services::{
     acl::Resolver,
     call::{Attempt, Forwarding, Methods},
 };
+use proconsul_trace::Span;
 use proconsul_types::{Advice, CallInfo, Operation, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
 use self::addressed::{Addressed, without_token};
 pub(crate) use self::{
+    audited::audit_status,
     datacenters::KnownDatacenters,
     grpc::GrpcDatacenters,
     servers::{OtherServers, to_other_servers},
@@ -134,6 +138,8 @@ pub struct Forward {
     methods: Arc<Methods>,
     /// `None`: no other server is known.
     forwarder: Option<Arc<Forwarder>>,
+    /// `None`: writes are not audited.
+    auditor: Option<Arc<Auditor>>,
 }
 
 impl Forwarding for Forwarder {
@@ -219,7 +225,8 @@ impl Forwarder {
             failures += 1;
             let after = options.backoff.pause(failures, (options.random)()).min(left);
             tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
-            let _unchanged = timeout(after, self.leader_differs_from(&leader)).await;
+            let pause = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
+            let _unchanged = pause.instrument(timeout(after, self.leader_differs_from(&leader))).await;
         }
     }
 
@@ -274,7 +281,7 @@ fn reply(body: Bytes) -> Answer {
 
 impl Forward {
     pub(crate) fn new(methods: Arc<Methods>, forwarder: Option<Arc<Forwarder>>) -> Self {
-        Self { methods, forwarder }
+        Self { auditor: methods.services().rpc_auditor().map(Arc::new), methods, forwarder }
     }
 
     /// Handles a call here, or forwards it.
@@ -321,6 +328,9 @@ impl<'b> Service<Call<'b>> for Forward {
     }
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
-        self.call_within_budget(call)
+        match &self.auditor {
+            Some(auditor) if !call.info.method.changes_nothing() => self.call_audited(auditor, call),
+            _ => self.call_within_budget(call),
+        }
     }
 }

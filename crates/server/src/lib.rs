@@ -31,6 +31,7 @@ mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start
 mod stream_resets; // recently reset streams
 mod supervisor; // supervision of long-lived tasks
+mod token_usage; // the use of tokens, merged over the servers and saved
 mod tombstones; // reaping of tombstones
 
 pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};

@@ -1,15 +1,19 @@
 //! net/rpc methods behind their middleware layers.
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use proconsul_layers::{RequestLimits, RpcType, SLOW_CALLS_CLEANUP_INTERVAL, SlowCalls, Stack, stack};
+use proconsul_backend::token_usage::TokenUsage;
+use proconsul_layers::{
+    RequestLimits, RpcType, SLOW_CALLS_CLEANUP_INTERVAL, SlowCalls, Stack, Trace, TraceLayer, stack,
+};
 use proconsul_netrpc::{
     Registry,
     server::{Limits, Server},
 };
 use proconsul_services::{Consensus, Services, SoleServer, call::Methods, gossip::Gossip};
-use proconsul_structs::METHODS;
+use proconsul_structs::{METHODS, Method};
 use proconsul_types::{Listener, MethodRow};
 use tokio::time::{MissedTickBehavior, interval};
+use tower_layer::Layer;
 
 use crate::{
     CONSUL_VERSION,
@@ -17,8 +21,15 @@ use crate::{
     forwarding::{Forward, Forwarder},
 };
 
-/// Handlers of net/rpc behind every middleware layer.
+/// Handlers of net/rpc behind the stack of middleware layers.
 pub type Handlers = Stack<Forward>;
+
+/// The handlers, each call in its span.
+pub(crate) type TracedHandlers = Trace<Handlers>;
+
+/// The method table of the server port: Consul's rows, and then the one that only proconsul has.
+static ROWS: LazyLock<Vec<MethodRow>> =
+    LazyLock::new(|| METHODS.iter().chain([TokenUsage::ROW]).map(|row| MethodRow { ..*row }).collect());
 
 /// Returns the handlers of the server with the node id `id`. `gossip`: for methods that reach other members.
 pub(crate) fn table(
@@ -39,14 +50,16 @@ pub(crate) fn table(
     methods
 }
 
-/// Returns the rows that have a handler: first the methods of type bytes 0 and 4, then the methods of byte 7.
+/// Returns Consul's rows that have a handler: first the methods of type bytes 0 and 4, then the methods of byte 7.
 pub(crate) fn served(methods: &Arc<Methods>) -> Vec<&'static MethodRow> {
-    let on = |listener| registry(methods, listener).served().filter(|row| row.listener == listener).collect::<Vec<_>>();
+    let on = |listener| {
+        registry(&METHODS, methods, listener).served().filter(|row| row.listener == listener).collect::<Vec<_>>()
+    };
     [on(Listener::Rpc), on(Listener::Insecure)].concat()
 }
 
-fn registry(methods: &Arc<Methods>, listener: Listener) -> Registry {
-    let mut registry = Registry::new(&METHODS, listener);
+fn registry(rows: &'static [MethodRow], methods: &Arc<Methods>, listener: Listener) -> Registry {
+    let mut registry = Registry::new(rows, listener);
     methods.install(&mut registry);
     registry
 }
@@ -60,10 +73,14 @@ pub(crate) fn server(
     limits: &Limits,
     slow: &Arc<SlowCalls>,
     rates: &Arc<RequestLimits>,
-) -> Server<Handlers> {
+) -> Server<TracedHandlers> {
     let innermost = Forward::new(Arc::clone(methods), forwarder);
-    let handlers = stack(innermost, METHODS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
-    Server::new(handlers, Arc::new(registry(methods, listener)), limits.clone())
+    let handlers = stack(innermost, ROWS.len(), RpcType::NetRpc, Arc::clone(slow), Arc::clone(rates));
+    Server::new(
+        TraceLayer::new(RpcType::NetRpc).layer(handlers),
+        Arc::new(registry(&ROWS, methods, listener)),
+        limits.clone(),
+    )
 }
 
 /// Removes expired calls from the list of slow calls until the future is dropped, so that slower earlier calls do not hide recent ones.

@@ -19,15 +19,15 @@ use proconsul_rpc::connections::{OpenConnections, record_end};
 use tracing::Instrument;
 
 use crate::{
-    cluster::Cluster, gossip::gateway, grpc_routes::GrpcRoutes, methods::Handlers, snapshots::Snapshots,
+    cluster::Cluster, gossip::gateway, grpc_routes::GrpcRoutes, methods::TracedHandlers, snapshots::Snapshots,
     stream_resets::StreamResets,
 };
 
 /// Serves the routes of the server port and keeps a list of its connections.
 pub(crate) struct RpcPort {
-    rpc: Server<Handlers>,
+    rpc: Server<TracedHandlers>,
     /// Serves type byte 7: only the methods for clients that have no certificate yet.
-    insecure: Server<Handlers>,
+    insecure: Server<TracedHandlers>,
     /// Serves type byte 5.
     snapshots: Snapshots,
     /// Serves type bytes 8 and 9, and the gRPC ports.
@@ -43,8 +43,8 @@ pub(crate) struct RpcPort {
 
 impl RpcPort {
     pub(crate) fn new(
-        rpc: Server<Handlers>,
-        insecure: Server<Handlers>,
+        rpc: Server<TracedHandlers>,
+        insecure: Server<TracedHandlers>,
         snapshots: Snapshots,
         grpc: GrpcRoutes,
     ) -> Self {
@@ -125,8 +125,8 @@ impl RpcPort {
     async fn other(&self, accepted: Accepted) -> Reason {
         match accepted.route {
             Route::Snapshot => {
-                let Accepted { io, entry, .. } = accepted;
-                self.snapshots.serve(io, |why| entry.note(why)).await
+                let Accepted { io, entry, peer, .. } = accepted;
+                self.snapshots.serve_peer(io, Some(peer), |why| entry.note(why)).await
             }
             Route::Raft => match &self.cluster {
                 Some(cluster) => cluster.replicated.serve(accepted).await,
@@ -194,13 +194,13 @@ impl Serve for RpcPort {
 /// Future that serves a net/rpc connection until it ends.
 #[allow(clippy::large_enum_variant, reason = "it is all that a connection keeps: a box would only add to it")]
 enum Serving<F> {
-    Single(SingleServer<Stream, Handlers, F>),
-    Session(SessionServer<Stream, Handlers, F>),
+    Single(SingleServer<Stream, TracedHandlers, F>),
+    Session(SessionServer<Stream, TracedHandlers, F>),
 }
 
 impl<F> Future for Serving<F>
 where
-    Handlers: RpcService<F>,
+    TracedHandlers: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
     type Output = Result<(), End>;

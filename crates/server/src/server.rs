@@ -97,6 +97,8 @@ pub struct Server {
     reporting: Option<JoinHandle<()>>,
     /// Tasks that run the leader tasks, and that evaluate parked queries, publish events, remove old slow calls and watch the certificate files.
     background_tasks: Vec<JoinHandle<()>>,
+    /// `None`: the server keeps no counts of token usage on disk.
+    usage_file: Option<Arc<crate::token_usage::UsageFile>>,
     supervisor: Supervisor,
 }
 
@@ -395,6 +397,7 @@ impl Server {
             accepting,
             mut grpc_accepting,
             background_tasks,
+            usage_file,
             port,
             parked_queries,
             feed,
@@ -440,6 +443,9 @@ impl Server {
             tracing::info!("an admin listener is still busy; closing it");
         }
         background_tasks.iter().for_each(JoinHandle::abort);
+        if let Some(file) = usage_file {
+            file.close().await;
+        }
         if let Some(pools) = pools {
             pools.shut_down();
         }

@@ -12,12 +12,14 @@ mod request; // decoding of a request from a byte stream
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
 use std::{
     fmt, io,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use proconsul_audit::{Auditor, Request as AuditedRequest};
 use proconsul_msgpack::{GoStr, to_vec};
 use proconsul_mux::{Reason, Route};
 use proconsul_netrpc::server::Stop;
@@ -31,7 +33,7 @@ use proconsul_state::{
 };
 use proconsul_structs::{
     query::QueryMeta,
-    snapshot::{SnapshotRequest, SnapshotResponse},
+    snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse},
 };
 use proconsul_types::AnsweredBy;
 use tokio::{
@@ -46,6 +48,7 @@ use self::{
     pipe::CorePermit,
     request::RequestBuffer,
 };
+use crate::forwarding::audit_status;
 use crate::server_log::ServerLog;
 
 pub use self::request::REQUEST_BYTES_MAX;
@@ -76,6 +79,8 @@ pub(crate) struct Snapshots {
     saves: Semaphore,
     restores: Semaphore,
     stops: watch::Sender<Stop>,
+    /// `None`: restores on the server port are not audited.
+    auditor: Option<Auditor>,
 }
 
 /// Reason why a connection ended early.
@@ -121,7 +126,12 @@ impl Snapshots {
             saves: Semaphore::new(SAVES_OPEN_MAX),
             restores: Semaphore::new(RESTORES_OPEN_MAX),
             stops: watch::Sender::new(Stop::No),
+            auditor: None,
         }
+    }
+
+    pub(crate) fn with_auditor(self, auditor: Option<Auditor>) -> Self {
+        Self { auditor, ..self }
     }
 
     /// Asks every connection to end.
@@ -134,8 +144,16 @@ impl Snapshots {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin,
     {
+        self.serve_peer(io, None, note).await
+    }
+
+    /// As [`serve`](Self::serve), with the address of a client of the server port.
+    pub(crate) async fn serve_peer<IO>(&self, io: IO, peer: Option<SocketAddr>, note: impl Fn(String)) -> Reason
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin,
+    {
         let served = tokio::select! {
-            served = self.serve_request(io) => served,
+            served = self.serve_request(io, peer) => served,
             () = self.stopped(|stop| stop == Stop::Now) => Err(End::Stopped),
         };
         let Err(end) = served else { return Reason::PeerClosed };
@@ -155,42 +173,66 @@ impl Snapshots {
         let _ = self.stops.subscribe().wait_for(|stop| so(*stop)).await;
     }
 
-    async fn serve_request<IO: AsyncRead + AsyncWrite + Send + Unpin>(&self, mut io: IO) -> Result<(), End> {
+    async fn serve_request<IO: AsyncRead + AsyncWrite + Send + Unpin>(
+        &self,
+        mut io: IO,
+        peer: Option<SocketAddr>,
+    ) -> Result<(), End> {
         // A drain lets running requests end. A client that has not sent its request yet has none.
         let (request, rest) = tokio::select! {
             asked = request(&mut io) => asked?,
             () = self.stopped(|stop| stop != Stop::No) => return Err(End::Stopped),
         };
+        let mut audited = None;
+        if let Some((auditor, peer)) = self.auditor.as_ref().zip(peer).filter(|_| request.op == SnapshotOp::RESTORE) {
+            audited =
+                Some(auditor.start(request.token.clone(), AuditedRequest::rpc("snapshot", "restore", peer)).await);
+        }
+        let complete = async move |status| {
+            if let Some(operation) = audited {
+                operation.complete(status).await;
+            }
+        };
         let Context { datacenter, leadership, .. } = &*self.context;
         let consistency = Consistency::new(request.allow_stale, !request.allow_stale, 0);
-        if let Some(target) = self.context.forward_target(AnsweredBy::Leader, &request.datacenter, consistency) {
-            let (here, named) = (datacenter.to_str_lossy(), request.datacenter.to_str_lossy());
-            let leader = leadership.facts().leader.to_str_lossy().parse().ok();
-            let to = match target {
-                ForwardTarget::Leader => leader.map(|address| Destination::Server { datacenter: &here, address }),
-                _ => Some(Destination::Datacenter(&named)),
-            };
-            return match self.router.as_ref().zip(to) {
-                Some((router, to)) => self.forward(router, to, &mut io, &request, &rest).await,
-                None => self.refuse(&mut io, Failure::Forward(target).to_string().into()).await,
-            };
-        }
-        if let Some(confirmation) = leadership.confirm().filter(|_| consistency == Consistency::Consistent)
-            && let Err(fault) = confirmation.await
-        {
-            return self.refuse(&mut io, fault.text).await;
-        }
-        match answer::check(&request, &self.context).await {
-            Err(text) => self.refuse(&mut io, text).await,
-            Ok(Operation::Save) => self.save(&mut io).await,
-            Ok(Operation::Restore) => match self.restore(&mut io, rest).await? {
-                Ok(()) => {
-                    answer(&mut io, &SnapshotResponse::default()).await?;
-                    finish(&mut io).await
+        let refusal = match self.context.forward_target(AnsweredBy::Leader, &request.datacenter, consistency) {
+            Some(target) => {
+                let (here, named) = (datacenter.to_str_lossy(), request.datacenter.to_str_lossy());
+                let leader = leadership.facts().leader.to_str_lossy().parse().ok();
+                let to = match target {
+                    ForwardTarget::Leader => leader.map(|address| Destination::Server { datacenter: &here, address }),
+                    _ => Some(Destination::Datacenter(&named)),
+                };
+                if let Some((router, to)) = self.router.as_ref().zip(to) {
+                    complete("forwarded").await;
+                    return self.forward(router, to, &mut io, &request, &rest).await;
                 }
-                Err(text) => self.refuse(&mut io, text).await,
+                Failure::Forward(target).to_string().into()
+            }
+            None => match self.admit(&request, consistency).await {
+                Ok(Operation::Save) => return self.save(&mut io).await,
+                Ok(Operation::Restore) => match self.restore(&mut io, rest).await? {
+                    Ok(()) => {
+                        complete("OK").await;
+                        answer(&mut io, &SnapshotResponse::default()).await?;
+                        return finish(&mut io).await;
+                    }
+                    Err(text) => text,
+                },
+                Err(text) => text,
             },
+        };
+        complete(audit_status(&refusal)).await;
+        self.refuse(&mut io, refusal).await
+    }
+
+    /// Confirms leadership unless the request allows a stale state, and checks the request.
+    async fn admit(&self, request: &SnapshotRequest, consistency: Consistency) -> Result<Operation, GoStr> {
+        if let Some(confirmation) = self.context.leadership.confirm().filter(|_| consistency == Consistency::Consistent)
+        {
+            confirmation.await.map_err(|fault| fault.text)?;
         }
+        answer::check(request, &self.context).await
     }
 
     /// Forwards the request to the leader or to another datacenter, and relays both directions.

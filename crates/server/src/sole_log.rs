@@ -49,6 +49,7 @@ impl Log for SoleLog {
         // Held while the entry is applied, so that the store sees indexes in order.
         let mut last = self.last_index.lock();
         *last += 1;
+        let _span = proconsul_trace::Span::child("apply");
         Appended::Done(Ok(self.store.apply_unreplicated(*last, &entry).outcome))
     }
 }

@@ -2,6 +2,7 @@
 pub(crate) mod authorize; // authorizes a write by every record that it would change
 pub(crate) mod authorizers; // resolves a call's token
 mod bootstrap; // the first management token
+mod callers; // counts each call for its token, and limits the token
 mod expanded; // a token with every policy that it has
 pub(crate) mod gate; // steps that the methods of ACLs share
 pub(crate) mod grants; // links and identities of tokens and roles
@@ -22,8 +23,12 @@ mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
 pub(crate) mod token_writer; // creation, change and deletion of tokens
 pub(crate) mod transcript; // the questions of a read to the permissions of its caller
+#[doc(hidden)]
+pub mod usage; // the use of each token on this server
 pub(crate) mod visible; // ACL filters for the catalog
 
+#[doc(hidden)]
+pub use callers::{Callers, OpenUse, REFUSAL_DELAY, Ticket, TokenUse};
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;
 pub use initialization::initialize;

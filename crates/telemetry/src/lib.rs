@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod audit; // the files of the audit log
 mod dump; // text for people
 mod exposition; // Prometheus's text format
 mod interval; // intervals of 10 seconds, in go-metrics' JSON form
@@ -14,6 +15,7 @@ mod settings; // settings of metrics and of the log
 mod sinks; // statsd, statsite and DogStatsD
 mod telemetry; // the metrics of a process, as its settings publish them
 
+pub use audit::{AuditFiles, AuditSettings, AuditSink};
 pub use log::{Log, LogError, MONITOR_LINES_MAX, MONITORS_MAX};
 pub use machine::describe_machine;
 pub use recorder::MemoryRecorder;

@@ -2,10 +2,10 @@
 //!
 //! Raft logs while it holds its state, so a write that waits or panics would stop elections. Each output therefore has a bounded queue
 //! and a dedicated thread. A line is dropped if the queue is full (the reader has stalled) or the write fails (the reader is gone).
-mod file; // log files and their rotation
+pub(crate) mod file; // log files and their rotation
 mod layer; // events of `tracing`, filtered and sent to the outputs
 mod line; // the forms of a line
-mod queue; // bounded queue of an output
+pub(crate) mod queue; // bounded queue of an output
 mod syslog; // the local syslog daemon
 #[cfg(test)]
 mod tests;

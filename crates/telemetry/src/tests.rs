@@ -183,7 +183,11 @@ fn what_a_server_emits_stands_in_the_table() {
     // Those of a whole node are checked by the tests of the binary.
     let nodes = [
         "acl.blocked.",
+        "acl.token.unknown",
+        "acl.token_usage.",
         "agent.checks.",
+        "audit.",
+        "trace.",
         "connect.ca.vault.",
         "discover.",
         "leader.restart_grace",

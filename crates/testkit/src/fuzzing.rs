@@ -26,6 +26,7 @@ mod pieces; // splitting of input into chunks
 mod raft; // Raft's messages and log files
 mod snapshot; // snapshot files and the state in them
 mod structures; // structures of the wire protocol
+mod traceparent; // the W3C header of traces
 mod yamux; // input of a yamux session
 
 pub use acl_rules::acl_rules;
@@ -51,6 +52,7 @@ pub use peering::peering;
 pub use raft::{consul_boltdb, consul_wal, raft_log, raft_seeds, raft_wire};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
+pub use traceparent::traceparent;
 pub use yamux::yamux;
 
 /// Fuzz target: its name, which is also its folder in `fuzz/corpus`, and its body.
@@ -71,6 +73,7 @@ pub const TARGETS: &[Target] = &[
     target!(msgpack_value),
     target!(msgpack_request),
     target!(netrpc_header),
+    target!(traceparent),
     target!(bearer_tokens),
     target!(interpolation),
     target!(bexpr),

@@ -15,7 +15,7 @@ pub(super) fn nothing_is_visible_without_a_token(user: &mut User<'_>, setting: &
         user.click(section);
         user.see(text);
     }
-    for path in ["member/one", "peering-progress/partner", "port"] {
+    for path in ["member/one", "peering-progress/partner", "port", "token-usage"] {
         assert_eq!(setting.agent().send("", &format!("GET /v1/proconsul/{path}"), b"").0, 403, "{path}");
     }
     user.click("Log in");
@@ -58,6 +58,19 @@ pub(super) fn records_are_made_and_a_refusal_names_the_permission(user: &mut Use
     user.load("ui/dc1/kv/raw/1/edit");
     user.click("Save");
     user.see("Your token lacks the permission key:write on \"raw/1\"");
+
+    user.visit("acls/usage");
+    user.see("Your token lacks the permission acl:read");
+    user.click("Log out");
+    user.log_in(MANAGEMENT);
+    user.visit("acls/tokens");
+    user.click("Usage");
+    user.see("Counted since");
+    user.see("renamed guest");
+    user.see("Tokens that do not exist");
+    user.click("Log out");
+    user.log_in(secret);
+    user.load("ui/dc1/kv/raw/1/edit");
 
     let (_, own) = setting.server.send(secret, "GET /v1/acl/token/self", b"");
     let own: serde_json::Value = serde_json::from_slice(&own).unwrap();

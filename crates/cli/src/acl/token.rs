@@ -1,5 +1,6 @@
 //! `proconsul acl token` and `proconsul acl bootstrap`.
 mod arguments; // the command lines
+mod usage; // acl token usage
 
 use anyhow::{Context, Result};
 use proconsul_msgpack::GoStr;
@@ -51,6 +52,7 @@ pub(super) async fn run(command: &Command) -> Result<Output> {
             Ok(common.deleted("Token", &request.token_id))
         }
         Command::List(common) => common.all(&list(common).await?, describe),
+        Command::Usage(arguments) => usage::run(arguments).await,
     }
 }
 

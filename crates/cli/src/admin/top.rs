@@ -15,7 +15,10 @@ use std::{
 };
 
 use anyhow::Result;
-use proconsul_admin::{client::Client, view::Snapshot};
+use proconsul_admin::{
+    client::Client,
+    view::{Snapshot, TokensView},
+};
 
 pub(super) use screen::full_screen;
 
@@ -27,6 +30,11 @@ pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Path of a snapshot on the admin listener.
 const SNAPSHOT: &str = "/v1/snapshot";
+
+/// Gets the busiest tokens, or the reason why the node does not tell them. They need ACLs, a server, and `acl:read`.
+async fn tokens(client: &Client) -> Result<TokensView, String> {
+    client.get("/v1/tokens").await.map_err(|error| error.to_string())
+}
 
 /// Options of the live view.
 #[derive(Debug)]
@@ -42,7 +50,14 @@ pub(super) struct Watch {
 /// # Errors
 /// The server does not answer.
 pub(super) async fn json_lines(client: &Client, watch: &Watch) -> Result<()> {
-    each(client, watch, watch.count, |snapshot| Ok(format!("{}\n", serde_json::to_string(snapshot)?))).await
+    each(client, watch, watch.count, |snapshot, tokens| {
+        let mut line = serde_json::to_value(snapshot)?;
+        if let Ok(tokens) = tokens {
+            line["tokens"] = serde_json::to_value(tokens)?;
+        }
+        Ok(format!("{line}\n"))
+    })
+    .await
 }
 
 /// Prints snapshots as text, by default one.
@@ -50,22 +65,23 @@ pub(super) async fn json_lines(client: &Client, watch: &Watch) -> Result<()> {
 /// # Errors
 /// The server does not answer.
 pub(super) async fn text(client: &Client, watch: &Watch) -> Result<()> {
-    each(client, watch, watch.count.or(Some(1)), |snapshot| Ok(plain(snapshot))).await
+    each(client, watch, watch.count.or(Some(1)), |snapshot, tokens| Ok(plain(snapshot, tokens))).await
 }
 
 async fn each(
     client: &Client,
     watch: &Watch,
     count: Option<u64>,
-    show: impl Fn(&Snapshot) -> Result<String>,
+    show: impl Fn(&Snapshot, Result<TokensView, String>) -> Result<String>,
 ) -> Result<()> {
     let mut ticks = tokio::time::interval(watch.interval);
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         ticks.tick().await;
         let snapshot: Snapshot = client.get(SNAPSHOT).await.map_err(super::explain)?;
+        let text = show(&snapshot, tokens(client).await)?;
         let mut out = io::stdout().lock();
-        match out.write_all(show(&snapshot)?.as_bytes()).and_then(|()| out.flush()) {
+        match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()), // closed by `| head` and the like
             written => written?,
         }
@@ -75,8 +91,9 @@ async fn each(
 }
 
 /// Formats a snapshot as text: all views of the screen, one below the other.
-fn plain(snapshot: &Snapshot) -> String {
-    let state = State::new(snapshot.clone());
+fn plain(snapshot: &Snapshot, tokens: Result<TokensView, String>) -> String {
+    let mut state = State::new(snapshot.clone());
+    state.tokens = tokens;
     let mut text = format!("{}\n{}\n", state.title(), state.totals());
     for view in View::ALL {
         let rows = state.rows_of(view);
@@ -85,6 +102,9 @@ fn plain(snapshot: &Snapshot) -> String {
             let table = print::aligned(&header, rows.into_iter().map(|row| row.cells));
             text += &format!("\n{}\n{table}\n", view.name());
         }
+    }
+    if let Some(remark) = state.tokens_remark().filter(|_| state.tokens.is_ok()) {
+        text += &format!("{remark}\n");
     }
     text
 }

@@ -131,6 +131,9 @@ pub(crate) struct CallArguments {
     /// stream.
     #[arg(long, value_name = "DURATION", value_parser = crate::config::parse_duration)]
     pub(crate) timeout: Option<Duration>,
+    /// Also print the servers that the call has passed, and the time of each step, on the standard error. Needs operator:read.
+    #[arg(long, conflicts_with_all = ["watch", "view", "reflect"])]
+    pub(crate) trace: bool,
     /// Print the response as received: msgpack, in hex.
     #[arg(long, conflicts_with = "wire_json")]
     pub(crate) raw: bool,

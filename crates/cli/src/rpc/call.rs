@@ -35,6 +35,11 @@ pub(super) struct Call<'a> {
 }
 
 pub(super) async fn run(arguments: &CallArguments, json: bool) -> Result<()> {
+    let call = Box::pin(call(arguments, json));
+    if arguments.trace { super::hops::traced(json, call).await } else { call.await }
+}
+
+async fn call(arguments: &CallArguments, json: bool) -> Result<()> {
     let found = match arguments.reflect {
         // The server may have methods that are unknown here.
         true => None,

@@ -98,6 +98,9 @@ async fn call(arguments: &CallArguments, json: bool) -> Result<()> {
         false => None,
     };
     let method = method(reflected.as_ref().unwrap_or(pool()), service, name)?;
+    if arguments.trace && method.is_server_streaming() {
+        bail!("--trace is for calls with one response, and {} returns a stream", arguments.method);
+    }
     let limit = match arguments.timeout {
         None if method.is_server_streaming() => Duration::ZERO,
         _ => arguments.timeout(),

@@ -41,5 +41,5 @@ async fn apply(node: &mut Node, trigger: Trigger) -> Result<(), String> {
     if trigger == Trigger::ChangedFile {
         node.keep_tls_policy(&mut config);
     }
-    node.reload(config).await.map(drop).map_err(|error| error.to_string())
+    Box::pin(node.reload(config)).await.map(drop).map_err(|error| error.to_string())
 }

@@ -11,6 +11,10 @@ pub(super) static ACL: Keys = Keys(&[
     key("enable_token_replication", Bool)
         .default("false")
         .sets(acl::token_replication, "in a secondary datacenter, replicate tokens too, and allow local tokens"),
+    key("enable_token_usage", Bool).default("true").sets(
+        |to, value| crate::fields::switch(to, value, |all| &mut all.features.acl.enable_token_usage),
+        "on a server, count the [calls of each token](debug/incidents.md#who-uses-which-token). Only proconsul has this key",
+    ),
     key("policy_ttl", Duration).default("30s").sets(
         |to, value| acl::ttl(to, value, |acl| &mut acl.policy_ttl),
         "time for which a client agent or a secondary datacenter caches a policy that it has fetched",

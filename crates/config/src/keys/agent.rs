@@ -5,10 +5,11 @@ use super::{
     NO_UPDATE_CHECK, ONE_LOG_STORE,
     acl::{ACL, older},
     blocks::{
-        ADDRESSES, AUDIT, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL,
-        DNS_CONFIG, FEATURE_GATES, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE,
-        REPORTING, RPC, SEGMENT, XDS,
+        ADDRESSES, AUTO_CONFIG, AUTO_ENCRYPT, AUTOPILOT, CACHE, CLOUD, CONFIG_ENTRIES, CONNECT, CONSUL, DNS_CONFIG,
+        FEATURE_GATES, LIMITS, LOCALITY, OLD_RAFT_BOLTDB, PEERING, PERFORMANCE, PORTS, RAFT_LOGSTORE, REPORTING, RPC,
+        SEGMENT, XDS,
     },
+    callers::AUDIT,
     gossip::{GOSSIP_LAN, GOSSIP_WAN},
     http::{HTTP_CONFIG, UNIX_SOCKETS},
     key,
@@ -391,7 +392,7 @@ pub(crate) static TOP: Keys = Keys(&[
     key("version_prerelease", Text).obsolete(),
     key("version_metadata", Text).obsolete(),
     key("build_date", Free).obsolete(),
-    key("audit", Table(&AUDIT)).enterprise(),
+    key("audit", Table(&AUDIT)),
     key("read_replica", Bool).or(&["non_voting_server"]).sets(
         |to, value| cluster::switch(to, value, |all| &mut all.read_replica),
         "the server replicates the data as a permanent non-voter; also `non_voting_server`",

@@ -1,8 +1,10 @@
 //! Keys of an agent: the blocks.
 use super::{
     Keys,
-    Kind::{Bool, Duration, Float, Free, Int, Named, Table, Text, TextMap, Texts, Uint},
-    ONE_LOG_STORE, key,
+    Kind::{Bool, Duration, Float, Free, Int, Table, Text, TextMap, Texts, Uint},
+    ONE_LOG_STORE,
+    callers::TOKEN_LIMITS,
+    key,
 };
 use crate::{
     addresses,
@@ -224,6 +226,7 @@ pub(super) static LIMITS: Keys = Keys(&[
         |to, value| fields::count(to, value, |all| &mut all.http.kv_max_value_size),
         "largest value of a key that the HTTP API accepts, in bytes",
     ),
+    key("token_limits", Table(&TOKEN_LIMITS)),
     key("txn_max_req_len", Uint).default("524288").applies(
         |to, value| fields::count(to, value, |all| &mut all.http.txn_max_req_len),
         "largest transaction that the HTTP API accepts, in bytes",
@@ -350,9 +353,6 @@ pub(super) static CONSUL: Keys = Keys(&[
     key("server", Table(&CONSUL_SERVER)),
 ]);
 
-pub(super) static AUDIT: Keys =
-    Keys(&[key("enabled", Bool), key("sink", Named(&AUDIT_SINK)), key("rpc_enabled", Bool)]);
-
 pub(super) static SEGMENT: Keys =
     Keys(&[key("advertise", Text), key("bind", Text), key("name", Text), key("port", Int), key("rpc_listener", Bool)]);
 
@@ -419,18 +419,6 @@ static CONSUL_RAFT: Keys = Keys(&[
 ]);
 
 static CONSUL_SERVER: Keys = Keys(&[key("health_interval", Duration)]);
-
-static AUDIT_SINK: Keys = Keys(&[
-    key("type", Text),
-    key("format", Text),
-    key("path", Text),
-    key("delivery_guarantee", Text),
-    key("mode", Text),
-    key("rotate_bytes", Int),
-    key("rotate_duration", Text),
-    key("rotate_max_files", Int),
-    key("name", Text).obsolete(),
-]);
 
 static LICENSE: Keys = Keys(&[key("enabled", Bool).enterprise()]);
 

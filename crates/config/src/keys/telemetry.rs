@@ -73,6 +73,10 @@ pub(super) static TELEMETRY: Keys = Keys(&[
         |to, value| optional(to, value, |all| &mut all.metrics.statsite_address),
         "statsite server that receives the metrics over TCP, `HOST:PORT`",
     ),
+    key("traces_per_second", Int).default("100").sets(
+        |to, value| count(to, value, |all| &mut all.node.traces_per_second),
+        "most [traces](debug/incidents.md#traces) a second that this node begins, and as many that callers ask for. Only proconsul has this key",
+    ),
 ]);
 
 static CERTIFICATE: Keys = Keys(&[

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
@@ -93,7 +95,8 @@ fn every_row_names_one_method_and_the_leader_offers_those_that_are_passed_on() {
         assert!(EXPECTED.iter().any(|(method, _)| row.path.ends_with(method)), "{}", row.path);
     }
     for end in NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER) {
-        assert_eq!(proconsul_proto::methods::all().filter(|row| row.path.ends_with(end)).count(), 1, "{end}");
+        let rows = proconsul_proto::methods::all().chain(XDS_METHODS.iter());
+        assert_eq!(rows.filter(|row| row.path.ends_with(end)).count(), 1, "{end}");
     }
 }
 

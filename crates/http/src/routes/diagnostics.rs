@@ -25,6 +25,11 @@ pub(super) static ROUTES: &[Route] = &[
     Route::get("/v1/proconsul/port", handler!(port))
         .needs("agent:read")
         .summary("Returns the connections and calls of the server port, or `null` on a client agent."),
+    Route::get("/v1/proconsul/token-usage", handler!(super::token_usage::get))
+        .calls("ACL.TokenList, ACL.TokenUsage")
+        .needs("acl:read")
+        .summary("Returns the calls and the last use of each token, summed over all servers, and in `Caveats` what the counts lack.")
+        .params(&[Param::DC, Param::STALE, Param::new("unused-for", "Lists only tokens that are older than this duration, and unused for as long.")]),
 ];
 
 async fn member(request: &Request) -> Result<Response> {

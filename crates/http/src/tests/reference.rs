@@ -1,6 +1,8 @@
 //! Compares `docs/discovery/http-routes.md` and `docs/openapi.json` with the route table, and writes them with `UPDATE=1`.
 use std::{collections::HashSet, env, fmt::Write, fs, path::Path};
 
+use proconsul_backend::token_usage::TokenUsage;
+use proconsul_structs::Method;
 use proconsul_structs::methods;
 use serde_json::{Map, Value, json};
 
@@ -56,7 +58,10 @@ fn the_table_has_the_127_paths_of_consul_1_21_and_3_newer_ones_and_each_row_once
         assert!(seen.insert((route.verb, route.pattern(), route.suffix())), "{route:?} is there twice");
         assert!(route.summary.ends_with('.'), "{route:?} has no summary");
         for method in route.method.split(", ").filter(|method| method.contains('.') && !method.contains('/')) {
-            assert!(methods::find(method).is_some(), "{route:?} names the unknown method {method}");
+            assert!(
+                methods::find(method).is_some() || method == TokenUsage::ROW.name,
+                "{route:?} names the unknown method {method}"
+            );
         }
     }
 }

@@ -27,7 +27,9 @@ function moduleName() {
     case "nodes": return parts[0] ? "node" : "nodes";
     case "kv": return parts.at(-1) === "create" || (parts.length > 1 && parts.at(-1) === "edit") ? "key" : "keys";
     case "intentions": return parts[0] === "create" || parts[0] === "edit" ? "intention" : "intentions";
-    case "acls": return parts[1] ? "access-record" : "access";
+    case "acls":
+      if (parts[0] === "usage") return "token-usage";
+      return parts[1] ? "access-record" : "access";
     default: return ["overview", "peers", "rpc", "search"].find((name) => name === section);
   }
 }

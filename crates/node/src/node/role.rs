@@ -5,6 +5,7 @@ use proconsul_admin::Address;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_server::{LocalNode, Server, StopReason};
+use proconsul_services::acl::Resolver;
 use proconsul_xds::Xds;
 
 use super::{Event, Observability};
@@ -54,6 +55,13 @@ impl Role {
         match self {
             Self::Server(server, _) => server.local().node().clone(),
             Self::Client(role) => role.client.local().clone(),
+        }
+    }
+
+    pub(super) fn resolver(&self) -> Arc<Resolver> {
+        match self {
+            Self::Server(server, _) => Arc::clone(&server.local().services().acl),
+            Self::Client(role) => Arc::clone(role.remote.resolver()),
         }
     }
 
@@ -118,6 +126,7 @@ impl Role {
         match self {
             Self::Server(server, parts) => {
                 parts.reload(config);
+                self.resolver().set_token_limits(&config.features.acl.token_limits);
                 server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
                 server.registry().set_server_port_limit(config.server.rpc_max_conns_per_client);
                 if let Some((raft, cluster)) = server.raft().zip(config.cluster.as_ref()) {

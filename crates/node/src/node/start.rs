@@ -6,6 +6,7 @@ use proconsul_agent::{Agent, watches::Watches};
 use proconsul_config::Loaded;
 use proconsul_http::Address;
 use proconsul_server::Server;
+use proconsul_telemetry::AuditFiles;
 
 use super::{
     Node, Observability, Role, anti_entropy_since,
@@ -57,6 +58,8 @@ impl Node {
             None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),
         };
 
+        let audit = AuditFiles::start(&config.node.audit).map_err(StartError::Audit)?;
+        config.features.rpc_audit = audit.as_ref().filter(|_| config.node.audit.rpc_enabled).map(AuditFiles::log);
         let mut role = Role::start(&mut config, prepared, &observability).await?;
 
         let rest = async {
@@ -71,8 +74,9 @@ impl Node {
             let listening =
                 Listening { local: &local, addresses: &addresses, http: http_ports.endpoints(), dns: &dns_addresses };
             let host_settings = HostSettings::new(&config, &listening);
+            let auditor = audit.as_ref().map(|files| role.resolver().auditor(files.log()));
             let (host, reload_requests) =
-                NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone());
+                NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone(), auditor);
             let mut settings = config.agent.clone();
             settings.anti_entropy_since = match (since, &data_dir, role.server().and_then(Server::raft)) {
                 (None, Some(directory), Some(raft)) => anti_entropy_since::write(directory, raft.progress().last.index),
@@ -108,6 +112,7 @@ impl Node {
             dns_addresses,
             watches,
             xds,
+            audit,
             observability,
             reload_requests,
             started,

@@ -20,6 +20,7 @@ mod doctor; // proconsul doctor
 mod grpc_proxy; // proconsul grpc-proxy
 mod guards; // the guards of SECURITY.md, on every way in
 mod http_recordings; // the HTTP API, compared with recordings of Consul
+mod incidents; // traces, usage of tokens, their limits, and the audit log
 mod limits; // rate limits
 mod manual; // the commands of the README and of the manual
 mod peer; // faulty servers

@@ -47,3 +47,8 @@ pub(crate) fn commands_of(page: &str) -> Vec<String> {
     let blocks = markdown::Page::read(page).blocks;
     blocks.iter().flat_map(|block| shell::commands(&block.script)).map(|command| command.text).collect()
 }
+
+/// Returns the text of a page.
+pub(crate) fn text_of(page: &str) -> String {
+    markdown::text(page)
+}

@@ -40,6 +40,7 @@ impl TokenAuthorizer {
             Permission::KeyringWrite => decide(Access::KeyringWrite),
             Permission::EventWrite(name) => decide(Access::EventWrite(&name.into())),
             Permission::ServiceRead(service) => decide(Access::ServiceRead(&service.into())),
+            Permission::AclRead => decide(Access::AclRead),
             // A permission that is not mapped above is granted to management tokens only.
             _ => decide(Access::AclWrite),
         }

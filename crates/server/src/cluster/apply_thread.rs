@@ -92,11 +92,10 @@ impl<M: StateMachine> StateMachine for OnApplyThread<M> {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_state::Outcome;
     use proconsul_structs::txn::TxnRequest;
 
     use super::*;
-    use crate::cluster::machine::StoreMachine;
+    use crate::cluster::machine::{AppliedCommand, StoreMachine};
 
     fn machine() -> OnApplyThread<StoreMachine> {
         OnApplyThread::start(Arc::new(StoreMachine::new(Arc::default()))).unwrap()
@@ -115,6 +114,9 @@ mod tests {
         let entries: Vec<_> =
             (1..=3).map(|index| Entry { index, data: data.clone().into(), ..Entry::default() }).collect();
         let outputs = machine().apply_awaited(&entries, &[false, true, false]).unwrap();
-        assert_eq!(outputs.iter().map(|output| output.is::<Outcome>()).collect::<Vec<_>>(), [false, true, false]);
+        assert_eq!(
+            outputs.iter().map(|output| output.is::<AppliedCommand>()).collect::<Vec<_>>(),
+            [false, true, false]
+        );
     }
 }

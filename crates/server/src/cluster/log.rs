@@ -1,5 +1,5 @@
 //! Raft as the log of the services.
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{
     chunks::{CHUNK_BYTES, split},
-    machine::StoreImage,
+    machine::{AppliedCommand, StoreImage},
 };
 use crate::server_log::ServerLog;
 
@@ -49,14 +49,15 @@ impl Log for RaftLog {
             Ok(command) => command,
             Err(fault) => return Attempt::failed(fault),
         };
+        let trace = WriteTrace::begin();
         if command.len() <= if matches!(entry, Entry::Kvs(_)) { CHUNK_BYTES } else { WHOLE_BYTES_MAX } {
             let proposed = self.raft.propose(command, Bytes::new());
-            return Attempt::pending(async move { outcome(Some(proposed.await.map_err(failure)?.1)) });
+            return Attempt::pending(async move { outcome(Some(proposed.await.map_err(failure)?.1), trace) });
         }
         // A command of which one chunk is refused never takes effect.
         let chunks = split(&command, fastrand::u64(..)).map(|(data, extensions)| self.raft.propose(data, extensions));
         let proposed = try_join_all(chunks);
-        Attempt::pending(async move { outcome(proposed.await.map_err(failure)?.pop().map(|last| last.1)) })
+        Attempt::pending(async move { outcome(proposed.await.map_err(failure)?.pop().map(|last| last.1), trace) })
     }
 }
 
@@ -69,8 +70,36 @@ fn encode(entry: &Entry) -> Result<Bytes, Fault> {
 }
 
 /// Outcome in the output of a command's last entry. Chunks of two terms have none.
-fn outcome(output: Option<Output>) -> Result<Outcome, Failure> {
-    Ok(*output.and_then(|output| output.downcast().ok()).ok_or(WireText::PLEASE_RECHUNK)?)
+fn outcome(output: Option<Output>, trace: Option<Box<WriteTrace>>) -> Result<Outcome, Failure> {
+    let applied: Box<AppliedCommand> =
+        output.and_then(|output| output.downcast().ok()).ok_or(WireText::PLEASE_RECHUNK)?;
+    if let Some(mut trace) = trace {
+        trace.applied = Some(applied.time);
+    }
+    Ok(applied.outcome)
+}
+
+/// The spans of a write in a recorded call, which are made when it is dropped. The commit lasts until the state machine takes the entry.
+struct WriteTrace {
+    context: proconsul_trace::Context,
+    proposed: std::time::Instant,
+    /// `None`: the write has failed, or its caller has gone.
+    applied: Option<Range<std::time::Instant>>,
+}
+
+impl WriteTrace {
+    fn begin() -> Option<Box<Self>> {
+        let context = proconsul_trace::Context::recording()?;
+        Some(Box::new(Self { context, proposed: std::time::Instant::now(), applied: None }))
+    }
+}
+
+impl Drop for WriteTrace {
+    fn drop(&mut self) {
+        let committed = self.applied.as_ref().map_or_else(std::time::Instant::now, |applied| applied.start);
+        self.context.record("raft commit", self.proposed..committed);
+        self.applied.take().into_iter().for_each(|applied| self.context.record("apply", applied));
+    }
 }
 
 /// Converts an error. A call that changed nothing because another server leads is forwarded to that server.

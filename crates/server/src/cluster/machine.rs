@@ -2,8 +2,10 @@
 use std::{
     any::Any,
     io,
+    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Instant,
 };
 
 use parking_lot::Mutex;
@@ -21,11 +23,17 @@ use super::{chunks::Chunks, store_check::Checkpoints};
 /// Bytes of one read from a snapshot.
 const READ_BYTES: usize = 256 << 10;
 
-/// The store, with the chunks that are on their way into it. The output of a whole command is its [`Outcome`].
+/// The store, with the chunks that are on their way into it. The output of a whole command is an [`AppliedCommand`].
 pub(crate) struct StoreMachine {
     store: Arc<Store>,
     chunks: Mutex<Chunks>,
     pub(super) checkpoints: Checkpoints,
+}
+
+/// The outcome of a command, and the time in which its batch was applied.
+pub(super) struct AppliedCommand {
+    pub(super) outcome: Outcome,
+    pub(super) time: Range<Instant>,
 }
 
 /// Tables of one moment. They are encoded in Consul's snapshot format.
@@ -56,6 +64,7 @@ impl StoreMachine {
     }
 
     fn apply_all(&self, entries: &[raft::Entry], outputs: &mut Vec<Output>) -> Result<(), String> {
+        let began = Instant::now();
         let stop = |entry: &raft::Entry, cause| {
             format!("the log entry at index {} is not applied: {cause}. Run a version that can apply it", entry.index)
         };
@@ -69,8 +78,9 @@ impl StoreMachine {
         let applied = catch_unwind(AssertUnwindSafe(|| self.store.apply_all(indexed))).map_err(|_| {
             format!("applying the log after index {} has panicked; please report this", self.store.snapshot().index)
         })?;
+        let time = began..Instant::now();
         outputs.extend(applied.into_iter().zip(&commands).map(|(applied, command)| match command {
-            Some(_) => Box::<Outcome>::new(applied.outcome) as Output,
+            Some(_) => Box::new(AppliedCommand { outcome: applied.outcome, time: time.clone() }) as Output,
             None => Box::new(()),
         }));
         Ok(())
@@ -105,7 +115,7 @@ impl StateMachine for StoreMachine {
     fn read(&self, from: &mut dyn io::Read) -> io::Result<Arc<dyn Image>> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, ErrorChain(&error).to_string());
         let (mut restore, mut piece) = (Restore::new(), vec![0; READ_BYTES]);
-        let began = std::time::Instant::now();
+        let began = Instant::now();
         let snapshot = loop {
             match from.read(&mut piece)? {
                 0 => break restore.finish().map_err(invalid)?,

@@ -19,7 +19,9 @@ impl Forward {
         let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
         match work.begin(|| self.here_or_elsewhere(call)) {
             Some(ready @ HandlerFuture::Ready(_)) => ready,
-            Some(pending) if !is_read => HandlerFuture::pending(work.complete(pending)),
+            Some(pending) if !is_read => {
+                HandlerFuture::pending(work.complete(proconsul_trace::Span::current().instrument(pending)))
+            }
             begun => self.restartable(work, begun, call),
         }
     }
@@ -37,7 +39,8 @@ impl Forward {
             let start = move || {
                 tracing::debug!(method = info.method.name, peer = %info.peer, "a costly call moves to the pool");
                 metrics::counter!(metric::RPC_COSTLY_CALLS.name, "method" => info.method.name).increment(1);
-                HandlerFuture::pending(methods.clone().encoded_answer(info, body.clone()).instrument(Span::current()))
+                let answer = methods.clone().encoded_answer(info, body.clone()).instrument(Span::current());
+                HandlerFuture::pending(proconsul_trace::Span::current().instrument(answer))
             };
             work.complete_or_restart(begun, start).await
         })

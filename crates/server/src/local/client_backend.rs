@@ -19,6 +19,7 @@ use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_layers::{RequestLimits, RpcType, Stack, stack};
 use proconsul_services::ServerBackend;
 use proconsul_structs::METHODS;
+use proconsul_trace::{ErrorType, Span, error_type};
 use proconsul_types::{Call, CallInfo, Outcome, Rejected, TokenBucket, WireText, metric};
 use tower_service::Service;
 
@@ -72,6 +73,7 @@ impl EncodedBackend for ClientBackend {
         let (method, method_index, peer) = (call.method, call.method_index, call.origin.peer);
         let info = CallInfo { method, method_index, peer, received, deadline: None };
         let called = shared.layers.clone().call(LazyCall { info, reply: shared.backend.call_encoded(call) });
+        let called = Span::child(method.name).instrument_fallible(called);
         Box::pin(called.map(|outcome| outcome.map(|Replied(reply)| reply).map_err(|Refused(error)| error)))
     }
 }
@@ -102,6 +104,12 @@ impl Outcome for Replied {
 }
 
 struct Refused(CallError);
+
+impl ErrorType for Refused {
+    fn error_type(&self) -> &'static str {
+        error_type(self.0.to_string().as_bytes())
+    }
+}
 
 impl From<Rejected> for Refused {
     fn from(rejected: Rejected) -> Self {

@@ -27,6 +27,7 @@ use crate::{
     local::ClientBackend,
     methods, secure,
     supervisor::Supervisor,
+    token_usage::UsageFile,
 };
 
 /// Ports that are bound and do not accept yet. They are bound first, because the server's identity has their numbers, and because a port
@@ -69,7 +70,10 @@ impl Server {
         let (health, dns) = (grpc.health.clone(), Arc::clone(grpc.dns()));
         let listeners = Listeners::serve(&basis, &setup, sockets, &storage, &membership, &backend, grpc)?;
 
-        let background_tasks = tasks::start_background(&basis, &backend, leader_tasks);
+        let mut background_tasks = tasks::start_background(&basis, &backend, leader_tasks);
+        let usage_file =
+            membership.cluster.as_ref().and_then(|cluster| UsageFile::open(cluster.data_dir(), &backend.services));
+        background_tasks.extend(usage_file.clone().map(|file| basis.supervisor.spawn("token usage", file.run())));
         let Basis { config, tls, rpc_address, advertised, grpc_addresses, supervisor, .. } = basis;
         let Membership { pools, cluster } = membership;
         let Listeners { port, registry, stop_accepting, accepting, grpc_accepting, admins, agent_tokens, left } =
@@ -108,6 +112,7 @@ impl Server {
             dns,
             reporting,
             background_tasks,
+            usage_file,
             supervisor,
         })
     }

@@ -6,7 +6,7 @@ use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::Token;
 use proconsul_types::WireText;
 
-use crate::{Access, Authorizer, Failure, Rights};
+use crate::{Access, Authorizer, Failure, Rights, acl::Callers};
 
 /// Resolver of tokens to permissions.
 pub trait Authorizers: Send + Sync {
@@ -48,6 +48,12 @@ pub trait Authorizers: Send + Sync {
     /// There is no such token any more.
     fn watching(&self, token: Option<&Token>, _at: &Tables, _watches: &mut WatchSet) -> Result<Rights, Fault> {
         self.of(token)
+    }
+
+    /// Returns the usage and the limits of tokens, if calls are counted or limited.
+    #[doc(hidden)]
+    fn callers(&self) -> Option<&Callers> {
+        None
     }
 
     /// True if each call must ask for its accesses, so that no answer is cached: `acl.dry_run`.

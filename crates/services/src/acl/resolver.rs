@@ -1,5 +1,6 @@
 //! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
 mod asking; // tokens that this server lacks
+mod attribution; // the names and the limits of tokens
 mod cache; // answers of the primary datacenter
 mod client_agent; // the resolver of a client agent
 mod compiled; // compiled policies, shared between tokens
@@ -49,7 +50,7 @@ use self::{
     shared::InUse,
     token_rights::{Fallback, TokenRights},
 };
-use super::{AclSettings, AclTokens, DownPolicy, Identity, Source};
+use super::{AclSettings, AclTokens, Callers, DownPolicy, Identity, Source};
 use crate::{Authorizers, Context, Failure, Leadership, OwnCalls, Rights};
 
 /// Key of the servers' own token in the system metadata, and its accessor id.
@@ -64,6 +65,8 @@ pub struct Resolver {
     tokens: ArcSwap<AclTokens>,
     store: Arc<Store>,
     process: Process,
+    /// `None` on a client agent, and with ACLs off.
+    callers: Option<Callers>,
     node: GoStr,
     datacenter: GoStr,
     primary: GoStr,
@@ -145,6 +148,7 @@ impl Resolver {
             has_tokens: primary == context.datacenter || settings.enable_token_replication,
             primary,
             wait_max: 2 * context.lot.times().max,
+            callers: settings.enabled.then(|| Callers::new(settings, Arc::clone(&context.leadership))),
             ..Self::without_tokens(settings, process, &context.store, &context.node, &context.datacenter)
         });
         if settings.enabled {
@@ -165,6 +169,7 @@ impl Resolver {
             tokens: ArcSwap::from_pointee(settings.tokens.clone()),
             store: Arc::clone(store),
             process,
+            callers: None,
             node: node.clone(),
             datacenter: datacenter.clone(),
             has_tokens: false,
@@ -461,6 +466,11 @@ impl Authorizers for Resolver {
             );
         }
         Ok(rights)
+    }
+
+    #[inline]
+    fn callers(&self) -> Option<&Callers> {
+        self.callers.as_ref().filter(|callers| callers.is_active())
     }
 
     fn reports_accesses(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The `acl` block of the configuration.
 use std::{path::PathBuf, time::Duration};
 
+use proconsul_layers::CallerRates;
 use proconsul_structs::Token;
 
 /// Default of the times for which tokens and policies of the primary datacenter are cached.
@@ -30,6 +31,10 @@ pub struct AclSettings {
     pub enable_key_list_policy: bool,
     /// Tokens that are set while the server runs are stored in `data_dir`, and override `tokens`.
     pub enable_token_persistence: bool,
+    /// A server counts the calls of each token.
+    pub enable_token_usage: bool,
+    /// `limits.token_limits` at the start: the rates of each token on a server, with overrides by accessor ID.
+    pub token_limits: CallerRates,
     /// Tokens at the start. [`Resolver::tokens`](super::Resolver::tokens) has the current ones.
     pub tokens: AclTokens,
     /// Directory of the files `acl-bootstrap-reset` and `acl-tokens.json`; `None`: the server has neither.
@@ -49,6 +54,8 @@ impl Default for AclSettings {
             enable_token_replication: false,
             enable_key_list_policy: false,
             enable_token_persistence: false,
+            enable_token_usage: true,
+            token_limits: CallerRates::default(),
             tokens: AclTokens::default(),
             data_dir: None,
         }

@@ -6,9 +6,11 @@ use std::{
     time::Duration,
 };
 
-use proconsul_netrpc::{Answer, Encode, Fault, Reply, decode, encoded};
+use proconsul_netrpc::{Answer, Encode, Fault, Park, Reply, decode, encoded};
 use proconsul_state::{Snapshot, WatchSet, acl::ANONYMOUS_SECRET};
 use proconsul_structs::{HasQueryMeta, Method, RpcInfo, Token, query::QueryMeta};
+use proconsul_trace::Span;
+use proconsul_types::Outcome;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
@@ -164,7 +166,7 @@ fn answer_or_park(
 ) -> Result<Answer, Fault> {
     let parked_queries = &context.lot;
     if let Some(parking) = parked_queries.join(method, body, until) {
-        return Ok(Answer::Later(Box::new(parking)));
+        return Ok(parked(parking));
     }
     let (moment, mut watches) = (parked_queries.shared().now(&context.store), WatchSet::new());
     let need = Need { ends_wait: &|version| version.index > past, always_replies: false, oldest_index: None };
@@ -173,7 +175,14 @@ fn answer_or_park(
         return Ok(Answer::Now(reply));
     }
     let first = FirstEvaluation { at: moment.snapshot.index, content, also, watches, cost };
-    Ok(Answer::Later(Box::new(Parking::new(Arc::clone(parked_queries), query, (method, body), past, until, first))))
+    Ok(parked(Parking::new(Arc::clone(parked_queries), query, (method, body), past, until, first)))
+}
+
+/// Returns the answer of a query that waits. In a recorded call, the wait is a span.
+fn parked(parking: impl Park + 'static) -> Answer {
+    let answer = Answer::Later(Box::new(parking));
+    let span = Span::child("blocking query");
+    if span.is_recording() { answer.when_done(move |_| drop(span)) } else { answer }
 }
 
 /// End of the wait. The caller's own deadline may come first.

@@ -1,15 +1,19 @@
-//! The steps in front of every handler: choose the server, confirm leadership, resolve the token.
-use std::{sync::Arc, time::Instant};
+//! The steps in front of every handler: choose the server, confirm leadership, resolve the token, count the call for that token.
+use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use proconsul_backend::Origin;
 use proconsul_msgpack::GoStr;
-use proconsul_netrpc::Fault;
+use proconsul_netrpc::{Answer, Fault};
 use proconsul_structs::Token;
-use proconsul_types::{AnsweredBy, MethodRow};
+use proconsul_trace::{ErrorType, Hops, Span};
+use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireText};
 
 use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info};
-use crate::{Confirmation, Context, Rights, Services};
+use crate::{
+    Confirmation, Context, Rights, Services,
+    acl::{REFUSAL_DELAY, Ticket},
+};
 
 /// What the method, its routing hook and the request's options ask of these steps.
 #[derive(Clone, Copy)]
@@ -20,12 +24,13 @@ pub(super) struct Plan {
     pub(super) route: Route,
     pub(super) consistency: Consistency,
     pub(super) needs_token: bool,
+    pub(super) peer: SocketAddr,
 }
 
 /// Result of the steps, for a call that is neither refused nor for its caller to forward.
-pub(super) enum Admission {
-    /// The handler runs now, with these permissions.
-    Granted(Rights),
+pub(super) enum Admission<'a> {
+    /// The handler runs now, with these permissions. Its result goes to [`settle`].
+    Granted(Rights, Option<Ticket<'a>>),
     /// The rewritten request is on its way to another datacenter.
     Forwarded(Attempt<Response>),
     Waiting(Waiting),
@@ -38,6 +43,8 @@ pub(super) struct Waiting {
     datacenter: GoStr,
     token: Option<Token>,
     confirmation: Option<Confirmation>,
+    /// The hops that the caller has asked for, if the decision on them waits for the token too.
+    hops: Option<Arc<Hops>>,
 }
 
 /// Runs the handler with its request.
@@ -45,14 +52,15 @@ type Run = Box<dyn FnOnce(Admitted<'_>) -> Attempt<Response> + Send>;
 
 /// Takes the steps for a request with this datacenter and token. `rewritten` is the encoded request, if the routing hook has changed it.
 #[inline(never)]
-pub(super) fn admit(
-    services: &Arc<Services>,
+pub(super) fn admit<'a>(
+    services: &'a Arc<Services>,
     plan: Plan,
     datacenter: &GoStr,
     token: Option<&Token>,
     rewritten: Option<&Bytes>,
-) -> Result<Admission, Failure> {
+) -> Result<Admission<'a>, Failure> {
     let context = &*services.context;
+    let hops = proconsul_trace::Context::current_hops().filter(|hops| is_undecided(context, hops, token));
     if let Some(rewritten) = rewritten.filter(|_| !context.is_own_datacenter(datacenter)) {
         // The caller could forward only the original request, so the new request is a separate call.
         let info = call_info(plan.row, plan.index, Origin::local());
@@ -60,19 +68,77 @@ pub(super) fn admit(
         return Ok(Admission::Forwarded(reply.map(|reply| reply.map(Response::Wire))));
     }
 
-    plan.check_destination(context, datacenter)?;
-    let is_consistent = plan.row.answered_by == AnsweredBy::Leader
-        && plan.route != Route::Here
-        && plan.consistency == Consistency::Consistent;
-    let confirmation = if is_consistent { context.leadership.confirm() } else { None };
-    // A consistent read resolves its token after the confirmation, so that it sees a token that was revoked before the call.
-    if confirmation.is_none()
-        && let Some(rights) = plan.resolve_token(context, token)?
-    {
-        return Ok(Admission::Granted(rights));
+    let mut confirmation = None;
+    if hops.is_none() {
+        confirmation = plan.choose_server(context, datacenter)?;
+        // A consistent read resolves its token after the confirmation, so that it sees a token that was revoked before the call.
+        if confirmation.is_none()
+            && let Some((rights, ticket)) = plan.resolve_and_count(context, token)?
+        {
+            return Ok(Admission::Granted(rights, ticket));
+        }
     }
-    let (services, datacenter, token) = (Arc::clone(services), datacenter.clone(), token.cloned());
-    Ok(Admission::Waiting(Waiting { services, plan, datacenter, token, confirmation }))
+    let services = Arc::clone(services);
+    Ok(Admission::Waiting(Waiting {
+        services,
+        plan,
+        datacenter: datacenter.clone(),
+        token: token.cloned(),
+        confirmation,
+        hops,
+    }))
+}
+
+/// Decides whether the caller may see its hops, on every server that the call passes. Returns true if its token must be fetched for that.
+#[cold]
+fn is_undecided(context: &Context, hops: &Hops, token: Option<&Token>) -> bool {
+    let resolved = hops.claim().then(|| context.authorizers.resolve_locally(token));
+    if let Some(Ok(Some(rights))) = &resolved {
+        context.decide_on_hops(hops, rights);
+    }
+    matches!(resolved, Some(Ok(None)))
+}
+
+/// Ends a call that was not admitted. One that has exceeded its token's rate first waits for [`REFUSAL_DELAY`].
+#[cold]
+pub(super) fn refuse(failure: Failure) -> Attempt<Response> {
+    let texts = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
+    if !matches!(&failure, Failure::Refused(fault) if texts.iter().any(|text| *fault.text == *text.as_str().as_bytes()))
+    {
+        return Attempt::failed(failure);
+    }
+    Attempt::pending(async {
+        tokio::time::sleep(REFUSAL_DELAY).await;
+        Err(failure)
+    })
+}
+
+/// Counts the end of a call for its token: a denial, or the time for which a blocking query is parked.
+#[inline]
+pub(super) fn settle(ticket: Option<Ticket<'_>>, attempt: Attempt<Response>) -> Attempt<Response> {
+    match ticket {
+        None => attempt,
+        Some(ticket) => count_result(ticket, attempt),
+    }
+}
+
+#[inline(never)]
+fn count_result(ticket: Ticket<'_>, attempt: Attempt<Response>) -> Attempt<Response> {
+    let token_use = ticket.keep();
+    if !token_use.is_counted() {
+        return attempt;
+    }
+    attempt.map(move |result| match result {
+        Ok(Response::Wire(parked @ Answer::Later(_))) => {
+            let open = token_use.open();
+            Ok(Response::Wire(parked.when_done(move |_| drop(open))))
+        }
+        Err(Failure::Refused(fault)) => {
+            token_use.count_error(&fault.text);
+            Err(fault.into())
+        }
+        other => other,
+    })
 }
 
 impl Waiting {
@@ -80,27 +146,52 @@ impl Waiting {
     #[inline(never)]
     pub(super) fn then(self, body: Option<&[u8]>, deadline: Option<Instant>, run: Run) -> Attempt<Response> {
         let body = body.map(<[u8]>::to_vec);
-        let Self { services, plan, datacenter, token, confirmation } = self;
+        let Self { services, plan, datacenter, token, mut confirmation, hops } = self;
         Attempt::pending(async move {
-            if let Some(confirmation) = confirmation {
-                confirmation.await.map_err(|_| Failure::NOT_LEADER)?;
-            }
             let context = &*services.context;
-            let rights = match plan.resolve_token(context, token.as_ref())? {
-                Some(rights) => rights,
-                None => {
-                    let rights = context.authorizers.fetch_or_forward(token.as_ref()).await?;
-                    // Leadership may have moved during the fetch.
-                    plan.check_destination(context, &datacenter)?;
-                    rights
+            let fetch =
+                || Span::child("fetch token").instrument_fallible(context.authorizers.fetch_or_forward(token.as_ref()));
+            if let Some(hops) = hops {
+                fetch().await.iter().for_each(|rights| context.decide_on_hops(&hops, rights));
+                confirmation = plan.choose_server(context, &datacenter)?;
+            }
+            if let Some(confirmation) = confirmation {
+                let confirmed = Span::child("confirm leadership").instrument_fallible(confirmation).await;
+                confirmed.map_err(|_| Failure::NOT_LEADER)?;
+            }
+            let granted = async {
+                if let Some(granted) = plan.resolve_and_count(context, token.as_ref())? {
+                    return Ok(granted);
                 }
+                let rights =
+                    fetch().await.map_err(|failure| failure.map_refusal(|fault| plan.count_refusal(context, fault)))?;
+                // Leadership may have moved during the fetch.
+                plan.check_destination(context, &datacenter)?;
+                let ticket = plan.count(context, &rights)?;
+                Ok((rights, ticket))
             };
-            run(Admitted { services: &services, rights, deadline, body: body.as_deref() }).outcome().await
+            let (rights, ticket) = match granted.await {
+                Ok(granted) => granted,
+                Err(failure) => return refuse(failure).outcome().await,
+            };
+            let attempt =
+                settle(ticket, run(Admitted { services: &services, rights, deadline, body: body.as_deref() }));
+            attempt.outcome().await
         })
     }
 }
 
 impl Plan {
+    /// Checks that this server handles the call, and begins the confirmation of its leadership if the call needs one.
+    #[inline]
+    fn choose_server(&self, context: &Context, datacenter: &[u8]) -> Result<Option<Confirmation>, Failure> {
+        self.check_destination(context, datacenter)?;
+        let is_consistent = self.row.answered_by == AnsweredBy::Leader
+            && self.route != Route::Here
+            && self.consistency == Consistency::Consistent;
+        Ok(if is_consistent { context.leadership.confirm() } else { None })
+    }
+
     #[inline]
     fn check_destination(&self, context: &Context, datacenter: &[u8]) -> Result<(), Failure> {
         let (answered_by, consistency) = match self.route {
@@ -113,9 +204,64 @@ impl Plan {
         target.map_or(Ok(()), |target| Err(Failure::Forward(target)))
     }
 
-    /// Returns the caller's permissions, or `None` if the token must be fetched from another server first.
+    /// Returns the caller's permissions and the call's ticket, or `None` if the token must be fetched from another server first.
     #[inline]
-    fn resolve_token(&self, context: &Context, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
-        if self.needs_token { context.authorizers.resolve_locally(token) } else { Ok(Some(Rights::none())) }
+    fn resolve_and_count<'a>(
+        &self,
+        context: &'a Context,
+        token: Option<&Token>,
+    ) -> Result<Option<(Rights, Option<Ticket<'a>>)>, Fault> {
+        if !self.needs_token {
+            return Ok(Some((Rights::none(), self.count_unchecked(context, token)?)));
+        }
+        let mut span = Span::child("resolve token");
+        let resolved = context.authorizers.resolve_locally(token);
+        if span.is_recording() {
+            describe_token(&mut span, &resolved);
+        }
+        drop(span);
+        let Some(rights) = resolved.map_err(|fault| self.count_refusal(context, fault))? else { return Ok(None) };
+        let ticket = self.count(context, &rights)?;
+        Ok(Some((rights, ticket)))
+    }
+
+    #[inline]
+    fn count<'a>(&self, context: &'a Context, rights: &Rights) -> Result<Option<Ticket<'a>>, Fault> {
+        let ticket = context.authorizers.callers().map(|callers| callers.admit(rights, self.row, self.peer));
+        ticket.transpose().map_err(over_limit)
+    }
+
+    /// Counts a call whose handler resolves the token itself, or not at all. An unknown token is the handler's to refuse.
+    fn count_unchecked<'a>(&self, context: &'a Context, token: Option<&Token>) -> Result<Option<Ticket<'a>>, Fault> {
+        let is_counted = token.is_some() && self.row.category != Category::Status;
+        let Some(callers) = context.authorizers.callers().filter(|_| is_counted) else { return Ok(None) };
+        match context.authorizers.resolve_locally(token) {
+            Ok(Some(rights)) => self.count(context, &rights),
+            Ok(None) => Ok(None),
+            Err(fault) => callers.count_unknown(&fault, self.row, self.peer).map(|()| None).map_err(over_limit),
+        }
+    }
+
+    /// Counts a call whose token was refused, and returns its error.
+    #[cold]
+    fn count_refusal(&self, context: &Context, fault: Fault) -> Fault {
+        let counted = context.authorizers.callers().map(|callers| callers.count_unknown(&fault, self.row, self.peer));
+        counted.and_then(Result::err).map_or(fault, over_limit)
+    }
+}
+
+/// Unlike the refusal of a layer, this one leaves the stream open: the request has been read.
+fn over_limit(rejected: Rejected) -> Fault {
+    Fault::answer(rejected.to_string())
+}
+
+#[cold]
+fn describe_token(span: &mut Span, resolved: &Result<Option<Rights>, Fault>) {
+    match resolved {
+        Ok(rights) => rights
+            .iter()
+            .filter_map(Rights::accessor)
+            .for_each(|id| span.set("consul.token.accessor_id", id.to_string())),
+        Err(fault) => span.set_error(Some(fault.error_type())),
     }
 }

@@ -9,6 +9,7 @@ use proconsul_budget::Work;
 use proconsul_msgpack::DecodeError;
 use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
 use proconsul_structs::{Method, RpcInfo};
+use proconsul_trace::Span;
 use proconsul_types::{CallInfo, MethodRow, WireText};
 use tokio::sync::oneshot;
 
@@ -87,7 +88,9 @@ async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, call: EncodedCal
             let begun = begun.map(Attempt::boxed);
             let start = || {
                 let (methods, body) = (Arc::clone(methods), body.clone());
-                async move { attempt_and_encode(&methods, info, &body).outcome().await }.boxed()
+                Span::current()
+                    .instrument(async move { attempt_and_encode(&methods, info, &body).outcome().await })
+                    .boxed()
             };
             work.complete_or_restart(begun, start).await
         }
@@ -139,7 +142,7 @@ trait AnyRequest: Send + Sync {
     fn encoded(&self) -> Result<Bytes, Fault>;
 
     /// Passes the request to its handler. `None` if the handler needs the encoded request.
-    fn attempt(&self, methods: &Methods, deadline: Option<Instant>) -> Option<Attempt<Response>>;
+    fn attempt(&self, methods: &Methods, info: &CallInfo) -> Option<Attempt<Response>>;
 }
 
 struct Typed<M: Method>(M::Request);
@@ -149,10 +152,10 @@ impl<M: Callable> AnyRequest for Typed<M> {
         encoded(&self.0)
     }
 
-    fn attempt(&self, methods: &Methods, deadline: Option<Instant>) -> Option<Attempt<Response>> {
+    fn attempt(&self, methods: &Methods, info: &CallInfo) -> Option<Attempt<Response>> {
         let blocks = self.0.query_options().is_some_and(|options| options.min_query_index > 0);
         let endpoint = methods.typed::<M>().filter(|_| !blocks)?;
-        Some(endpoint.attempt(&|| Ok(self.0.clone()), None, deadline))
+        Some(endpoint.attempt(&|| Ok(self.0.clone()), None, info))
     }
 }
 
@@ -183,7 +186,7 @@ fn start(
     Attempt::pending(async move {
         let restart = || {
             let (methods, request) = (Arc::clone(&methods), Arc::clone(&request));
-            async move { attempt(&methods, info, &*request).outcome().await }.boxed()
+            Span::current().instrument(async move { attempt(&methods, info, &*request).outcome().await }).boxed()
         };
         let handled = match begun {
             Some(Attempt::Ready(result)) => result,
@@ -206,7 +209,7 @@ fn start(
 }
 
 fn attempt(methods: &Methods, info: CallInfo, request: &dyn AnyRequest) -> Attempt<Response> {
-    request.attempt(methods, info.deadline).unwrap_or_else(|| match request.encoded() {
+    request.attempt(methods, &info).unwrap_or_else(|| match request.encoded() {
         Ok(body) => methods.attempt(Call { info, body: &body }).map(|answer| answer.map(Response::Wire)),
         Err(fault) => Attempt::failed(fault),
     })

@@ -226,9 +226,19 @@ impl Context {
 
     /// Like [`rights`](Self::permissions), for a handler: the leader gets the call if this follower is too far behind to have the token.
     pub(crate) async fn rights_or_forward(&self, token: Option<&Token>) -> Result<Rights, Failure> {
-        match self.authorizers.resolve_locally(token)? {
-            Some(rights) => Ok(rights),
-            None => self.authorizers.fetch_or_forward(token).await,
+        let rights = match self.authorizers.resolve_locally(token)? {
+            Some(rights) => rights,
+            None => self.authorizers.fetch_or_forward(token).await?,
+        };
+        self.authorizers.callers().inspect(|callers| callers.touch(&rights));
+        Ok(rights)
+    }
+
+    /// Lets a caller with these permissions see the hops of its call, if it has `operator:read`.
+    #[doc(hidden)]
+    pub fn decide_on_hops(&self, hops: &proconsul_trace::Hops, rights: &Rights) {
+        if rights.allows(crate::Access::OperatorRead) {
+            hops.permit(&format!("{}.{}", self.node, self.datacenter));
         }
     }
 

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use metrics::Histogram;
 use proconsul_netrpc::{Answer, Fault};
 use proconsul_structs::{Method, RpcInfo};
-use proconsul_types::WireText;
+use proconsul_types::{CallInfo, WireText};
 
 use super::{
     Admitted, Attempt, Consistency, Failure, Handler, Response, Route, Servable,
-    admission::{Admission, Plan, admit},
+    admission::{Admission, Plan, admit, refuse, settle},
 };
 use crate::Services;
 
@@ -31,13 +31,13 @@ impl<M: Servable> Endpoint<M> {
         self: &Arc<Self>,
         request: MakeRequest<'_, M>,
         body: Option<&[u8]>,
-        deadline: Option<Instant>,
+        info: &CallInfo,
     ) -> Attempt<Response> {
         // Most reads have neither, and their result is not moved on its way out.
         if self.handler.timer.is_none() && self.handler.argument_check.is_none() {
-            return self.begin(request, body, deadline);
+            return self.begin(request, body, info);
         }
-        let begin = || self.begin(request, body, deadline);
+        let begin = || self.begin(request, body, info);
         timed_and_checked(self.handler.timer.as_ref(), &begin, &|| self.bad_argument(request))
     }
 
@@ -67,12 +67,7 @@ impl<M: Servable> Endpoint<M> {
     }
 
     #[inline(never)]
-    fn begin(
-        self: &Arc<Self>,
-        request: MakeRequest<'_, M>,
-        body: Option<&[u8]>,
-        deadline: Option<Instant>,
-    ) -> Attempt<Response> {
+    fn begin(self: &Arc<Self>, request: MakeRequest<'_, M>, body: Option<&[u8]>, info: &CallInfo) -> Attempt<Response> {
         let Self { services, handler } = &**self;
         handler.form.arrive(&services.context);
         let mut request = match request() {
@@ -85,15 +80,19 @@ impl<M: Servable> Endpoint<M> {
         };
         let body = body.map(|original| rewritten.as_deref().unwrap_or(original));
         let needs_token = handler.needs_token && handler.form.needs_token(&request);
-        let plan = Plan { row: M::ROW, index: M::INDEX, route, consistency: Consistency::of(&request), needs_token };
+        let CallInfo { peer, deadline, .. } = *info;
+        let plan =
+            Plan { row: M::ROW, index: M::INDEX, route, consistency: Consistency::of(&request), needs_token, peer };
         match admit(services, plan, request.datacenter(), request.token(), rewritten.as_ref()) {
-            Ok(Admission::Granted(rights)) => handler.form.run(Admitted { services, rights, deadline, body }, request),
+            Ok(Admission::Granted(rights, ticket)) => {
+                settle(ticket, handler.form.run(Admitted { services, rights, deadline, body }, request))
+            }
             Ok(Admission::Forwarded(attempt)) => attempt,
             Ok(Admission::Waiting(waiting)) => {
                 let endpoint = Arc::clone(self);
                 waiting.then(body, deadline, Box::new(move |call| endpoint.handler.form.run(call, request)))
             }
-            Err(failure) => Attempt::failed(failure),
+            Err(failure) => refuse(failure),
         }
     }
 }

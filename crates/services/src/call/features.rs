@@ -1,4 +1,5 @@
 //! Settings of ACLs and of the service mesh.
+use proconsul_audit::AuditLog;
 use proconsul_structs::config_entry::ConfigEntry;
 
 use crate::acl::AclSettings;
@@ -25,6 +26,8 @@ pub struct Features {
     pub locality: Option<proconsul_structs::node::Locality>,
     /// `default_intention_policy`: true for `allow`; `None`: as `acl.default_policy`.
     pub default_intention_allow: Option<bool>,
+    /// The audit log, if writes on the server port and the gRPC ports go into it: `audit.rpc_enabled`.
+    pub rpc_audit: Option<AuditLog>,
 }
 
 impl Features {

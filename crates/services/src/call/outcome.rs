@@ -93,6 +93,16 @@ impl fmt::Display for Failure {
     }
 }
 
+impl proconsul_trace::ErrorType for Failure {
+    fn error_type(&self) -> &'static str {
+        match self {
+            Self::Forward(ForwardTarget::Leader) => "no_leader",
+            Self::Forward(ForwardTarget::Datacenter) => "no_path_to_datacenter",
+            Self::Refused(fault) => fault.error_type(),
+        }
+    }
+}
+
 impl std::error::Error for Failure {}
 
 /// Work that has begun on this server. It allocates a future only if it has to wait.

@@ -89,6 +89,12 @@ impl Services {
         self.leader_tasks()
     }
 
+    /// Returns the auditor of writes on the server port and the gRPC ports; `None`: they are not audited.
+    #[doc(hidden)]
+    pub fn rpc_auditor(&self) -> Option<proconsul_audit::Auditor> {
+        self.features.rpc_audit.clone().map(|log| self.acl.auditor(log))
+    }
+
     /// True in the primary datacenter.
     pub fn is_primary(&self) -> bool {
         self.primary == self.context.datacenter

@@ -17,8 +17,10 @@ const ROTATE_DURATION_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 /// Name of the file if `log_file` is a directory.
 const FILE_NAME_DEFAULT: &str = "consul.log";
 
-pub(super) struct LogFile {
+pub(crate) struct LogFile {
     path: PathBuf,
+    /// Permission bits of a new file.
+    mode: u32,
     /// A rotated file's name is the prefix, a number and the suffix.
     prefix: String,
     suffix: String,
@@ -37,6 +39,11 @@ struct Current {
 impl LogFile {
     /// Opens the file for appending, and removes rotated files beyond `log_rotate_max_files`.
     pub(super) fn open(path: &Path, settings: &LogSettings) -> io::Result<Self> {
+        Self::open_with_mode(path, settings, 0o640)
+    }
+
+    /// As [`open`](Self::open), with the permission bits of new files.
+    pub(crate) fn open_with_mode(path: &Path, settings: &LogSettings, mode: u32) -> io::Result<Self> {
         let is_directory = path.as_os_str().as_bytes().ends_with(b"/");
         let path = if is_directory { path.join(FILE_NAME_DEFAULT) } else { path.to_owned() };
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -48,7 +55,8 @@ impl LogFile {
             rotate_bytes: settings.rotate_bytes,
             rotate_duration: duration.unwrap_or(ROTATE_DURATION_DEFAULT),
             max_files: settings.rotate_max_files,
-            current: Current::open(&path)?,
+            current: Current::open(&path, mode)?,
+            mode,
             path,
         };
         file.prune()?;
@@ -66,7 +74,7 @@ impl LogFile {
             let nanos = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
             fs::rename(&self.path, self.path.with_file_name(format!("{}{nanos}{}", self.prefix, self.suffix)))?;
         }
-        self.current = Current { bytes: 0, created: now, ..Current::open(&self.path)? };
+        self.current = Current { bytes: 0, created: now, ..Current::open(&self.path, self.mode)? };
         self.prune()
     }
 
@@ -89,10 +97,23 @@ impl LogFile {
 }
 
 impl Current {
-    fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().create(true).append(true).mode(0o640).open(path)?;
+    fn open(path: &Path, mode: u32) -> io::Result<Self> {
+        let file = OpenOptions::new().create(true).append(true).mode(mode).open(path)?;
         let metadata = file.metadata()?;
         Ok(Self { file, bytes: metadata.len(), created: metadata.created().unwrap_or_else(|_| SystemTime::now()) })
+    }
+
+    /// Appends a whole line or nothing. A full disk takes the beginning of a line, which would otherwise be joined to the next line.
+    fn append(&mut self, line: &[u8]) -> io::Result<()> {
+        let written = self.file.write(line)?;
+        if let Err(error) = self.file.write_all(&line[written..]) {
+            // A device or a pipe cannot be shortened.
+            let _not_a_file =
+                self.file.metadata().and_then(|file| self.file.set_len(file.len().saturating_sub(written as u64)));
+            return Err(error);
+        }
+        self.bytes += line.len() as u64;
+        Ok(())
     }
 }
 
@@ -104,8 +125,7 @@ impl Write for LogFile {
             // After a failure the line goes to the old file, and the next line tries again.
             let _retried = self.rotate(now);
         }
-        self.current.file.write_all(line)?;
-        self.current.bytes += line.len() as u64;
+        self.current.append(line)?;
         Ok(line.len())
     }
 

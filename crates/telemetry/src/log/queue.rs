@@ -9,15 +9,14 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::count_dropped;
-
 /// Bytes of the lines that wait to be written to one output.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 
-#[derive(Default)]
-pub(super) struct LineQueue {
+pub(crate) struct LineQueue {
     state: Mutex<Queued>,
     changed: Condvar,
+    /// Counts lost lines in a metric.
+    count_dropped: fn(u64),
 }
 
 #[derive(Default)]
@@ -35,19 +34,29 @@ impl LineQueue {
         output: Box<dyn Write + Send>,
         report: impl Fn(u64) -> Vec<u8> + Send + 'static,
     ) -> io::Result<Arc<Self>> {
-        let queue = Arc::new(Self::default());
+        Self::start_thread("log", output, report, super::count_dropped)
+    }
+
+    /// As [`start`](Self::start), with another name for the thread and another metric.
+    pub(crate) fn start_thread(
+        name: &str,
+        output: Box<dyn Write + Send>,
+        report: impl Fn(u64) -> Vec<u8> + Send + 'static,
+        count_dropped: fn(u64),
+    ) -> io::Result<Arc<Self>> {
+        let queue = Arc::new(Self { state: Mutex::default(), changed: Condvar::new(), count_dropped });
         let written = Arc::clone(&queue);
-        thread::Builder::new().name("log".into()).spawn(move || written.write_to(output, &report))?;
+        thread::Builder::new().name(name.into()).spawn(move || written.write_to(output, &report))?;
         Ok(queue)
     }
 
-    pub(super) fn push(&self, line: Vec<u8>) {
+    pub(crate) fn push(&self, line: Vec<u8>) {
         let mut state = self.state.lock();
         // An empty queue takes a text of any length, such as the dump of all metrics.
         if state.bytes > 0 && state.bytes + line.len() > QUEUE_BYTES_MAX {
             state.dropped += 1;
             drop(state);
-            return count_dropped(1);
+            return (self.count_dropped)(1);
         }
         state.bytes += line.len();
         state.lines.push_back(line);
@@ -63,7 +72,7 @@ impl LineQueue {
             let is_reported = unreported > 0 && output.write_all(&report(unreported)).is_ok();
             let is_lost = output.write_all(&line).and_then(|()| output.flush()).is_err();
             if is_lost {
-                count_dropped(1);
+                (self.count_dropped)(1);
             }
             let mut state = self.state.lock();
             state.bytes -= line.len();
@@ -72,7 +81,7 @@ impl LineQueue {
         }
     }
 
-    pub(super) fn wait_until_written(&self, end: Instant) {
+    pub(crate) fn wait_until_written(&self, end: Instant) {
         self.changed.wait_while_until(&mut self.state.lock(), |state| state.bytes > 0, end);
     }
 }

@@ -37,6 +37,8 @@ pub(crate) enum Command {
     Delete(One),
     /// List all tokens.
     List(Common),
+    /// Show the calls and the last use of each token, summed over all servers.
+    Usage(Box<super::usage::Arguments>),
 }
 
 /// Arguments of `bootstrap`.

@@ -14,7 +14,7 @@ use super::{
 
 /// Help on keys, shown in the last line if there is no message.
 const KEYS: &str =
-    "q quit  Tab/1-5 view  s/S sort  r reverse  arrows select  k kill connection  p pause  Space refresh";
+    "q quit  Tab/1-6 view  s/S sort  r reverse  arrows select  k kill connection  p pause  Space refresh";
 
 /// Greatest width of a column, except the last.
 const COLUMN_CHARS_MAX: usize = 32;

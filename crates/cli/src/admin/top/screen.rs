@@ -4,7 +4,7 @@ use std::{future::Future, pin::Pin, thread, time::Duration};
 use anyhow::{Context, Result};
 use proconsul_admin::{
     client::{Client, ClientError},
-    view::Snapshot,
+    view::{Snapshot, TokensView},
 };
 use ratatui::{
     DefaultTerminal,
@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     SNAPSHOT, Watch, render,
     state::{Action, State},
+    views::View,
 };
 
 /// Interval at which the thread that reads keys checks whether it should end.
@@ -59,6 +60,7 @@ type PendingRequest<'a> = Pin<Box<dyn Future<Output = Answer> + 'a>>;
 /// Answer to a request.
 enum Answer {
     Snapshot(Result<Snapshot, ClientError>),
+    Tokens(Result<TokensView, String>),
     Killed(u64, Result<bool, ClientError>),
 }
 
@@ -94,6 +96,14 @@ async fn show(mut terminal: DefaultTerminal, client: &Client, watch: &Watch, mut
                     Answer::Snapshot(Ok(snapshot)) => {
                         state.update(snapshot);
                         shown += 1;
+                        // Every server is asked for these, so they are fetched only while they are shown.
+                        if state.view == View::Tokens {
+                            pending = Some(Box::pin(async { Answer::Tokens(super::tokens(client).await) }));
+                        }
+                    }
+                    Answer::Tokens(tokens) => {
+                        state.tokens = tokens;
+                        state.message = state.tokens_remark();
                     }
                     Answer::Snapshot(Err(error)) => state.refresh_error = Some(format!("{error}; trying again")),
                     Answer::Killed(id, Ok(true)) => {

@@ -1,5 +1,5 @@
 //! Displayed data, and the effects of keys. Nothing here blocks.
-use proconsul_admin::view::{ConnState, Snapshot};
+use proconsul_admin::view::{ConnState, Snapshot, TokensView};
 use proconsul_types::ColdSort;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
@@ -7,6 +7,7 @@ use super::{
     super::human,
     views::{Row, View},
 };
+use crate::print::printable;
 
 /// Rows that PageUp and PageDown move by.
 const PAGE_ROWS: isize = 10;
@@ -15,6 +16,8 @@ const PAGE_ROWS: isize = 10;
 #[derive(Debug)]
 pub(super) struct State {
     snapshot: Snapshot,
+    /// The busiest tokens of the datacenter, or the reason why they are not known.
+    pub(super) tokens: Result<TokensView, String>,
     pub(super) view: View,
     /// Sort column of each view, and whether its usual order is reversed.
     sorts: [(usize, bool); View::ALL.len()],
@@ -46,6 +49,7 @@ impl State {
     pub(super) fn new(snapshot: Snapshot) -> Self {
         Self {
             snapshot,
+            tokens: Ok(TokensView::default()),
             view: View::Connections,
             sorts: View::ALL.map(|view| (view.first_sort(), false)),
             selected: None,
@@ -82,7 +86,7 @@ impl State {
             KeyCode::Char('q') | KeyCode::Esc => return Action::Quit,
             KeyCode::Tab | KeyCode::Right => self.show(self.at() + 1),
             KeyCode::BackTab | KeyCode::Left => self.show(self.at() + View::ALL.len() - 1),
-            KeyCode::Char(digit @ '1'..='5') => self.show(digit as usize - '1' as usize),
+            KeyCode::Char(digit @ '1'..='6') => self.show(digit as usize - '1' as usize),
             KeyCode::Char('s') | KeyCode::Char('>') => self.sort_by(1),
             KeyCode::Char('S') | KeyCode::Char('<') => self.sort_by(self.view.columns().len() - 1),
             KeyCode::Char('r') => self.sorts[self.at()].1 ^= true,
@@ -158,12 +162,21 @@ impl State {
     /// Rows of a view, sorted.
     pub(super) fn rows_of(&self, view: View) -> Vec<Row> {
         let (column, descending) = self.sort(view);
-        let mut rows = view.rows(&self.snapshot);
+        let mut rows = view.rows(&self.snapshot, self.tokens.as_ref().map_or(&[], |view| &view.tokens));
         rows.cold_sort_by(|one, other| {
             let order = one.keys[column].compare(&other.keys[column]);
             if descending { order.reverse() } else { order }
         });
         rows
+    }
+
+    /// Says what the view of tokens lacks.
+    pub(super) fn tokens_remark(&self) -> Option<String> {
+        match &self.tokens {
+            Ok(view) if view.missing.is_empty() => None,
+            Ok(view) => Some(printable(&format!("without the calls of {}", view.missing.join("; ")))),
+            Err(why) => Some(printable(why)),
+        }
     }
 
     /// First line: the server's node, datacenter, address and uptime.

@@ -113,11 +113,15 @@ fn the_first_screen_shows_connections_by_calls() {
 #[test]
 fn every_view_has_its_table_and_a_cell_for_each_column() {
     let mut state = State::new(snapshot());
+    let mut token = proconsul_admin::view::TokenView::default();
+    token.description = "deploy job".into();
+    state.tokens.as_mut().unwrap().tokens.push(token);
     for (view, shown) in [
         (View::Methods, "KVS.Apply"),
         (View::Routes, "rpc_multi"),
         (View::Refusals, "unknown_byte"),
         (View::Slow, "1.2s"),
+        (View::Tokens, "deploy job"),
         (View::Connections, "10.0.0.1:4000"),
     ] {
         press(&mut state, "⇥");
@@ -231,11 +235,11 @@ fn a_small_terminal_and_an_empty_server_are_drawn_too() {
 
 #[test]
 fn as_text_all_views_that_have_rows_stand_below_each_other() {
-    let text = plain(&snapshot());
+    let text = plain(&snapshot(), Err("no ACLs".into()));
     for part in ["node n1", "connections 3", "\nConnections\n", "\nMethods\n", "\nSlow calls\n", "unknown_byte"] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    let empty = plain(&Snapshot::default());
+    let empty = plain(&Snapshot::default(), Ok(Default::default()));
     assert_eq!(empty.lines().count(), 2, "{empty}");
     assert!(empty.contains("connections 0: 0 running") && empty.contains("; 0.0 calls/s"), "{empty}");
 }

@@ -1,7 +1,7 @@
 //! Views of a snapshot: their columns, rows and sort keys.
 use std::cmp::Ordering;
 
-use proconsul_admin::view::Snapshot;
+use proconsul_admin::view::{Snapshot, TokenView};
 
 use super::super::{
     human,
@@ -16,6 +16,7 @@ pub(super) enum View {
     Routes,
     Refusals,
     Slow,
+    Tokens,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,9 +86,21 @@ const METHODS: &[Column] = &[
 const ROUTES: &[Column] = &[text("ROUTE"), text("BYTE"), text("ALPN"), number("LIVE"), number("ACCEPTED")];
 const REFUSALS: &[Column] = &[text("LAST"), text("PEER"), text("REASON"), number("TIMES"), text("WHY")];
 const SLOW: &[Column] = &[number("TOOK"), text("METHOD"), text("PEER"), text("ENDED"), text("ANSWER")];
+const TOKENS: &[Column] = &[
+    text("ACCESSOR ID"),
+    number("PER SECOND"),
+    number("READS"),
+    number("WRITES"),
+    number("DENIED"),
+    number("LIMITED"),
+    number("OPEN"),
+    text("FROM"),
+    text("DESCRIPTION"),
+];
 
 impl View {
-    pub(super) const ALL: [Self; 5] = [Self::Connections, Self::Methods, Self::Routes, Self::Refusals, Self::Slow];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Connections, Self::Methods, Self::Routes, Self::Refusals, Self::Slow, Self::Tokens];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -96,6 +109,7 @@ impl View {
             Self::Routes => "Routes",
             Self::Refusals => "Closed and refused",
             Self::Slow => "Slow calls",
+            Self::Tokens => "Tokens",
         }
     }
 
@@ -106,6 +120,7 @@ impl View {
             Self::Routes => ROUTES,
             Self::Refusals => REFUSALS,
             Self::Slow => SLOW,
+            Self::Tokens => TOKENS,
         }
     }
 
@@ -116,17 +131,19 @@ impl View {
             Self::Methods => 3,
             Self::Routes => 3,
             Self::Refusals | Self::Slow => 0,
+            Self::Tokens => 1,
         }
     }
 
     /// Rows in the order of the snapshot.
-    pub(super) fn rows(self, of: &Snapshot) -> Vec<Row> {
+    pub(super) fn rows(self, of: &Snapshot, tokens: &[TokenView]) -> Vec<Row> {
         match self {
             Self::Connections => of.conns.iter().map(connection).collect(),
             Self::Methods => of.methods.iter().map(method).collect(),
             Self::Routes => of.routes.iter().map(route).collect(),
             Self::Refusals => of.closed.iter().map(closed).collect(),
             Self::Slow => of.slow.iter().map(slow).collect(),
+            Self::Tokens => tokens.iter().map(token).collect(),
         }
     }
 }
@@ -214,5 +231,16 @@ fn slow(call: &proconsul_admin::view::SlowView) -> Row {
     let mut keys: Vec<Key> = cells.iter().cloned().map(Key::Text).collect();
     keys[0] = Key::Number(call.ms);
     keys[3] = count(call.ended_ms_ago);
+    Row { conn: None, cells, keys }
+}
+
+fn token(token: &TokenView) -> Row {
+    let counts = [token.reads, token.writes, token.denied, token.limited, token.open];
+    let mut cells = vec![human::words(&token.accessor_id), format!("{:.1}", token.rate)];
+    cells.extend(counts.map(|count| count.to_string()));
+    cells.extend([&token.last_address, &token.description].map(|text| human::words(text)));
+    let mut keys: Vec<Key> = cells.iter().cloned().map(Key::Text).collect();
+    keys[1] = Key::Number(token.rate);
+    keys[2..7].clone_from_slice(&counts.map(count));
     Row { conn: None, cells, keys }
 }

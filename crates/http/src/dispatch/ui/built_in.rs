@@ -40,6 +40,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "pages/service-routing.js",
     "pages/service.js",
     "pages/services.js",
+    "pages/token-usage.js",
     "tables.js",
     "widgets.js",
     "words.js",

@@ -26,6 +26,10 @@ const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedP
   ...(TemplatedPolicies ?? []).map((it) => it.TemplateName),
 ];
 
+/** @param {string} open */
+export const accessTabs = (open) => tabs([...KINDS, /** @type {const} */ (["usage", { title: "Usage" }])]
+  .map(([name, { title }]) => [name, title, href(["acls", name])]), open);
+
 /** @param {import("../live.js").Page} page */
 export default function open(page) {
   if (!agent.hasAcls) {
@@ -57,7 +61,7 @@ export default function open(page) {
   const create = () => h("a.button.solid", { href: href(["acls", plural, "create"]) }, `New ${noun}`);
   page.element.append(
     heading("Access", { actions: create() }),
-    tabs([...KINDS].map(([name, { title }]) => [name, title, href(["acls", name])]), plural),
+    accessTabs(plural),
     list.element);
   page.draw = () => list.show(feed.data?.slice().sort((a, b) => compare(nameOf(a).toLowerCase(), nameOf(b).toLowerCase())),
     () => (feed.data === undefined ? pending(feed, "acl:read") : blank(`No ${plural} yet`, purpose, create())));

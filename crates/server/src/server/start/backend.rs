@@ -115,6 +115,7 @@ fn handlers(
             as Arc<dyn Gossip>
     });
     let mut table = methods::table(services, &storage.id, gossip.as_ref(), cluster.as_ref());
+    crate::token_usage::register(&mut table, pools.clone());
     let lan = pools.as_ref().zip(setup.gossip.as_ref()).map(|(pools, gossip)| (pools.lan.clone(), gossip.lan.clone()));
     proconsul_services::auto_config::add(&mut table, AgentNetwork { tls: basis.tls.clone(), lan })
         .map_err(|source| StartError::AutoConfig { source })?;

@@ -114,6 +114,7 @@ impl Listeners {
                 agent_tokens: Arc::clone(&agent_tokens),
                 links: ServerLinks::default(),
                 agent_view: Arc::default(),
+                services: Some(Arc::clone(&backend.services)),
                 recorded: setup.recorded.clone(),
             }),
         );
@@ -127,7 +128,8 @@ fn routes(config: &Config, storage: &Storage, membership: &Membership, backend: 
     let [rpc, insecure] = [Listener::Rpc, Listener::Insecure]
         .map(|listener| methods::server(listener, table, forwarder.clone(), &config.connection, slow, request_limits));
     let (context, log) = (Arc::clone(&services.context), Arc::clone(&storage.log));
-    let snapshots = Snapshots::new(context, log, storage.id.clone(), membership.router());
+    let snapshots =
+        Snapshots::new(context, log, storage.id.clone(), membership.router()).with_auditor(services.rpc_auditor());
     let wan_pool = membership.pools.as_ref().and_then(|pools| pools.wan.clone());
     RpcPort::new(rpc, insecure, snapshots, GrpcRoutes::new(grpc, &config.datacenter))
         .with_wan_pool(wan_pool)
