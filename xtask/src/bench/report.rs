@@ -44,6 +44,7 @@ const PARTS: &[Part] = &[
     Part { name: "raft", heading: "Raft", program: "load", args: &["compare", "-only", "raft"] },
     Part { name: "http", heading: "HTTP, DNS and checks", program: "agentbench", args: &["-only", "server"] },
     Part { name: "client", heading: "A client agent", program: "agentbench", args: &["-only", "client"] },
+    Part { name: "callers", heading: "Tracing, limits and the audit log", program: "load", args: &["callers"] },
     Part { name: "proxies", heading: "Proxies", program: "proxybench", args: &["-proxies", "500"] },
 ];
 

@@ -29,6 +29,7 @@ var client = &http.Client{Timeout: patience}
 
 // Server is a process of proconsul or Consul: a server, or a client agent.
 type Server struct {
+	env     []string
 	process *exec.Cmd
 	exited  chan struct{}
 	dir     string
@@ -48,11 +49,16 @@ func Start(binary string) *Server {
 
 // Launch starts an agent on free ports, with more configuration in HCL and more flags.
 func Launch(binary, more string, flags ...string) *Server {
+	return LaunchWith(nil, binary, more, flags...)
+}
+
+// LaunchWith does the same as Launch, with further variables in the environment.
+func LaunchWith(env []string, binary, more string, flags ...string) *Server {
 	ports := freePorts(6)
 	config := fmt.Sprintf(`ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = %d, grpc = %d, grpc_tls = -1 }
 		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
 	address := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
-	s := &Server{dir: Must(os.MkdirTemp("", "bench")), HTTP: address(0), DNS: address(1), RPC: address(2), Gossip: address(3), GRPC: address(5)}
+	s := &Server{env: env, dir: Must(os.MkdirTemp("", "bench")), HTTP: address(0), DNS: address(1), RPC: address(2), Gossip: address(3), GRPC: address(5)}
 	args := append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
 	if at := slices.Index(args, "-server"); at >= 0 && lacksAgentCommand(binary) {
 		args[0] = "server"
@@ -93,6 +99,7 @@ func freePorts(count int) (ports []any) {
 func (s *Server) spawn(binary string, args []string) {
 	process, exited := exec.Command(binary, args...), make(chan struct{})
 	process.Stderr, process.SysProcAttr = os.Stderr, diesWithParent()
+	process.Env = append(os.Environ(), s.env...)
 	s.started = time.Now()
 	if err := process.Start(); err != nil {
 		_ = os.RemoveAll(s.dir)

@@ -57,10 +57,10 @@ func (m *manager) newToken(common, own string) string {
 	return m.set("ACL.TokenSet", "ACLToken", object{"Policies": []object{{"ID": common}, {"ID": own}}}).SecretID
 }
 
-// workerToken makes the token of a scenario's calls; it is empty without -management.
+// workerToken makes the token of a scenario's calls. Without -management it is that of -token.
 func workerToken(o options) (string, error) {
 	if o.management == "" {
-		return "", nil
+		return o.token, nil
 	}
 	w, err := writer(o)
 	if err != nil {

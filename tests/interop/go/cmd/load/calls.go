@@ -65,7 +65,7 @@ func prepare(o options) error {
 	case "kv-get":
 		args := peer.Put(smallKey, smallValue)
 		args.Token = o.token
-		return w.Call("KVS.Apply", args, nil)
+		return o.unlessRefused(w.Call("KVS.Apply", args, nil))
 	case "kv-get-64k":
 		return put(w, largeKey, largeValue)
 	case "service-nodes", "health":
@@ -74,7 +74,7 @@ func prepare(o options) error {
 				peer.RegisterRequest
 				Token string
 			}{instance(i), o.token}
-			if err := w.Call("Catalog.Register", args, nil); err != nil {
+			if err := o.unlessRefused(w.Call("Catalog.Register", args, nil)); err != nil {
 				return err
 			}
 		}

@@ -18,6 +18,9 @@ const managementToken = "00000000-0000-0000-0000-00000000beac"
 type setup struct {
 	servers    int
 	acls, mtls bool
+	// more returns further configuration for the server with this number, and env has further variables.
+	more func(server int) string
+	env  []string
 }
 
 // cluster is the servers of one binary. There may be only one.
@@ -39,7 +42,10 @@ func (s setup) start(binary, certs string) (c cluster) {
 		if i > 0 {
 			flags = append(flags, "-retry-join", c[0].Gossip)
 		}
-		c = append(c, agentproc.Launch(binary, config, flags...))
+		if s.more != nil {
+			flags = append(flags, "-hcl", s.more(i))
+		}
+		c = append(c, agentproc.LaunchWith(s.env, binary, config, flags...))
 		if s.acls {
 			c[i].Token = managementToken
 		}

@@ -33,9 +33,9 @@ func hashicorpLoop(o options, conn int, st *stats, p *phase) error {
 				return repeat(&mu, st, p, func() error {
 					if write, isWrite := args.(peer.KVSRequest); isWrite && o.changing {
 						write.DirEnt.Flags = serials.Add(1)
-						return c.Call(method, write, nil)
+						return o.unlessRefused(c.Call(method, write, nil))
 					}
-					return c.Call(method, args, nil)
+					return o.unlessRefused(c.Call(method, args, nil))
 				})
 			}()
 		}()

@@ -4,6 +4,7 @@
 // CPU is user and system time. Memory scenarios want a fresh server process for each run.
 //
 // `load compare` starts the servers itself, runs a fixed list of loads on one or two binaries in turns, and prints markdown.
+// `load callers` does the same for the cost and the effect of token limits, traces and the audit log.
 package main
 
 import (
@@ -35,6 +36,7 @@ type options struct {
 	changing  bool
 	own       bool
 	returning bool
+	refusals  bool
 	others    int
 	rate      int
 	duration  time.Duration
@@ -121,6 +123,9 @@ func main() {
 	if len(os.Args) > 1 && os.Args[1] == "compare" {
 		os.Exit(compare(os.Args[2:]))
 	}
+	if len(os.Args) > 1 && os.Args[1] == "callers" {
+		os.Exit(callers(os.Args[2:]))
+	}
 	r, err := run(parse(os.Args[1:]))
 	if err != nil {
 		r.Error = err.Error()
@@ -159,7 +164,9 @@ func parse(args []string) (o options) {
 	set.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
 	set.DurationVar(&o.warmup, "warmup", time.Second, "how long to load before")
 	set.DurationVar(&o.settle, "settle", 4*time.Second, "how long to rest before memory is read")
-	set.StringVar(&o.management, "management", "", "a management token. The calls of kv-get, service-nodes, health and tokens get a token of their own by it")
+	set.StringVar(&o.management, "management", "", "a management token. The calls of kv-get, kv-put, service-nodes, health and tokens get a token of their own by it")
+	set.StringVar(&o.token, "token", "", "the token of those calls, without -management")
+	set.BoolVar(&o.refusals, "refusals", false, "with HashiCorp's client: a call that a rate limit refuses counts as made")
 	o.tls.flags(set)
 	set.Parse(args)
 
@@ -220,7 +227,9 @@ func request(o options, i int) (method string, args any) {
 	case "kv-get-64k":
 		return "KVS.Get", peer.Get(largeKey, 0, 0)
 	case "kv-put":
-		return "KVS.Apply", peer.Put(fmt.Sprintf("bench/put/%d", i), smallValue)
+		args := peer.Put(fmt.Sprintf("bench/put/%d", i), smallValue)
+		args.Token = o.token
+		return "KVS.Apply", args
 	case "service-nodes":
 		return "Catalog.ServiceNodes", instances(o)
 	case "health":
