@@ -2,7 +2,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p proconsul
+RUN cargo build --release --locked -p proconsul --features otlp
 
 FROM debian:bookworm-slim
 # Probes and script checks find the tools of Consul's image, with BusyBox for those that Debian lacks: wget, nc, ip, ping, ps.

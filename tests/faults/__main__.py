@@ -38,7 +38,7 @@ def main(arguments: list[str]) -> int:
         options = parse(scenario, arguments[1:])
         require(scenario.name, scenario.needs)
         options.binary = options.binary or build(
-            "--binary", "--release", "--package", "proconsul", "--bin", "proconsul"
+            "--binary", "--release", "--package=proconsul", "--features=otlp", "--bin=proconsul"
         )
     except UsageError as error:
         print(f"error: {error}", file=sys.stderr)

@@ -78,7 +78,7 @@ pub(crate) fn golden_folder() -> PathBuf {
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
     // `--workspace` selects the same features as `cargo test --workspace`, which has built the debug binary.
     let scope = if profile == Profile::Release { "--package=proconsul" } else { "--workspace" };
-    build(&[scope, "--bin", "proconsul"], "proconsul", profile)
+    build(&[scope, "--features=proconsul/otlp", "--bin", "proconsul"], "proconsul", profile)
 }
 
 /// Builds a crate's example in the release profile and returns the path of its binary.
