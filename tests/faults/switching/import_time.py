@@ -23,10 +23,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--store", choices=["wal", "boltdb"], default="wal", help="Consul's log store")
 
 
-def validate(options: Options) -> None:
-    require_consul(options)
-
-
 def _start_seconds(host: Host, binary: Path, last_key: str) -> float:
     """Starts a program on a copy of the data directory."""
     original = host.data

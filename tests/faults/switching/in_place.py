@@ -28,10 +28,6 @@ _BALLAST = 200
 """Values of 600 kB, each of which takes two entries. They make an import long enough to be hit."""
 
 
-def validate(options: Options) -> None:
-    require_consul(options)
-
-
 def _start_vault() -> dict[str, Json]:
     """Starts a Vault in memory, and returns the `connect` block that uses it."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
