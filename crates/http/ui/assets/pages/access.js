@@ -26,9 +26,9 @@ const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedP
   ...(TemplatedPolicies ?? []).map((it) => it.TemplateName),
 ];
 
-/** @param {string} open */
-export const accessTabs = (open) => tabs([...KINDS, /** @type {const} */ (["usage", { title: "Usage" }])]
-  .map(([name, { title }]) => [name, title, href(["acls", name])]), open);
+/** @param {string} shown */
+export const accessTabs = (shown) => tabs([...KINDS, /** @type {const} */ (["usage", { title: "Usage" }])]
+  .map(([name, { title }]) => [name, title, href(["acls", name])]), shown);
 
 /** @param {import("../live.js").Page} page */
 export default function open(page) {
