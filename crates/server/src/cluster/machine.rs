@@ -185,7 +185,7 @@ mod tests {
         let mut bytes = Vec::new();
         first.image().write(&mut bytes).unwrap();
         second.replace(2, second.read(&mut &bytes[..]).unwrap());
-        assert!(second.apply(&chunks[2..]).unwrap()[0].is::<Outcome>());
+        assert!(second.apply(&chunks[2..]).unwrap()[0].is::<AppliedCommand>());
         assert_eq!(stored(&second), Some((2 * CHUNK_BYTES, 3)));
     }
 
@@ -218,7 +218,7 @@ mod tests {
     fn chunks_of_two_terms_make_no_command() {
         let (mut chunks, machine) = (entries(split(&set(CHUNK_BYTES), 9)), StoreMachine::new(Arc::default()));
         chunks[1].term = 3;
-        assert!(!machine.apply(&chunks).unwrap()[1].is::<Outcome>());
+        assert!(!machine.apply(&chunks).unwrap()[1].is::<AppliedCommand>());
         assert_eq!(stored(&machine), None);
     }
 
