@@ -142,3 +142,35 @@ fn tls_config(environment: &Environment) -> Result<ClientConfig, Error> {
     let key = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid("OTEL_EXPORTER_OTLP_CLIENT_KEY", error))?;
     builder.with_client_auth_cert(certificates(CERTIFICATE, chain)?, key).map_err(|error| invalid(CERTIFICATE, error))
 }
+
+#[cfg(test)]
+mod tests {
+    use hyper::{server::conn::http2::Builder, service::service_fn};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_is_one_grpc_message_and_its_status_decides_on_a_retry() {
+        for (code, is_gzip, expected) in [("0", false, 200), ("0", true, 200), ("14", false, 503), ("16", false, 400)] {
+            let (ours, theirs) = tokio::io::duplex(4096);
+            let export = move |request: Request<Incoming>| async move {
+                let (head, body) = request.into_parts();
+                assert_eq!(
+                    (head.uri.path(), head.headers[CONTENT_TYPE].as_bytes()),
+                    ("/Export", &b"application/grpc"[..])
+                );
+                assert_eq!(head.headers.contains_key("grpc-encoding"), is_gzip);
+                assert_eq!(body.collect().await?.to_bytes()[..], [u8::from(is_gzip), 0, 0, 0, 2, 7, 8]);
+                let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static(code))]);
+                let body =
+                    Full::new(Bytes::from_static(&[0, 0, 0, 0, 1, 9])).with_trailers(async { Some(Ok(trailers)) });
+                Ok::<_, hyper::Error>(Response::new(body))
+            };
+            tokio::spawn(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(theirs), service_fn(export)));
+            let mut request = Request::post("http://collector/Export").body(Bytes::from_static(&[7, 8])).unwrap();
+            request.headers_mut().extend(is_gzip.then_some((CONTENT_ENCODING, HeaderValue::from_static("gzip"))));
+            let response = by_grpc(Box::new(ours), request).await.unwrap();
+            assert_eq!((response.status().as_u16(), &response.body()[..]), (expected, &[9][..]), "{code}");
+        }
+    }
+}

@@ -265,3 +265,23 @@ fn describe_token(span: &mut Span, resolved: &Result<Option<Rights>, Fault>) {
         Err(fault) => span.set_error(Some(fault.error_type())),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_refusal_of_a_rate_is_held_back() {
+        for (fault, delay) in [
+            (over_limit(Rejected::RateLimited), REFUSAL_DELAY),
+            (over_limit(Rejected::RateLimitedAtLeader), REFUSAL_DELAY),
+            (Fault::answer("ACL not found"), Duration::ZERO),
+        ] {
+            let began = tokio::time::Instant::now();
+            assert!(refuse(fault.into()).outcome().await.is_err());
+            assert_eq!(began.elapsed(), delay);
+        }
+    }
+}

@@ -8,7 +8,10 @@ use super::{
     collector::Collector,
     site::{Host, MANAGEMENT, Site},
 };
-use crate::{cluster::servers::until, support::Refusing};
+use crate::{
+    cluster::servers::until,
+    support::{Refusing, err},
+};
 
 const PROMETHEUS: &str = "telemetry { prometheus_retention_time = \"1h\" }\n";
 
@@ -138,4 +141,26 @@ fn a_forwarded_call_counts_once_and_a_server_that_is_missing_is_named() {
     second.process.signal("KILL");
     let report = first.json("proconsul/token-usage?stale");
     assert!(report["Complete"] == false && report["Caveats"][0].to_string().contains("s2.dc1"), "{report}");
+}
+
+#[test]
+fn a_write_over_grpc_is_limited_counted_and_audited_too() {
+    let limits =
+        format!(r#"limits {{ token_limits {{ token "{ACCESSOR}" {{ mode = "enforcing", write_rate = 0 }} }} }}"#);
+    let server = Host::first_server(&(audit_block() + &limits), &[]);
+    server.create_token(ACCESSOR, SECRET);
+    let sign = format!(
+        "proconsul rpc call hashicorp.consul.connectca.ConnectCAService.Sign --grpc {}",
+        server.listening("grpc")
+    );
+    for (token, error) in [(SECRET, "rate limit exceeded"), (MANAGEMENT, "CSR is required")] {
+        let output = server.shell(&sign, token).output().unwrap();
+        assert!(err(&output).contains(error), "{output:?}");
+    }
+    let counts = row(&server.json("proconsul/token-usage"), ACCESSOR);
+    assert_eq!([&counts["Writes"], &counts["Limited"]], [1, 1]);
+    let is_its_event = |line: &str| {
+        [ACCESSOR, r#""operation":"grpc""#, "ConnectCAService/Sign"].iter().all(|part| line.contains(part))
+    };
+    until("its events", || server.audit_log(), |log| log.lines().filter(|line| is_its_event(line)).count() == 2);
 }

@@ -55,7 +55,8 @@ impl Host {
         fs::write(directory.join("role.json"), role.to_string()).unwrap();
         fs::write(directory.join("story.hcl"), hcl.replace("/var/log/consul", "log")).unwrap();
         let mut command = proconsul();
-        command.args(["agent", "--json", "-config-dir=consul.d"]).current_dir(&folder).envs(variables.to_vec());
+        command.args(["agent", "--json", "-config-dir=consul.d", "-server-port=0", "-grpc-port=0"]);
+        command.current_dir(&folder).envs(variables.to_vec());
         Self { process: Running::of(&mut command), name, command, folder }
     }
 
