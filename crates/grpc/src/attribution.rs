@@ -15,7 +15,7 @@ use proconsul_grpc_server::{Peer, Refusal, code_name};
 use proconsul_netrpc::Fault;
 use proconsul_services::{
     Context, Rights,
-    acl::{OpenUse, REFUSAL_DELAY, Ticket, TokenUse},
+    acl::{OpenUse, Ticket, TokenUse, hold_refusal},
 };
 use proconsul_structs::Token;
 use proconsul_types::{Category, GrpcRow};
@@ -100,7 +100,7 @@ pub(crate) async fn count(
         (Some(callers), Ok(rights)) => {
             let counted = callers.admit(rights, &method.row, peer).map(Ticket::keep);
             if counted.is_err() {
-                tokio::time::sleep(REFUSAL_DELAY).await;
+                hold_refusal().await;
             }
             counted.map_err(Refusal::status_of)
         }

@@ -43,9 +43,15 @@ const REPLICATION: [&str; 11] = [
     "Intention.List",
 ];
 
-/// Time for which a refusal is held back. It costs as much as a small read, so a client that repeats its call at once would otherwise load
-/// the server as much as it did without its limit.
-pub const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+/// Mean time for which a refusal is held back. It costs as much as a small read, so a client that repeats its call at once would otherwise
+/// load the server as much as it did without its limit.
+pub const REFUSAL_DELAY: Duration = Duration::from_millis(200);
+
+/// Waits for between a half and one and a half [`REFUSAL_DELAY`]. With equal delays, the calls of a flood would return together, and use
+/// up what their rate has saved in one burst.
+pub async fn hold_refusal() {
+    tokio::time::sleep(REFUSAL_DELAY.mul_f64(0.5 + fastrand::f64())).await;
+}
 
 /// Least time between two warnings of exceeded rates.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireTe
 use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info};
 use crate::{
     Confirmation, Context, Rights, Services,
-    acl::{REFUSAL_DELAY, Ticket},
+    acl::{Ticket, hold_refusal},
 };
 
 /// What the method, its routing hook and the request's options ask of these steps.
@@ -99,7 +99,7 @@ fn is_undecided(context: &Context, hops: &Hops, token: Option<&Token>) -> bool {
     matches!(resolved, Some(Ok(None)))
 }
 
-/// Ends a call that was not admitted. One that has exceeded its token's rate first waits for [`REFUSAL_DELAY`].
+/// Ends a call that was not admitted. One that has exceeded its token's rate is first held back by [`hold_refusal`].
 #[cold]
 pub(super) fn refuse(failure: Failure) -> Attempt<Response> {
     let texts = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
@@ -108,7 +108,7 @@ pub(super) fn refuse(failure: Failure) -> Attempt<Response> {
         return Attempt::failed(failure);
     }
     Attempt::pending(async {
-        tokio::time::sleep(REFUSAL_DELAY).await;
+        hold_refusal().await;
         Err(failure)
     })
 }
@@ -268,20 +268,27 @@ fn describe_token(span: &mut Span, resolved: &Result<Option<Rights>, Fault>) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::{collections::BTreeSet, time::Duration};
 
     use super::*;
+    use crate::acl::REFUSAL_DELAY;
+
+    async fn delay_of(fault: Fault) -> Duration {
+        let began = tokio::time::Instant::now();
+        assert!(refuse(fault.into()).outcome().await.is_err());
+        began.elapsed()
+    }
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_refusal_of_a_rate_is_held_back() {
-        for (fault, delay) in [
-            (over_limit(Rejected::RateLimited), REFUSAL_DELAY),
-            (over_limit(Rejected::RateLimitedAtLeader), REFUSAL_DELAY),
-            (Fault::answer("ACL not found"), Duration::ZERO),
-        ] {
-            let began = tokio::time::Instant::now();
-            assert!(refuse(fault.into()).outcome().await.is_err());
-            assert_eq!(began.elapsed(), delay);
+    async fn only_the_refusals_of_a_rate_are_held_back_and_for_different_times() {
+        assert_eq!(delay_of(Fault::answer("ACL not found")).await, Duration::ZERO);
+        for rejected in [Rejected::RateLimited, Rejected::RateLimitedAtLeader] {
+            let mut delays = BTreeSet::new();
+            for _ in 0..20 {
+                delays.insert(delay_of(over_limit(rejected)).await);
+            }
+            let allowed = REFUSAL_DELAY / 2..REFUSAL_DELAY * 2;
+            assert!(delays.len() > 1 && delays.iter().all(|delay| allowed.contains(delay)), "{delays:?}");
         }
     }
 }
