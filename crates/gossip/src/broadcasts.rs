@@ -32,7 +32,7 @@ pub(crate) struct Broadcasts {
 
 /// Number of times that each message is sent in a pool of `members`.
 pub(crate) fn retransmit_limit(multiplier: u32, members: usize) -> u32 {
-    multiplier * (members as f64 + 1.0).log10().ceil() as u32
+    multiplier * members.checked_ilog10().map_or(0, |exponent| exponent + 1)
 }
 
 impl Broadcasts {

@@ -42,6 +42,11 @@ pub trait Delegate {
         let _ = (overhead, bytes_max, out);
     }
 
+    /// False if [`broadcasts`](Self::broadcasts) would append nothing. A member without gossip then does not wake for rounds of gossip.
+    fn may_have_broadcasts(&self) -> bool {
+        true
+    }
+
     /// State for an exchange with another member. `join`: one member joins the other's pool.
     fn local_state(&mut self, join: bool) -> Vec<u8> {
         let _ = join;

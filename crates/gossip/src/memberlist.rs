@@ -126,6 +126,8 @@ pub struct Memberlist<D> {
     sequence: u32,
     next_probe: usize,
     next_push_pull: Option<TimerId>,
+    /// Time of the last round of gossip, while there is nothing to send. No timer is set for the next round then.
+    gossip_rests_since: Option<Instant>,
     probe: Option<Probe>,
     /// A probe was due while another was not over.
     probe_is_due: bool,
@@ -176,6 +178,7 @@ impl<D: Delegate> Memberlist<D> {
             sequence: 0,
             next_probe: 0,
             next_push_pull,
+            gossip_rests_since: None,
             probe: None,
             probe_is_due: false,
             relays: HashMap::new(),
@@ -214,9 +217,25 @@ impl<D: Delegate> Memberlist<D> {
         self.dead(&name, &name, self.incarnation, Some(ticket), now);
     }
 
-    /// Time of the next call of [`handle_timeout`](Self::handle_timeout).
+    /// Time of the next call of [`handle_timeout`](Self::handle_timeout). It may have passed.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.timers.next()
+        self.gossip_rests_since.filter(|_| self.has_gossip()).or_else(|| self.timers.next())
+    }
+
+    /// Returns true if there is something to gossip, and another member to tell it to.
+    fn has_gossip(&self) -> bool {
+        self.table.len() > 1 && (self.broadcasts.len() > 0 || self.delegate.may_have_broadcasts())
+    }
+
+    /// Ends the rest of gossip if there is something to send. The next round comes when it would have come without the rest, so news
+    /// spread at memberlist's pace.
+    fn resume_gossip(&mut self, now: Instant) {
+        let Some(since) = self.gossip_rests_since.filter(|_| self.has_gossip()) else { return };
+        let interval = self.config.gossip_interval;
+        let into_round = now.saturating_duration_since(since).as_nanos().checked_rem(interval.as_nanos());
+        let into_round = Duration::from_nanos(into_round.and_then(|nanos| nanos.try_into().ok()).unwrap_or(0));
+        self.timers.set(now + (interval - into_round), Timer::Gossip);
+        self.gossip_rests_since = None;
     }
 
     /// Does what is due at `now`.
@@ -228,8 +247,8 @@ impl<D: Delegate> Memberlist<D> {
                     self.probe_next(now);
                 }
                 Timer::Gossip => {
-                    self.timers.set(now + self.config.gossip_interval, Timer::Gossip);
                     self.gossip(now);
+                    self.gossip_rests_since = Some(now);
                 }
                 Timer::PushPull => {
                     self.next_push_pull = Some(self.timers.set(now + self.push_pull_interval(), Timer::PushPull));
@@ -241,6 +260,7 @@ impl<D: Delegate> Memberlist<D> {
                 Timer::Suspicion(name) => self.suspicion_over(&name, now),
             }
         }
+        self.resume_gossip(now);
     }
 
     /// Next packet or stream to send.

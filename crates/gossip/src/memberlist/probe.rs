@@ -10,6 +10,7 @@ use crate::{
     node::{Agreement, Node, State},
     packet::compound,
     shared_node::SharedNode,
+    timers::TimerId,
     trouble::{FailedProbe, Refusal, TcpProbe},
 };
 
@@ -27,6 +28,8 @@ pub(super) struct Probe {
     deadline: Instant,
     /// Members that were asked to probe it, and will say so if they get no answer; `None`: the direct probe runs.
     indirect: Option<Indirect>,
+    /// They are cancelled by an answer, so that they do not wake the member for nothing.
+    timers: [TimerId; 2],
 }
 
 #[derive(Debug)]
@@ -89,9 +92,11 @@ impl<D: Delegate> Memberlist<D> {
             self.send_packet(&node, compound(&messages));
         }
         let deadline = now + self.awareness.scale(self.config.probe_interval);
-        self.timers.set(now + self.config.probe_timeout, Timer::ProbeLate(number));
-        self.timers.set(deadline, Timer::ProbeOver(number));
-        self.probe = Some(Probe { number, node, incarnation, sent: now, deadline, indirect: None });
+        let timers = [
+            self.timers.set(now + self.config.probe_timeout, Timer::ProbeLate(number)),
+            self.timers.set(deadline, Timer::ProbeOver(number)),
+        ];
+        self.probe = Some(Probe { number, node, incarnation, sent: now, deadline, indirect: None, timers });
     }
 
     fn ping<'a>(&'a self, number: u32, node: &'a str) -> Ping<'a> {
@@ -165,6 +170,9 @@ impl<D: Delegate> Memberlist<D> {
             return self.send(relay.to, relay.name.as_deref(), answer);
         }
         let Some(probe) = self.probe.take_if(|probe| probe.number == ack.seq_no) else { return };
+        for timer in probe.timers {
+            self.timers.cancel(timer);
+        }
         self.awareness.improve();
         self.failed_probes.remove(probe.node.name());
         if probe.indirect.is_none() {

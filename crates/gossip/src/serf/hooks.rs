@@ -77,6 +77,10 @@ impl Delegate for State {
         }
     }
 
+    fn may_have_broadcasts(&self) -> bool {
+        [&self.intents, &self.query_queue, &self.event_queue].iter().any(|queue| queue.len() > 0)
+    }
+
     fn local_state(&mut self, _join: bool) -> Vec<u8> {
         let left = self.with_status(Status::Left);
         // The receiver takes each time for a join. A join with the time of a leave would make it ignore that leave as old, if the exchange

@@ -1,5 +1,5 @@
 //! Pools of serfs on a virtual network.
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use proconsul_gossip::{
@@ -67,6 +67,24 @@ fn an_event_reaches_every_member_once() {
     }
     let too_long = pool.with(3, |serf, now| serf.fire_event("deploy", &[0; 512], false, now));
     assert_eq!(too_long.unwrap_err().to_string(), "user event exceeds configured limit of 512 bytes before encoding");
+}
+
+#[test]
+fn a_member_without_news_wakes_only_for_its_probes_and_gossips_again_within_one_round() {
+    let mut pool = pool_of(3, config);
+    let mut wakeups = BTreeSet::new();
+    for _ in 0..200 {
+        pool.run(Duration::from_millis(50));
+        wakeups.extend(pool.members[0].next_timeout());
+    }
+    // Ten probes and a few rare jobs. The limits of answered probes would add ten or more, and rounds of gossip fifty.
+    assert!(wakeups.len() <= 15, "{wakeups:?}");
+
+    pool.with(0, |serf, now| serf.fire_event("deploy", b"v7", false, now)).unwrap();
+    pool.run(Config::lan().gossip_interval + Duration::from_millis(50));
+    for at in 1..3 {
+        assert!(matches!(events(&mut pool, at)[..], [Event::User { .. }]), "{at}");
+    }
 }
 
 #[test]

@@ -221,7 +221,7 @@ impl<M: Machine> Network<M> {
                 }
             }
         }
-        if let Some(next) = self.members[place].next_timeout()
+        if let Some(next) = self.members[place].next_timeout().map(|next| next.max(self.now))
             && self.timers[place].is_none_or(|known| next < known)
         {
             self.timers[place] = Some(next);
