@@ -5,6 +5,7 @@ mod changes; // auto_reload_config
 mod pid_file; // pid_file
 mod reload; // reads the configuration again
 mod systemd; // notifications for systemd
+mod threads; // the threads that serve calls
 mod traces; // the export of traces
 
 use std::{
@@ -32,16 +33,6 @@ use crate::{
     config::{self, Flags, Loaded, Mode},
     telemetry::{Console, Log, LogError, MetricsSettings, Telemetry},
 };
-
-/// Turns of connections after which a busy thread looks at the sockets. tokio's default of 61 suits tasks that run for microseconds.
-/// A turn can take a millisecond, and in a flood of reads each step of a write would wait for that many.
-const TURNS_PER_SOCKET_POLL: u32 = 7;
-
-/// Turns after which a busy thread takes a task that another thread has woken, such as a write that Raft has committed.
-const TURNS_PER_WAKEUP_POLL: u32 = 3;
-
-/// Most worker threads of a client agent. It serves one machine, and each thread costs memory.
-const CLIENT_THREADS_MAX: usize = 4;
 
 /// Time for running calls to end after SIGINT or SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
@@ -130,16 +121,7 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     raise_file_limit();
     config.server.restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    if config.client.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        runtime.worker_threads(std::thread::available_parallelism().map_or(1, usize::from).min(CLIENT_THREADS_MAX));
-    }
-    let runtime = runtime
-        .event_interval(TURNS_PER_SOCKET_POLL)
-        .global_queue_interval(TURNS_PER_WAKEUP_POLL)
-        .enable_all()
-        .build()
-        .context("failed to start the runtime")?;
+    let runtime = threads::runtime(config.client.is_some()).context("failed to start the runtime")?;
     let ended = runtime.block_on(serve(config, observability, source, stamps, output));
     // A thread that waits for a hung disk or resolver must not keep the process alive.
     runtime.shutdown_timeout(GRACE);

@@ -11,6 +11,12 @@ use crate::outbound::tls::TlsClient;
 /// costs more than a check does.
 const TICK: Duration = Duration::from_millis(100);
 
+/// The same for the later runs of a check whose interval is at least [`LONG_INTERVAL_MIN`] and a multiple of this time.
+const LONG_TICK: Duration = Duration::from_secs(1);
+
+/// Ten long ticks, so that the checks of one interval still spread their load on a target.
+const LONG_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
 /// Returns the task of a periodic check. `epoch` is the time from which all checks count their ticks.
 pub(super) fn task(
     spec: &CheckSpec,
@@ -27,10 +33,10 @@ pub(super) fn task(
     let mut thresholds = Thresholds::new(&spec.definition);
     let first_run_within = spec.first_run_within.map_or(interval, |within| within.min(interval));
     async move {
-        let mut pause = first_run_within.mul_f64(fastrand::f64());
+        let (mut pause, mut tick) = (first_run_within.mul_f64(fastrand::f64()), TICK);
         loop {
-            sleep_until(epoch + nearest_tick(epoch.elapsed() + pause)).await;
-            pause = interval;
+            sleep_until(epoch + nearest_multiple(epoch.elapsed() + pause, tick)).await;
+            (pause, tick) = (interval, tick_of(interval));
             // Between runs the task holds no state of a connection.
             let outcome = Box::pin(probe.run(&tls)).await;
             match if outcome.skips_thresholds { Some(outcome.status) } else { thresholds.count(outcome.status) } {
@@ -43,7 +49,27 @@ pub(super) fn task(
     }
 }
 
-fn nearest_tick(time: Duration) -> Duration {
-    let time = time + TICK / 2;
-    time - Duration::from_nanos(u64::from(time.subsec_nanos() % TICK.subsec_nanos()))
+fn tick_of(interval: Duration) -> Duration {
+    if interval >= LONG_INTERVAL_MIN && interval.subsec_nanos() == 0 { LONG_TICK } else { TICK }
+}
+
+/// Rounds a time to a tick, which divides a second.
+fn nearest_multiple(time: Duration, tick: Duration) -> Duration {
+    let time = time + tick / 2;
+    time - Duration::from_nanos((u128::from(time.subsec_nanos()) % tick.as_nanos()) as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_checks_with_long_intervals_of_whole_seconds_run_at_whole_seconds() {
+        for (interval_ms, due_ms, begins_ms) in
+            [(10_000, 12_449, 12_000), (60_000, 12_500, 13_000), (9_000, 12_449, 12_400), (10_500, 12_450, 12_500)]
+        {
+            let [interval, due, begins] = [interval_ms, due_ms, begins_ms].map(Duration::from_millis);
+            assert_eq!(nearest_multiple(due, tick_of(interval)), begins, "{interval:?}");
+        }
+    }
 }
