@@ -23,6 +23,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
@@ -161,6 +162,10 @@ impl Node {
             u64::MAX => true,
             end => self.micros(Instant::now()) < end,
         }
+    }
+
+    pub(crate) fn lease_left(&self) -> Duration {
+        Duration::from_micros(self.lease_end.load(SeqCst).saturating_sub(self.micros(Instant::now())))
     }
 
     /// Waits until the state satisfies `condition`, or the server stops.

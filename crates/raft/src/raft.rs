@@ -97,6 +97,12 @@ impl Raft {
         self.0.leads()
     }
 
+    /// Time for which this server still [leads](Self::leads) if no follower answers again; zero if it does not lead. A transfer of
+    /// leadership ends it earlier.
+    pub fn lease_left(&self) -> Duration {
+        self.0.lease_left()
+    }
+
     /// Time since a leader was heard; zero while this server [leads](Self::leads). `None`: none was since the start.
     pub fn last_contact(&self) -> Option<Duration> {
         if self.leads() {

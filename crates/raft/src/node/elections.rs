@@ -29,7 +29,7 @@
 //!
 //! If A's process exits instead, B and C see their connections close and A's port refuse new ones. B then campaigns
 //! within 4 ms and C 25 ms later, without waiting for the timeout: see [`Node::probe_leader`].
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::VoteRequest;
@@ -52,6 +52,9 @@ pub(super) const NOBODY: &str = "";
 
 /// Most dials by which a follower checks whether its leader has exited. The pause between two dials doubles, from none and 1 ms on.
 const PROBES_MAX: u32 = 8;
+
+/// Time between two samples of the metrics on a leader without followers.
+const LONE_LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Next action of the election timer.
 enum Due {
@@ -115,6 +118,9 @@ impl Node {
                 Due::StepDown(term)
             } else if !state.is_eligible() || state.disk_error.is_some() && state.configuration().voters().count() > 2 {
                 Due::HandOver(term)
+            } else if tenure.followers.is_empty() && state.is_alone() {
+                // No quorum can fall silent, and a new server changes the view, which wakes the timer.
+                Due::Nothing { until: now + timing.heartbeat.max(LONE_LEADER_PAUSE) }
             } else {
                 Due::Nothing { until: now + timing.heartbeat }
             };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use proconsul_gossip::{Member, Status};
 use tokio::time::{Instant, sleep};
 
-use super::Cluster;
+use super::{Cluster, runtime::until_multiple_of};
 
 /// Time between two comparisons of the servers' gossip tags.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ impl Cluster {
                 log(self.acls, &servers);
                 (reported, reported_at) = (servers, Instant::now());
             }
-            sleep(COMPARE_INTERVAL).await;
+            sleep(until_multiple_of(COMPARE_INTERVAL)).await;
         }
     }
 }

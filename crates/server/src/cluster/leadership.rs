@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::Cluster;
+use super::{Cluster, runtime::until_multiple_of};
 use crate::leader_tasks::LeaderTasks;
 
 /// Events of the datacenter's pool that wait for the leader tasks. Further ones are dropped.
@@ -20,11 +20,12 @@ const LEADER_EVENTS_MAX: usize = 4096;
 /// Time between two tries of a leader's write, and between two looks whether this server may lead.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two updates of the health service.
+/// Time between two updates of the health service on a server that is not ready, or whose lease is about to end.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between two updates of the health service on a follower that has a leader. Raft signals the loss of that leader.
-const FOLLOWER_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two updates of the health service on a follower that has a leader, and the most on a leader. Raft signals the loss of
+/// a leader, but not the end of a lease.
+const STEADY_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Runs the leader tasks in each term that this server leads, until the future is dropped.
@@ -58,7 +59,7 @@ impl Cluster {
                 *running = Some(leader_tasks.start(Some(events), Some(self)));
                 tracing::info!("cluster leadership acquired");
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(if running.is_some() { until_multiple_of(RETRY_INTERVAL) } else { RETRY_INTERVAL }).await;
         }
     }
 
@@ -71,7 +72,12 @@ impl Cluster {
             if told.replace((leads, is_ready)) != told {
                 health.tell(leads, is_ready).await;
             }
-            let interval = if is_ready && !leads { FOLLOWER_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
+            let steady = until_multiple_of(STEADY_HEALTH_INTERVAL);
+            let interval = match (is_ready, leads) {
+                (false, _) => HEALTH_INTERVAL,
+                (true, false) => steady,
+                (true, true) => self.raft().lease_left().max(HEALTH_INTERVAL).min(steady),
+            };
             let _unchanged = timeout(interval, changes.changed()).await;
         }
     }

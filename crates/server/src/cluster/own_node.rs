@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Cluster;
+use super::{Cluster, runtime::until_multiple_of};
 use crate::gossip::{COORDINATE_INTERVAL, point};
 
 /// Time between two comparisons of the node with the catalog.
@@ -35,7 +35,7 @@ impl Cluster {
         let backend = ServerBackend::of(services);
         let mut reported = Instant::now();
         loop {
-            sleep(COMPARE_INTERVAL).await;
+            sleep(until_multiple_of(COMPARE_INTERVAL)).await;
             let own = reports.node.borrow().clone();
             let is_alive = self.pools.lan.member(&self.here.node).is_some_and(|member| member.status == Status::Alive);
             let node = self.store.snapshot().node(Peer::named(b""), &own.node, &mut WatchSet::off()).1;

@@ -1,6 +1,8 @@
 //! Threads apart from those that answer calls.
 use std::{
-    io, thread,
+    io,
+    sync::LazyLock,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -17,6 +19,17 @@ pub(super) const SATURATION_PERIOD: Duration = Duration::from_secs(1);
 /// Records the part of `elapsed` in which a thread was busy.
 pub(super) fn record_saturation(metric: &Metric, busy: Duration, elapsed: Duration) {
     metrics::histogram!(metric.name).record(busy.div_duration_f64(elapsed).min(1.0));
+}
+
+/// Returns the time until the next multiple of a period. Periodic tasks that wait for this share one wakeup of the process, which costs
+/// more than they do.
+pub(super) fn until_multiple_of(period: Duration) -> Duration {
+    static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+    rest_of_period(EPOCH.elapsed(), period)
+}
+
+fn rest_of_period(elapsed: Duration, period: Duration) -> Duration {
+    period - Duration::from_nanos((elapsed.as_nanos() % period.as_nanos()) as u64)
 }
 
 /// A runtime with one dedicated thread. Its tasks end when this is dropped.
@@ -48,4 +61,16 @@ pub(super) fn report_saturation(runtime: &RaftRuntime) {
             );
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_that_begin_to_wait_at_different_times_are_due_together_and_never_at_once() {
+        let due_ms =
+            |began| began + rest_of_period(Duration::from_millis(began), Duration::from_secs(1)).as_millis() as u64;
+        assert_eq!([7_000, 7_001, 7_999].map(due_ms), [8_000; 3]);
+    }
 }
