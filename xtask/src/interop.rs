@@ -121,8 +121,13 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
         &|| {
             mixed.check(&[])?;
             structs::decoded_by_go(&peers.structs)?;
-            heading("the datacenter benchmark's own tests");
-            go.test(&workspace_root().join("tests/interop/go"), "./cmd/datacenter")
+            heading("the benchmarks' own tests");
+            let module = workspace_root().join("tests/interop/go");
+            go.test(&module, "./cmd/datacenter")?;
+            if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+                go.test(&module, "./cmd/hotcode")?;
+            }
+            Ok(())
         },
     ])?;
     in_plaintext(client, &server, ["-only", MEASURING])?;
