@@ -35,7 +35,7 @@ cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] 
 cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds N] [--units N] [--limit TIME] [--server PATH]
 
   --report         the figures of docs/performance.md, and its chart docs/datacenter.svg. --only selects among the parts
-                   datacenter, calls, catalog, raft, http, client and proxies
+                   datacenter, real-agents, floor, calls, catalog, raft, http, client, callers and proxies
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
   --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and

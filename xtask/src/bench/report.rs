@@ -11,16 +11,22 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{Options, table};
 use crate::interop::go::Go;
-use crate::interop::servers::workspace_root;
+use crate::interop::servers::{build_floor, workspace_root};
 
 /// Value of `--only` that selects the datacenter, and the name of its program.
 pub(super) const DATACENTER: &str = "datacenter";
+
+/// Name of the part in which the agents are processes too. Like the datacenter, it is measured once.
+const REAL_AGENTS: &str = "real-agents";
+
+/// Name of the part, and of its program, that measures `tests/floor` and neither proconsul nor Consul.
+const FLOOR: &str = "floor";
 
 /// Time after which a part is stopped, so that the other parts still run. It is multiplied by the number of rounds. The
 /// longest round is that of the proxies, in which each program spreads a root rotation over 30 s.
 const ROUND_LIMIT: Duration = Duration::from_secs(200);
 
-/// Time after which the datacenter is stopped.
+/// Time after which a datacenter is stopped.
 const DATACENTER_LIMIT: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Time that a program has to stop its servers and remove their data after SIGTERM.
@@ -33,12 +39,14 @@ pub(super) struct Part {
     heading: &'static str,
     /// Folder in `tests/interop/go/cmd`.
     program: &'static str,
-    /// Arguments before `-proconsul`.
+    /// Arguments before the binaries.
     args: &'static [&'static str],
 }
 
 const PARTS: &[Part] = &[
     Part { name: DATACENTER, heading: "A datacenter", program: DATACENTER, args: &[] },
+    Part { name: REAL_AGENTS, heading: "A datacenter of real agents", program: "realagents", args: &[] },
+    Part { name: FLOOR, heading: "The floor", program: FLOOR, args: &[] },
     Part { name: "calls", heading: "Calls", program: "load", args: &["compare", "-only", "calls"] },
     Part { name: "catalog", heading: "A large catalog", program: "load", args: &["compare", "-only", "catalog"] },
     Part { name: "raft", heading: "Raft", program: "load", args: &["compare", "-only", "raft"] },
@@ -70,12 +78,17 @@ pub(super) fn run(go: &Go, parts: &[&Part], ours: &Path, options: &Options) -> R
     println!("{}", head(&ours, consul.as_deref(), options.quick)?);
 
     // All programs are built first, so that no compiler runs between measurements.
+    let floor = parts.iter().any(|part| part.name == FLOOR).then(build_floor).transpose()?;
     let programs: Vec<_> = parts.iter().map(|part| go.build_program(&module(), part.program)).collect();
     let mut failures = Vec::new();
     for (part, program) in parts.iter().zip(programs) {
         println!("## {}\n", part.heading);
         let started = Instant::now();
-        let outcome = program.and_then(|program| part.run(&program, &ours, consul.as_deref(), options));
+        let binaries = match part.name {
+            FLOOR => [("-floor", floor.as_deref()), ("-consul", None)],
+            _ => [("-proconsul", Some(&*ours)), ("-consul", consul.as_deref())],
+        };
+        let outcome = program.and_then(|program| part.run(&program, binaries, options));
         eprintln!("{}: {:.0} s", part.name, started.elapsed().as_secs_f64());
         if let Err(error) = outcome {
             println!("**This part is incomplete:** {error:#}.\n");
@@ -115,12 +128,13 @@ fn memory_gib() -> Option<f64> {
 }
 
 impl Part {
-    fn run(&self, program: &Path, ours: &Path, consul: Option<&Path>, options: &Options) -> Result<()> {
+    /// Runs the part's program. `binaries` has those that it measures, each with its flag.
+    fn run(&self, program: &Path, binaries: [(&str, Option<&Path>); 2], options: &Options) -> Result<()> {
         let mut command = Command::new("sh");
         command.args(["-c", "ulimit -n $(ulimit -Hn); exec \"$0\" \"$@\""]).arg(program).args(self.args);
-        command.arg("-proconsul").arg(ours).current_dir(module()).stdin(Stdio::null());
-        if let Some(consul) = consul {
-            command.arg("-consul").arg(consul);
+        command.current_dir(module()).stdin(Stdio::null());
+        for (flag, binary) in binaries {
+            command.args(binary.into_iter().flat_map(|binary| [Path::new(flag), binary]));
         }
         if options.quick {
             command.arg("-quick");
@@ -132,6 +146,8 @@ impl Part {
             command.arg("-chart").arg(charts.join("datacenter.svg")).arg("-json").arg(bin.join("datacenter.json"));
             command.args(options.units.iter().flat_map(|agents| ["-agents".to_owned(), agents.to_string()]));
             command.args(options.limit.iter().flat_map(|limit| ["-limit", limit]));
+            DATACENTER_LIMIT
+        } else if self.name == REAL_AGENTS {
             DATACENTER_LIMIT
         } else {
             command.args(["-rounds", &options.rounds.to_string()]);

@@ -2,5 +2,5 @@ package agentproc
 
 import "syscall"
 
-// diesWithParent has the kernel kill a server when the benchmark crashes.
-func diesWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+// DiesWithParent has the kernel kill a server when the benchmark crashes.
+func DiesWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

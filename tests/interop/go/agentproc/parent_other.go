@@ -4,5 +4,5 @@ package agentproc
 
 import "syscall"
 
-// diesWithParent has no means outside Linux.
-func diesWithParent() *syscall.SysProcAttr { return nil }
+// DiesWithParent has no means outside Linux.
+func DiesWithParent() *syscall.SysProcAttr { return nil }

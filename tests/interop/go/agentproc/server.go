@@ -98,7 +98,7 @@ func freePorts(count int) (ports []any) {
 
 func (s *Server) spawn(binary string, args []string) {
 	process, exited := exec.Command(binary, args...), make(chan struct{})
-	process.Stderr, process.SysProcAttr = os.Stderr, diesWithParent()
+	process.Stderr, process.SysProcAttr = os.Stderr, DiesWithParent()
 	process.Env = append(os.Environ(), s.env...)
 	s.started = time.Now()
 	if err := process.Start(); err != nil {

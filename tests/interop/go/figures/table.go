@@ -26,6 +26,13 @@ func Row(name string, figures []float64) {
 	fmt.Printf("| %s |\n", strings.Join(cells, " | "))
 }
 
+// RowUnlessZero prints a row only if proconsul's figure could be measured.
+func RowUnlessZero(name string, figures []float64) {
+	if figures[0] != 0 {
+		Row(name, figures)
+	}
+}
+
 // Median returns the middle figure, or the mean of the two middle figures.
 func Median(figures []float64) float64 {
 	sorted := slices.Sorted(slices.Values(figures))

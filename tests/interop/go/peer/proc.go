@@ -32,9 +32,14 @@ func RSS(pid int) int64 { return status(pid, "VmRSS:") }
 // PeakRSS gives the most resident memory that a process has had, or 0 where that cannot be read.
 func PeakRSS(pid int) int64 { return status(pid, "VmHWM:") }
 
-// status reads a line of /proc/PID/status that is in KiB.
-func status(pid int, name string) int64 {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+// ProportionalRSS gives the resident memory of a process with each shared page divided among its users, so that it can be summed.
+func ProportionalRSS(pid int) int64 { return memoryLine(pid, "smaps_rollup", "Pss:") }
+
+func status(pid int, name string) int64 { return memoryLine(pid, "status", name) }
+
+// memoryLine reads a line that is in KiB from a file of /proc/PID.
+func memoryLine(pid int, file, name string) int64 {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0
 	}

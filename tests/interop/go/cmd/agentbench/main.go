@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"proconsul.test/interop/agentproc"
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/figures"
 )
 
@@ -48,10 +49,20 @@ type measurement struct {
 }
 
 // requests are measured on servers and on client agents.
-var requests = []measurement{
-	{"HTTP key read: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/kv/a")) }},
-	{"HTTP health of 100 instances: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.getter("/v1/health/service/web")) }},
-	{"DNS over UDP, 3 instances: CPU, µs", func(s *server) float64 { return s.cpuPerCall(s.resolver) }},
+var requests = []struct {
+	name string
+	// connect makes one client, and returns the function that sends a request.
+	connect func(*server) func()
+}{
+	{"HTTP key read", func(s *server) func() { return s.getter("/v1/kv/a") }},
+	{"HTTP health of 100 instances", func(s *server) func() { return s.getter("/v1/health/service/web") }},
+	{"DNS over UDP, 3 instances", (*server).resolver},
+}
+
+// cost is that of one request.
+type cost struct {
+	counts.Counts
+	cpuMicroseconds float64
 }
 
 // ofServers are measured once, on new servers of both programs at the same time.
@@ -116,14 +127,20 @@ func together(measure func(*server) float64, servers []*server) []float64 {
 
 // compareRequests measures each kind of request in alternating rounds, and prints the median of each process.
 func compareRequests(servers []*server) {
-	for _, m := range requests {
-		measured := make([][]float64, len(servers))
+	for _, request := range requests {
+		measured := make([][]cost, len(servers))
 		for range rounds {
 			for i, s := range servers {
-				measured[i] = append(measured[i], m.run(s))
+				measured[i] = append(measured[i], s.costOfCall(request.connect))
 			}
 		}
-		figures.Row(m.name, figures.Each(measured, figures.Median))
+		medians := func(figure func(cost) float64) []float64 {
+			return figures.Each(measured, func(costs []cost) float64 { return figures.Median(figures.Each(costs, figure)) })
+		}
+		figures.Row(request.name+": CPU, µs", medians(func(c cost) float64 { return c.cpuMicroseconds }))
+		for _, kind := range counts.Kinds {
+			figures.RowUnlessZero(request.name+": "+kind.Name, medians(func(c cost) float64 { return kind.Of(c.Counts) }))
+		}
 	}
 }
 
@@ -137,33 +154,32 @@ func (s *server) fill() {
 	}
 }
 
-// cpuPerCall runs the calls of several clients for one round. `connect` makes one client.
-func (s *server) cpuPerCall(connect func() func()) float64 {
+// costOfCall runs the calls of several clients for one round.
+func (s *server) costOfCall(connect func(*server) func()) cost {
 	// Each client makes its first call before the round, so that connecting does not count.
 	connected := make([]func(), clients)
 	for i := range connected {
-		connected[i] = connect()
+		connected[i] = connect(s)
 		connected[i]()
 	}
 	var calls atomic.Int64
-	before, end := s.CPU(), time.Now().Add(roundLength)
+	endCount, before, end := counts.Begin(s.PID()), s.CPU(), time.Now().Add(roundLength)
 	agentproc.Together(clients, func(i int) {
 		for ; time.Now().Before(end); calls.Add(1) {
 			connected[i]()
 		}
 	})
-	return float64((s.CPU() - before).Microseconds()) / float64(calls.Load())
+	used := float64((s.CPU() - before).Microseconds())
+	return cost{endCount().Per(float64(calls.Load())), used / float64(calls.Load())}
 }
 
-func (s *server) getter(path string) func() func() {
-	return func() func() {
-		client := &http.Client{Transport: &http.Transport{DisableCompression: true, ResponseHeaderTimeout: time.Minute}}
-		return func() {
-			response := agentproc.Must(client.Get("http://" + s.HTTP + path))
-			defer response.Body.Close()
-			if agentproc.Must(io.Copy(io.Discard, response.Body)) < 50 || response.StatusCode != http.StatusOK {
-				panic(path + ": " + response.Status)
-			}
+func (s *server) getter(path string) func() {
+	client := &http.Client{Transport: &http.Transport{DisableCompression: true, ResponseHeaderTimeout: time.Minute}}
+	return func() {
+		response := agentproc.Must(client.Get("http://" + s.HTTP + path))
+		defer response.Body.Close()
+		if agentproc.Must(io.Copy(io.Discard, response.Body)) < 50 || response.StatusCode != http.StatusOK {
+			panic(path + ": " + response.Status)
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"proconsul.test/interop/counts"
 )
 
 // result is one program at one size.
@@ -37,6 +39,8 @@ type outcome struct {
 	Name string
 	usage
 	counters
+	// Counted is the sum of the servers.
+	Counted counts.Counts
 	// Leader is the position in ServerCPU of the server that led at the start.
 	Leader int
 	// BetweenServers is the bytes on connections between servers that were still open at the end, or -1 if it is unknown.

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/peer"
 )
 
@@ -168,8 +169,8 @@ func (r *run) setUp() error {
 	}
 	r.Connecting = r.monitor.end()
 	if left.Agents > 0 {
-		counts, _, _ := r.collect()
-		return fmt.Errorf("%d agents are not served after %v; errors: %v", left.Agents, connectLimit, counts.Errors)
+		counted, _, _ := r.collect()
+		return fmt.Errorf("%d agents are not served after %v; errors: %v", left.Agents, connectLimit, counted.Errors)
 	}
 	r.logf("connecting took %.1f s and %.1f s of CPU", r.Connecting.Seconds, r.Connecting.CPU)
 	r.calm()
@@ -234,13 +235,13 @@ func (r *run) await(deadline time.Time, ownWrites func() int) (Progress, error) 
 }
 
 // collect returns the workers' reports, and the sum of all counters since the last call.
-func (r *run) collect() (counts counters, reports []Report, err error) {
+func (r *run) collect() (counted counters, reports []Report, err error) {
 	reports, err = ask[Report](r, "Report", true)
-	r.cluster.pool.drain(&counts)
+	r.cluster.pool.drain(&counted)
 	for _, report := range reports {
-		counts.add(report.Counts)
+		counted.add(report.Counts)
 	}
-	return counts, reports, err
+	return counted, reports, err
 }
 
 // prepare gets everything ready for a phase. What it does is not measured, but errors between phases are kept.
@@ -264,8 +265,8 @@ func (r *run) prepare(plan Plan) error {
 			return errors.New("the servers have no leader")
 		}
 	}
-	counts, _, err := r.collect()
-	r.Between.add(counters{Errors: counts.Errors})
+	counted, _, err := r.collect()
+	r.Between.add(counters{Errors: counted.Errors})
 	return err
 }
 
@@ -278,6 +279,7 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 	term, index := c.raftPosition()
 	sentBefore := bytesBetweenServers(c.pool.servers)
 	r.logf("phase %s starts, leader %d", name, c.servers[o.Leader].PID())
+	endCount := counts.Begin(c.pids()...)
 	r.monitor.begin()
 	start := time.Now()
 	if plan.Action == FindLeader {
@@ -295,7 +297,7 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 	if o.Unfinished, err = r.await(start.Add(plan.Length+r.pace.Grace), func() int { return int(own.inFlight.Load()) }); err != nil {
 		return nil, err
 	}
-	o.usage = r.monitor.end()
+	o.usage, o.Counted = r.monitor.end(), endCount()
 	end := time.Now()
 	var reports []Report
 	if o.counters, reports, err = r.collect(); err != nil {

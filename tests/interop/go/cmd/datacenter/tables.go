@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/figures"
 )
 
@@ -164,12 +165,29 @@ var unitCosts = []derived{
 		idle := p[0].ServerCPU[p[0].Leader] / p[0].Seconds * p[1].Seconds
 		return 1e6 * (p[1].ServerCPU[p[1].Leader] - idle) / float64(p[1].Writes)
 	}},
+	{"a zone fails: writes a second", []string{"zone"}, func(_ *result, p []*outcome) float64 { return float64(p[0].Writes) / p[0].Seconds }},
+	{"a zone fails: deliveries of a write", []string{"zone"}, func(_ *result, p []*outcome) float64 {
+		return float64(p[0].Events+p[0].Responses) / float64(p[0].Writes)
+	}},
 	{"a delivered event of the change that all watch: CPU µs", []string{"rest", "broadcast"}, func(_ *result, p []*outcome) float64 {
 		return 1e6 * beyondRest(p[0], p[1]) / float64(p[1].Events)
 	}},
 	{"the same: bytes", []string{"rest", "broadcast"}, func(_ *result, p []*outcome) float64 {
 		return (p[1].sent() - p[0].sent()/p[0].Seconds*p[1].Seconds) / float64(p[1].Events)
 	}},
+}
+
+// countedWrites returns the counts of a deployment's write, less those at rest.
+func countedWrites() (rows []derived) {
+	for _, kind := range counts.Kinds {
+		rows = append(rows, derived{"a write of the deployment: " + kind.Name, []string{"rest", "deploy"}, func(_ *result, p []*outcome) float64 {
+			if kind.Of(p[1].Counted) == 0 {
+				return math.NaN()
+			}
+			return (kind.Of(p[1].Counted) - kind.Of(p[0].Counted)/p[0].Seconds*p[1].Seconds) / float64(p[1].Writes)
+		}})
+	}
+	return rows
 }
 
 // tables returns the markdown for one size.
@@ -195,7 +213,7 @@ func tables(c comparison) string {
 		}
 	}
 	out.WriteString("\n| cost | proconsul | Consul | ratio |\n|---|--:|--:|--:|\n")
-	for _, d := range unitCosts {
+	for _, d := range slices.Concat(unitCosts, countedWrites()) {
 		if ours, theirs := d.of(c.Proconsul), d.of(c.Consul); !math.IsNaN(ours.value) || !math.IsNaN(theirs.value) {
 			fmt.Fprintf(&out, "| %s | %v | %v | %s |\n", d.name, ours, theirs, ratio(ours, theirs))
 		}

@@ -130,7 +130,11 @@ func (c *comparison) measure(l load, clusters []cluster) {
 		}
 	}
 	for _, f := range l.figures {
-		figures.Row(f.label, figures.Each(results, func(rounds []result) float64 {
+		row := figures.Row
+		if f.isOptional {
+			row = figures.RowUnlessZero
+		}
+		row(f.label, figures.Each(results, func(rounds []result) float64 {
 			if f.ofFirstRound {
 				return f.value(rounds[0])
 			}

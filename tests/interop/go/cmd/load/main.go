@@ -17,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/peer"
 )
 
@@ -88,6 +89,9 @@ type result struct {
 	RestMB      float64 `json:"restore_mb_per_s,omitempty"`
 	RestCPU     float64 `json:"restore_cpu_ms,omitempty"`
 	Error       string  `json:"error,omitempty"`
+
+	// Counts are those of one event for one subscriber.
+	Counts counts.Counts `json:"-"`
 }
 
 // scenarios by name. Each prepares its own data.

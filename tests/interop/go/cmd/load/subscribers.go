@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/peer"
 )
 
@@ -109,7 +110,7 @@ func subscribers(o options, r *result) error {
 // measure changes the check for as long as the load lasts.
 func (a *audience) measure(o options, w *peer.Caller, r *result) error {
 	var took []time.Duration
-	cpu, begun := peer.CPU(o.pid), time.Now()
+	endCount, cpu, begun := counts.Begin(o.pid), peer.CPU(o.pid), time.Now()
 	for time.Since(begun) < o.duration {
 		status := []string{"critical", "passing"}[len(took)%2]
 		a.missing.Store(int64(o.units))
@@ -124,6 +125,7 @@ func (a *audience) measure(o options, w *peer.Caller, r *result) error {
 		took = append(took, at.Sub(written))
 	}
 	used := peer.CPU(o.pid) - cpu
+	r.Counts = endCount().Per(float64(len(took) * o.units))
 	time.Sleep(100 * time.Millisecond)
 	if more := a.missing.Load(); more != 0 {
 		return fmt.Errorf("%d events came that no write explains", -more)

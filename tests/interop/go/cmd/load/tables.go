@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"proconsul.test/interop/counts"
 	"proconsul.test/interop/peer"
 )
 
@@ -36,6 +37,8 @@ type figure struct {
 	label        string
 	value        func(result) float64
 	ofFirstRound bool
+	// isOptional is set for a figure that is 0 where it cannot be measured.
+	isOptional bool
 }
 
 var (
@@ -64,11 +67,11 @@ var tables = []table{
 			memoryEach("10,000 identical blocking queries"),
 			figure{label: "10,000 identical blocking queries: time to wake all, ms", value: func(r result) float64 { return r.WakeMs }},
 		)}},
-		{setup: oneServer, loads: []load{newLoad("subscribers", scenario("-scenario subscribers -own -n 1000"),
+		{setup: oneServer, loads: []load{newLoad("subscribers", scenario("-scenario subscribers -own -n 1000"), append([]figure{
 			memoryEach("1,000 subscribers, a connection each"),
-			figure{label: "1,000 subscribers: CPU per event and subscriber, µs", value: func(r result) float64 { return r.EventCPU }},
-			figure{label: "1,000 subscribers: time until all have an event, ms", value: func(r result) float64 { return r.LastMs }},
-		)}},
+			{label: "1,000 subscribers: CPU per event and subscriber, µs", value: func(r result) float64 { return r.EventCPU }},
+			{label: "1,000 subscribers: time until all have an event, ms", value: func(r result) float64 { return r.LastMs }},
+		}, counted("an event for a subscriber")...)...)}},
 	}},
 	{"catalog", "1,000 nodes, 10,000 instances, 20,000 checks, 5,000 tokens", []group{
 		{setup: setup{servers: 1, acls: true}, prepare: func(t turn) { t.run(t.options("-scenario catalog-fill")) }, loads: []load{
@@ -116,6 +119,13 @@ func p99(load string) figure {
 
 func memoryEach(load string) figure {
 	return figure{label: load + ": memory each, bytes", value: func(r result) float64 { return r.RSSUnit }, ofFirstRound: true}
+}
+
+func counted(operation string) (figures []figure) {
+	for _, kind := range counts.Kinds {
+		figures = append(figures, figure{label: operation + ": " + kind.Name, value: func(r result) float64 { return kind.Of(r.Counts) }, isOptional: true})
+	}
+	return figures
 }
 
 func outage(load string) figure {
