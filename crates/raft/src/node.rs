@@ -86,7 +86,7 @@ pub(crate) struct Node {
     /// The state before the first entry.
     empty: Arc<dyn Image>,
     /// Snapshot threshold and interval in effect. They start with the values in `options`.
-    pub(crate) snapshot_policy: Mutex<(u64, std::time::Duration)>,
+    pub(crate) snapshot_policy: Mutex<(u64, Duration)>,
     /// Time of the last warning about a stranger.
     stranger_logged: Mutex<Option<Instant>>,
     /// Held from the decision on a new term or leader until the engine has it.

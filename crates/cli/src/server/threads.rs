@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn a_client_agents_connection_runs_once_for_the_requests_that_are_ready_together() {
         let requests_in_first_write = builder(true).build().unwrap().block_on(async {
-            let ((requests, mut queued), running) = (mpsc::unbounded_channel(), Arc::new(Notify::new()));
+            let ((requests, mut queued), running) = (mpsc::channel(16), Arc::new(Notify::new()));
             let is_running = Arc::clone(&running);
             let connection = tokio::spawn(async move {
                 is_running.notify_one();
@@ -50,7 +50,7 @@ mod tests {
             });
             running.notified().await;
             for requests in vec![requests; 16] {
-                tokio::spawn(async move { requests.send(()) });
+                tokio::spawn(async move { requests.try_send(()) });
             }
             connection.await.unwrap()
         });
