@@ -9,7 +9,8 @@ use anyhow::Result;
 use crate::run::{command, succeed};
 
 /// Packages that no program depends on.
-pub(crate) const INTERNAL: &[&str] = &["proconsul", "proconsul-cli", "proconsul-testkit", "proconsul-tests", "xtask"];
+pub(crate) const INTERNAL: &[&str] =
+    &["proconsul", "proconsul-cli", "proconsul-floor", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Unpacks a commit into a folder of `work`, and returns that folder.
 pub(crate) fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {
