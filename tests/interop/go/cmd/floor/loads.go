@@ -17,7 +17,7 @@ const (
 
 	keyWriteBytes     = 300
 	registrationBytes = 1000
-	eventBytes        = 500
+	eventBytes        = 800
 )
 
 var loads = []load{
@@ -29,8 +29,8 @@ var loads = []load{
 	{"an event for a subscriber", events, false},
 	{"HTTP key read on a server", reads(0, getter, 0, 400), false},
 	{"HTTP key read through a client agent", reads(1, getter, 300, 400), false},
-	{"health of 100 instances through a client agent", reads(1, getter, 130_000, 130_000), false},
-	{"DNS through a client agent", reads(1, resolver, 4000, 100), false},
+	{"health of 100 instances through a client agent", reads(1, getter, 110_000, 67_000), false},
+	{"DNS through a client agent", reads(1, resolver, 3300, 100), false},
 }
 
 // subscribers connects one subscriber for each agent, spread over the servers, and returns a function that waits for so many events.

@@ -3,7 +3,7 @@
 //
 //	go run ./cmd/floor -floor PATH [-rounds N] [-quick]
 //
-// The sizes and rates in loads.go are those of the other benchmarks. All processes run on loopback, and it needs Linux.
+// The sizes and rates in loads.go are about those of the other benchmarks. All processes run on loopback, and it needs Linux.
 package main
 
 import (
