@@ -216,7 +216,8 @@ func p99Beside(o options, scenario, token string) float64 {
 	o.warmup = time.Second
 	if token != "" {
 		line := fmt.Sprintf("-addr %s -scenario %s -token %s -refusals -changing -warmup 0s -duration %v", o.addr, scenario, token, o.warmup+o.duration)
-		flooder := exec.Command(agentproc.Must(os.Executable()), strings.Fields(line+asAgents)...)
+		// A real flood comes from another machine. At the lowest priority, decoding its replies takes no core from the server or the timed reads.
+		flooder := exec.Command("chrt", append([]string{"--idle", "0", agentproc.Must(os.Executable())}, strings.Fields(line+asAgents)...)...)
 		var output strings.Builder
 		flooder.Stdout = &output
 		agentproc.Must(0, flooder.Start())

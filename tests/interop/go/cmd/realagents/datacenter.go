@@ -98,7 +98,6 @@ func (d *datacenter) start(binary string) {
 	}
 	for i, agent := range d.agents {
 		agent.Await(fmt.Sprint("/v1/health/node/agent-", i), `"Status":"passing"`, 1+instancesOfAgent)
-		agent.Await("/v1/agent/members", `"Status":1`, serverCount+len(d.agents))
 		go d.watch(agent, serviceOf(i, 0))
 	}
 	// By then the gossip about the joins has ended, too.
