@@ -2,6 +2,7 @@ package counts
 
 import (
 	"debug/elf"
+	"debug/gosym"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -14,8 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allocators are the functions that Go's and proconsul's allocations go through.
-var allocators = []string{"runtime.mallocgc", "mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"}
+// allocators are the functions that proconsul's allocations go through.
+var allocators = []string{
+	"mi_wmalloc_small", "mi_malloc", "mi_malloc_aligned",
+	"mi_wzalloc_small", "mi_zalloc", "mi_zalloc_aligned",
+	"mi_realloc", "mi_realloc_aligned",
+}
 
 // Begin starts to count for these processes, and returns the function that ends the count.
 func Begin(pids ...int) (end func() Counts) {
@@ -61,20 +66,35 @@ func (c *counter) addAllocators(pid int) {
 		return
 	}
 	defer file.Close()
-	symbols, _ := file.Symbols()
 	text, name := file.Section(".text"), append([]byte(path), 0)
 	var pinner runtime.Pinner
 	pinner.Pin(&name[0])
 	defer pinner.Unpin()
-	for _, symbol := range symbols {
-		if slices.Contains(allocators, symbol.Name) {
-			c.add(pid, unix.PerfEventAttr{
-				Type: uint32(number("/sys/bus/event_source/devices/uprobe/type")),
-				Ext1: uint64(uintptr(unsafe.Pointer(&name[0]))),
-				Ext2: symbol.Value - text.Addr + text.Offset,
-			})
+	for _, address := range allocatorAddresses(file) {
+		c.add(pid, unix.PerfEventAttr{
+			Type: uint32(number("/sys/bus/event_source/devices/uprobe/type")),
+			Ext1: uint64(uintptr(unsafe.Pointer(&name[0]))),
+			Ext2: address - text.Addr + text.Offset,
+		})
+	}
+}
+
+func allocatorAddresses(file *elf.File) (addresses []uint64) {
+	// A Go program has this table even without its symbols.
+	if section := file.Section(".gopclntab"); section != nil {
+		lines, _ := section.Data()
+		table, err := gosym.NewTable(nil, gosym.NewLineTable(lines, file.Section(".text").Addr))
+		if err == nil && table.LookupFunc("runtime.mallocgc") != nil {
+			addresses = append(addresses, table.LookupFunc("runtime.mallocgc").Entry)
 		}
 	}
+	symbols, _ := file.Symbols()
+	for _, symbol := range symbols {
+		if slices.Contains(allocators, symbol.Name) {
+			addresses = append(addresses, symbol.Value)
+		}
+	}
+	return addresses
 }
 
 func (c counter) read() (sum float64) {
