@@ -8,7 +8,7 @@ const SCRIPT: &str = "hot-code.ld";
 fn main() {
     println!("cargo::rerun-if-changed={SCRIPT}");
     let variable = |name| env::var(name).unwrap_or_default();
-    // The script is for LLD, which Rust brings along and uses for this target. gold and mold reject it, and GNU ld is slow with it.
+    // The script is for LLD, which Rust brings along and uses for this target. Not every linker reads such a script.
     let has_lld =
         variable("TARGET") == "x86_64-unknown-linux-gnu" && !chooses_linker(&variable("CARGO_ENCODED_RUSTFLAGS"));
     if variable("PROFILE") == "release" && has_lld && variable("RUSTC_LINKER").is_empty() {

@@ -30,7 +30,8 @@ impl AuditLog {
     }
 }
 
-// Configurations hold a log, and released ones are unwind safe. A panic leaves nothing half done here: a line is passed on whole.
+// Released configuration types hold an `AuditLog` and must stay unwind safe. A panic leaves no partial state here, because each line is
+// written with one call.
 impl UnwindSafe for AuditLog {}
 impl RefUnwindSafe for AuditLog {}
 

@@ -81,9 +81,9 @@ pub struct TokenCounts {
     pub reads: u64,
     /// Other calls.
     pub writes: u64,
-    /// Those of the calls that lacked a permission.
+    /// Number of calls that were denied for lack of a permission.
     pub denied: u64,
-    /// Those of the calls that exceeded the token's rate.
+    /// Number of calls that exceeded the token's rate limit.
     pub limited: u64,
     /// Blocking queries and streams that are open now.
     pub open: u64,

@@ -13,7 +13,7 @@ use super::{
     tree::Value,
 };
 
-/// The keys that the `token` blocks have set, by accessor ID. The others are those of `limits.token_limits`, whichever file has them.
+/// The keys that the `token` blocks have set, by accessor ID. A key that a block omits comes from `limits.token_limits`, in any file.
 pub(super) type TokenOverrides = BTreeMap<String, Override>;
 
 #[derive(Clone, Copy, Default)]

@@ -222,13 +222,13 @@ impl<D: Delegate> Memberlist<D> {
         self.gossip_rests_since.filter(|_| self.has_gossip()).or_else(|| self.timers.next())
     }
 
-    /// Returns true if there is something to gossip, and another member to tell it to.
+    /// Returns true if a broadcast is queued, and the pool has another member to send it to.
     fn has_gossip(&self) -> bool {
         self.table.len() > 1 && (self.broadcasts.len() > 0 || self.delegate.may_have_broadcasts())
     }
 
-    /// Ends the rest of gossip if there is something to send. The next round comes when it would have come without the rest, so news
-    /// spread at memberlist's pace.
+    /// Sets the gossip timer again if a broadcast is queued. The next round is due at the same time as if the timer had kept running, so
+    /// updates spread at memberlist's pace.
     fn resume_gossip(&mut self, now: Instant) {
         let Some(since) = self.gossip_rests_since.filter(|_| self.has_gossip()) else { return };
         let interval = self.config.gossip_interval;

@@ -88,7 +88,7 @@ impl Attribution {
 /// Counts a call whose token was resolved with this result. An unknown token is left to the handler, whose error ends a client's retries.
 ///
 /// # Errors
-/// The token has exceeded its rate. The status is that of the server's own limits.
+/// The token has exceeded its rate. The status is the same as for `limits.request_limits`.
 pub(crate) async fn count(
     context: &Context,
     rights: &Result<Rights, Fault>,

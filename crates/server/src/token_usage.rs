@@ -1,4 +1,4 @@
-//! `ACL.TokenUsage`: this server's counts, merged with those of every other server that gossip knows.
+//! `ACL.TokenUsage`: this server's counts, merged with the counts of every other server in the gossip pools.
 mod file; // the counts across restarts
 
 use std::{

@@ -33,10 +33,12 @@ pub(super) fn task(
     let mut thresholds = Thresholds::new(&spec.definition);
     let first_run_within = spec.first_run_within.map_or(interval, |within| within.min(interval));
     async move {
-        let (mut pause, mut tick) = (first_run_within.mul_f64(fastrand::f64()), TICK);
+        let mut pause = first_run_within.mul_f64(fastrand::f64());
+        let mut tick = TICK;
         loop {
             sleep_until(epoch + nearest_multiple(epoch.elapsed() + pause, tick)).await;
-            (pause, tick) = (interval, tick_of(interval));
+            pause = interval;
+            tick = tick_of(interval);
             // Between runs the task holds no state of a connection.
             let outcome = Box::pin(probe.run(&tls)).await;
             match if outcome.skips_thresholds { Some(outcome.status) } else { thresholds.count(outcome.status) } {

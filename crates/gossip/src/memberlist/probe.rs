@@ -28,7 +28,7 @@ pub(super) struct Probe {
     deadline: Instant,
     /// Members that were asked to probe it, and will say so if they get no answer; `None`: the direct probe runs.
     indirect: Option<Indirect>,
-    /// They are cancelled by an answer, so that they do not wake the member for nothing.
+    /// The timeouts of the probe. An ack cancels them, so that they do not wake an idle member.
     timers: [TimerId; 2],
 }
 
