@@ -3,6 +3,7 @@
 //! openraft matches logs, counts votes, commits, and tracks replication. Its clock is off: heartbeats, leases, pre-votes and
 //! transfers are [`node`](crate::node)'s, because they must be compatible with Go's servers.
 mod applier; // committed entries and snapshots for the state machine
+mod bursts; // predicts whether a write is followed by another
 mod log_store; // the log and the vote
 mod network; // requests to other servers
 mod runtime; // tokio, with wake-ups in a fixed order

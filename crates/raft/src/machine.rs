@@ -32,6 +32,14 @@ pub trait StateMachine: Send + Sync + 'static {
         job();
     }
 
+    /// True if applying these entries usually costs less than waking another thread for them. On a [`RaftRuntime`](crate::RaftRuntime)
+    /// they are then applied without [`schedule`](Self::schedule), unless later entries are on their way or light entries have been slow
+    /// lately. A wrong guess delays heartbeats and votes by 25 ms at most.
+    fn are_light(&self, entries: &[Entry]) -> bool {
+        let _none_is_light = entries;
+        false
+    }
+
     /// Returns the state after the last applied entry. The next entry waits for this call.
     fn image(&self) -> Arc<dyn Image>;
 

@@ -1,4 +1,4 @@
-//! A runtime for Raft that syncs the log on its own thread, as long as that is quick.
+//! A runtime for Raft that syncs the log and applies light entries on its own thread, as long as that is quick.
 //!
 //! Handing a job to another thread and taking its result back wakes two threads, which costs more CPU than the sync of a small
 //! append. But a job that blocks the runtime also blocks heartbeats and votes, and no sync is known to be quick before it is done.
@@ -6,9 +6,7 @@
 //! So two threads share one single-threaded runtime. The *driver* runs its tasks. When they are all waiting and a job is queued, the
 //! driver leaves the runtime, runs the job, and returns. The other thread is the *standby*. If a job lasts [`TAKEOVER_DELAY`], the
 //! standby becomes the driver, and the stalled thread becomes the standby once its job has ended. If jobs have been slow lately,
-//! they go to other threads from the start, so a slow disk runs in parallel with replication.
-//!
-//! Entries are never applied here: a caller decides what an entry costs.
+//! they go to other threads from the start, so a slow disk runs in parallel with replication. Each [`JobKind`] is judged by itself.
 use std::{
     cell::OnceCell,
     collections::VecDeque,
@@ -43,8 +41,9 @@ thread_local! {
 
 /// A single-threaded tokio runtime for one server. Its tasks end when this is dropped.
 ///
-/// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log without a hand-over to another thread. If a
-/// sync takes 25 ms, a second thread takes the runtime's tasks over.
+/// A server that is [started](crate::Raft::start) by a task of this runtime syncs its log, and applies
+/// [light](crate::StateMachine::are_light) entries, without a hand-over to another thread. If such a job takes 25 ms, a second thread takes
+/// the runtime's tasks over.
 pub struct RaftRuntime {
     handle: Handle,
     jobs: InlineJobs,
@@ -117,10 +116,18 @@ impl InlineJobs {
     }
 }
 
-/// Runs a blocking job: on the driver of `inline` if jobs have been brief, and otherwise wherever `elsewhere` puts it. The
+/// Kinds of jobs. Quick entries must not hide a slow disk, so each kind has its own average duration.
+#[derive(Clone, Copy)]
+pub(crate) enum JobKind {
+    Append,
+    Apply,
+}
+
+/// Runs a blocking job: on the driver of `inline` if jobs of its kind have been brief, and otherwise wherever `elsewhere` puts it. The
 /// receiver fails if the job panics or is dropped.
 pub(crate) fn dispatch<T: Send + 'static>(
     inline: Option<&InlineJobs>,
+    kind: JobKind,
     job: impl FnOnce() -> T + Send + 'static,
     elsewhere: impl FnOnce(Action),
 ) -> oneshot::Receiver<T> {
@@ -131,11 +138,12 @@ pub(crate) fn dispatch<T: Send + 'static>(
     };
     let timing = Arc::clone(shared);
     let timed: Job = Box::new(move || {
-        let (began, output) = (Instant::now(), job());
-        timing.average.record(began.elapsed());
+        let began = Instant::now();
+        let output = job();
+        timing.average(kind).record(began.elapsed());
         Box::new(move || drop(done.send(output)))
     });
-    if shared.average.is_brief() {
+    if shared.average(kind).is_brief() {
         shared.enqueue(timed);
     } else {
         elsewhere(Box::new(move || timed()()));
@@ -166,12 +174,13 @@ struct Shared {
     queued: Notify,
     /// Wakes a standby that waits without a deadline.
     standby: Condvar,
-    average: AverageDuration,
+    average_append: AverageDuration,
+    average_apply: AverageDuration,
 }
 
 #[derive(Default)]
 struct Turns {
-    /// Bounded by the senders: a server has one job at a time.
+    /// Bounded by the senders: a server has one job of each kind at a time.
     queue: VecDeque<Job>,
     /// Time at which the driver last began a job.
     began: Option<Instant>,
@@ -194,6 +203,13 @@ enum Activity {
 }
 
 impl Shared {
+    fn average(&self, kind: JobKind) -> &AverageDuration {
+        match kind {
+            JobKind::Append => &self.average_append,
+            JobKind::Apply => &self.average_apply,
+        }
+    }
+
     fn enqueue(&self, job: Job) {
         let mut turns = self.turns.lock();
         if !turns.is_closed {
@@ -292,7 +308,11 @@ mod tests {
     }
 
     fn run<T: Send + 'static>(jobs: &InlineJobs, job: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
-        dispatch(Some(jobs), job, |job| drop(thread::Builder::new().name("other".into()).spawn(job).unwrap()))
+        dispatch(Some(jobs), JobKind::Append, job, on_other_thread)
+    }
+
+    fn on_other_thread(job: Action) {
+        thread::Builder::new().name("other".into()).spawn(job).unwrap();
     }
 
     fn thread_name() -> String {
@@ -324,7 +344,9 @@ mod tests {
     #[test]
     fn slow_jobs_go_to_other_threads_until_they_are_brief_again() {
         on_runtime(|jobs| async move {
-            (0..3).for_each(|_| jobs.0.average.record(TAKEOVER_DELAY));
+            (0..3).for_each(|_| jobs.0.average_append.record(TAKEOVER_DELAY));
+            let other_kind = dispatch(Some(&jobs), JobKind::Apply, thread_name, on_other_thread);
+            assert_eq!(other_kind.await.unwrap(), "lane");
             assert_eq!(run(&jobs, thread_name).await.unwrap(), "other");
             while run(&jobs, thread_name).await.unwrap() != "lane" {}
         });

@@ -18,14 +18,14 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, log_id, position};
+use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, bursts::Bursts, log_id, position};
 use crate::{
     Position,
     node::{Peer, Replica},
 };
 
-/// Time for which a new commit index waits for the next entries, to travel with them. It waits only if the last entries came within
-/// this time: sparse writes reach the followers' state machines at once.
+/// Time for which a new commit index waits for the next entries, to travel with them. It waits only if [`Bursts`] expects them within
+/// this time: sparse writes, and the last write of a burst, reach the followers' state machines at once.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// Pause of a follower that the quorum does not need, during a flood of writes.
@@ -77,8 +77,7 @@ pub(crate) struct Link {
     delivered: Option<Position>,
     /// Time at which the last request ended, if it had no entries.
     idle_since: Option<Instant>,
-    /// The last entries came within [`COMMIT_DELAY`] of the commit before them.
-    is_busy: bool,
+    bursts: Bursts,
     flood: Flood,
     /// The next request waits for [`SURPLUS_PAUSE`].
     is_surplus: bool,
@@ -96,7 +95,7 @@ impl RaftNetworkFactory<Types> for Adapter {
             acknowledged: Position::default(),
             delivered: None,
             idle_since: None,
-            is_busy: false,
+            bursts: Bursts::default(),
             flood: Flood::default(),
             is_surplus: false,
         }
@@ -109,9 +108,9 @@ impl Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     {
-        if std::mem::take(&mut self.is_surplus) {
+        let has_paused = std::mem::take(&mut self.is_surplus);
+        if has_paused {
             sleep(SURPLUS_PAUSE).await;
-            self.is_busy = false;
         }
         loop {
             let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await else {
@@ -121,12 +120,18 @@ impl Link {
                 }
             };
             let mut request = request?;
-            if request.entries.is_empty() && self.is_busy {
-                request = timeout(COMMIT_DELAY, requests.next()).await.ok().flatten().unwrap_or(request);
+            if request.entries.is_empty() && self.bursts.expects_entries() && !has_paused {
+                match timeout(COMMIT_DELAY, requests.next()).await {
+                    Ok(Some(next)) => request = next,
+                    Ok(None) | Err(_) => self.bursts.record_end(),
+                }
             }
             let last = request.entries.last().map(|entry| position(entry.log_id));
             if last.is_some() {
-                self.is_busy = self.idle_since.is_none_or(|since| since.elapsed() <= COMMIT_DELAY);
+                if self.idle_since.is_some_and(|since| since.elapsed() > COMMIT_DELAY) {
+                    self.bursts.record_end();
+                }
+                self.bursts.record_entries();
                 self.flood.record(&request.entries);
             }
             let result = self.append(request).await;

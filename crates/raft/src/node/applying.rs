@@ -4,34 +4,44 @@
 //! snapshot is held back until the leader has shown that it is committed, and readers see the earlier state meanwhile.
 use std::{io, sync::Arc};
 
-use tokio::{sync::oneshot, time::Instant};
+use tokio::time::Instant;
 
 use super::{Node, elapsed_ms};
-use crate::{Entry, Error, Image, Output, Position, state::State, storage::SnapshotMeta};
+use crate::{
+    Entry, Error, Image, Output, Position,
+    runtime::{JobKind, dispatch},
+    state::State,
+    storage::SnapshotMeta,
+};
 
 /// Content of the snapshot that is held back, if there is one.
 pub(super) type HeldBack = Option<Arc<dyn Image>>;
 
 impl Node {
-    /// Applies committed entries where the state machine schedules it, and calls `respond` there with their outputs. An entry that
-    /// cannot be applied stops the server.
+    /// Applies committed entries, and calls `respond` on the same thread with their outputs. An entry that cannot be applied stops the
+    /// server.
+    ///
+    /// Light entries at the end of the log are applied on Raft's thread, which has nothing else to do then. All others are applied where the
+    /// state machine schedules them, in parallel with the sync of the next entries.
     pub(crate) async fn apply(
         self: &Arc<Self>,
         entries: Vec<Entry>,
         awaited: Vec<bool>,
         respond: impl FnOnce(Vec<Output>) + Send + 'static,
     ) -> io::Result<()> {
-        if entries.is_empty() {
-            return Ok(());
-        }
-        let (mut held, node) = (Arc::clone(&self.applying).lock_owned().await, Arc::clone(self));
-        let (done, result) = oneshot::channel();
-        self.machine.schedule(Box::new(move || {
+        let Some(last) = entries.last() else { return Ok(()) };
+        let mut held = Arc::clone(&self.applying).lock_owned().await;
+        let ends_log = self.state().tail.last() == last.position();
+        let inline =
+            self.inline_jobs.as_ref().filter(|_| ends_log && held.is_none() && self.machine.are_light(&entries));
+        let node = Arc::clone(self);
+        let job = move || {
             let _runtime = node.runtime.enter();
             let outputs = node.apply_now(&mut held, &entries, &awaited);
             drop(held);
-            drop(done.send(outputs.map(respond)));
-        }));
+            outputs.map(respond)
+        };
+        let result = dispatch(inline, JobKind::Apply, job, |job| self.machine.schedule(job));
         let lost = "the state machine did not finish applying entries; start the server again";
         result.await.unwrap_or_else(|_| Err(self.fail(io::Error::other(lost))))
     }

@@ -10,7 +10,7 @@ use tokio::{
 use super::{Node, UNFINISHED, offload};
 use crate::{
     Entry, Error, Position,
-    runtime::dispatch,
+    runtime::{JobKind, dispatch},
     storage::{Log, LogReader, Vote},
 };
 
@@ -105,7 +105,7 @@ impl Node {
             let inline = self.inline_jobs.as_ref().filter(|_| operation.is_small_append());
             let began = tokio::time::Instant::now();
             let job = move || (operation.run(&mut log), operation, log);
-            let written = dispatch(inline, job, |job| self.disk.offload(job)).await;
+            let written = dispatch(inline, JobKind::Append, job, |job| self.disk.offload(job)).await;
             let (result, operation, returned) = written.map_err(|_| io::Error::other(UNFINISHED))?;
             log = returned;
             match result {

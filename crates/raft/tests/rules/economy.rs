@@ -62,6 +62,28 @@ async fn the_commit_index_of_dense_writes_travels_with_the_next_entries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn in_pairs_of_writes_the_first_commit_index_travels_with_the_second_write_and_the_second_waits_for_nothing() {
+    let lab = Lab::leader().await;
+    let settle = async || {
+        // The other tasks run, and the clock stands still.
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+    };
+    let mut is_known = Vec::new();
+    for _ in 0..10 {
+        sleep(TICK * 2).await;
+        is_known.clear();
+        for command in ["register", "deregister"] {
+            let index = lab.write(command).await;
+            settle().await;
+            is_known.push(lab.peers.get("a").committed == index);
+        }
+    }
+    assert_eq!(is_known, [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn in_a_flood_the_follower_that_the_quorum_does_not_need_gets_fewer_requests() {
     let lab = Lab::leader().await;
     lab.peers.get("b").latency = MS * 2;

@@ -5,6 +5,7 @@ mod durability; // deposed leaders, old snapshots, entries that cannot be applie
 mod economy; // messages, syncs and waits that a server does without
 mod go_rules; // expectations of hashicorp/raft's servers
 mod lab; // the server under test
+mod light_entries; // entries that are applied on Raft's own thread
 mod link; // a peer's end of a connection, and its messages
 mod machine; // a list of commands
 mod peer; // a follower that behaves as Go's

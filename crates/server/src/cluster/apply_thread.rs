@@ -3,6 +3,7 @@ use std::{
     io,
     sync::{
         Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
         mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
     thread,
@@ -20,39 +21,62 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Jobs that wait for the thread. Raft schedules one at a time; further committed entries wait in its log.
 const JOBS_MAX: usize = 1;
 
-/// A state machine whose entries are applied on the thread `apply`, which ends when this is dropped.
+/// Types of the commands that agents and their clients write all day, and that usually change a few rows.
+const LIGHT_TYPES: [MessageType; 5] = [
+    MessageType::Register,
+    MessageType::Deregister,
+    MessageType::Kvs,
+    MessageType::Session,
+    MessageType::CoordinateBatchUpdate,
+];
+
+/// Most entries that are light together.
+const LIGHT_ENTRIES_MAX: usize = 4;
+
+/// Size of the largest light entry.
+const LIGHT_ENTRY_BYTES_MAX: usize = 16 << 10;
+
+/// A state machine whose entries are applied on the thread `apply`, unless they are light. The thread ends when this is dropped.
 pub(super) struct OnApplyThread<M> {
     machine: Arc<M>,
     jobs: SyncSender<Job>,
+    /// Time for which entries were applied in the current period, on any thread.
+    busy_micros: Arc<AtomicU64>,
 }
 
 impl<M> OnApplyThread<M> {
     pub(super) fn start(machine: Arc<M>) -> io::Result<Self> {
         let (jobs, queue) = sync_channel::<Job>(JOBS_MAX);
-        thread::Builder::new().name("apply".into()).spawn(move || run(&queue))?;
-        Ok(Self { machine, jobs })
+        let started = Self { machine, jobs, busy_micros: Arc::default() };
+        let busy_micros = Arc::clone(&started.busy_micros);
+        thread::Builder::new().name("apply".into()).spawn(move || run(&queue, &busy_micros))?;
+        Ok(started)
     }
 }
 
-/// Runs jobs until their sender is gone, and records the thread's saturation.
-fn run(queue: &Receiver<Job>) {
-    let (mut period_began, mut busy) = (Instant::now(), Duration::ZERO);
+/// Runs jobs until their sender is gone, and records the state machine's saturation.
+fn run(queue: &Receiver<Job>, busy_micros: &AtomicU64) {
+    let mut period_began = Instant::now();
     loop {
         match queue.recv_timeout(SATURATION_PERIOD) {
-            Ok(job) => {
-                let began = Instant::now();
-                job();
-                busy += began.elapsed();
-            }
+            Ok(job) => job(),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
         let elapsed = period_began.elapsed();
         if elapsed >= SATURATION_PERIOD {
+            let busy = Duration::from_micros(busy_micros.swap(0, Relaxed));
             record_saturation(&metric::RAFT_THREAD_FSM_SATURATION, busy, elapsed);
-            (period_began, busy) = (period_began + elapsed, Duration::ZERO);
+            period_began += elapsed;
         }
     }
+}
+
+fn is_light(entry: &Entry) -> bool {
+    entry.kind == Entry::COMMAND
+        && entry.extensions.is_empty()
+        && entry.data.len() <= LIGHT_ENTRY_BYTES_MAX
+        && LIGHT_TYPES.iter().any(|&light| entry.data.first() == Some(&light.into()))
 }
 
 impl<M: StateMachine> StateMachine for OnApplyThread<M> {
@@ -64,12 +88,19 @@ impl<M: StateMachine> StateMachine for OnApplyThread<M> {
     fn apply_awaited(&self, entries: &[Entry], awaited: &[bool]) -> Result<Vec<Output>, String> {
         let may_be_transaction =
             |entry: &Entry| entry.data.first() == Some(&MessageType::Txn.into()) || !entry.extensions.is_empty();
-        let (mut outputs, mut awaited) = (Vec::with_capacity(entries.len()), awaited.iter());
+        let began = Instant::now();
+        let mut outputs = Vec::with_capacity(entries.len());
+        let mut awaited = awaited.iter();
         for run in entries.split_inclusive(may_be_transaction) {
             let applied = self.machine.apply(run)?.into_iter().zip(&mut awaited);
             outputs.extend(applied.map(|(output, is_awaited)| if *is_awaited { output } else { Box::new(()) }));
         }
+        self.busy_micros.fetch_add(began.elapsed().as_micros() as u64, Relaxed);
         Ok(outputs)
+    }
+
+    fn are_light(&self, entries: &[Entry]) -> bool {
+        entries.len() <= LIGHT_ENTRIES_MAX && entries.iter().all(is_light)
     }
 
     fn schedule(&self, job: Job) {
@@ -106,6 +137,22 @@ mod tests {
         let (done, name) = sync_channel(1);
         machine().schedule(Box::new(move || done.send(thread::current().name().map(str::to_owned)).unwrap()));
         assert_eq!(name.recv().unwrap().as_deref(), Some("apply"));
+    }
+
+    #[test]
+    fn only_a_few_small_commands_of_everyday_types_are_light() {
+        let command = |kind: MessageType, bytes| Entry { data: vec![kind.into(); bytes].into(), ..Entry::default() };
+        let write = command(MessageType::Kvs, 100);
+        for (entries, expected) in [
+            (vec![write.clone(), command(MessageType::Register, LIGHT_ENTRY_BYTES_MAX)], true),
+            (vec![write.clone(), command(MessageType::Txn, 100)], false),
+            (vec![command(MessageType::Kvs, LIGHT_ENTRY_BYTES_MAX + 1)], false),
+            (vec![Entry { extensions: "the last chunk".into(), ..write.clone() }], false),
+            (vec![Entry { kind: Entry::BARRIER, ..write.clone() }], false),
+            (vec![write; LIGHT_ENTRIES_MAX + 1], false),
+        ] {
+            assert_eq!(machine().are_light(&entries), expected, "{entries:?}");
+        }
     }
 
     #[test]
