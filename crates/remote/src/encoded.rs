@@ -13,9 +13,10 @@ use proconsul_structs::{
 };
 use proconsul_types::MethodRow;
 
-/// Encoded default options and facts. Their keys are the fields that a request or a reply has by embedding them.
-static OPTIONS: LazyLock<Vec<u8>> = LazyLock::new(|| to_vec(&QueryOptions::default()).unwrap_or_default());
-static META: LazyLock<Vec<u8>> = LazyLock::new(|| to_vec(&QueryMeta::default()).unwrap_or_default());
+/// Encoded keys of the fields that a request has by embedding the options, and a reply by embedding the facts.
+static OPTIONS: LazyLock<Vec<Box<[u8]>>> =
+    LazyLock::new(|| keys(&to_vec(&QueryOptions::default()).unwrap_or_default()));
+static META: LazyLock<Vec<Box<[u8]>>> = LazyLock::new(|| keys(&to_vec(&QueryMeta::default()).unwrap_or_default()));
 
 /// What a query reads and with whose permissions: a request without its wishes for waiting, consistency and caching.
 ///
@@ -86,11 +87,15 @@ impl Hash for QueryKey {
 }
 
 impl Fields {
-    /// Copies the fields of `map` whose keys are not in the map `except`.
-    fn of(map: &[u8], except: &[u8]) -> Option<Self> {
-        let (except, mut count, mut bytes) = (entries(except)?, 0, Vec::new());
-        for (key, value) in entries(map)? {
-            if except.iter().all(|(other, _)| *other != key) {
+    /// Copies the fields of `map` whose encoded keys are not in `except`.
+    fn of(map: &[u8], except: &[Box<[u8]>]) -> Option<Self> {
+        let (entries, mut rest) = map_header(map)?;
+        let mut count = 0;
+        let mut bytes = Vec::with_capacity(rest.len());
+        for _ in 0..entries {
+            let key = next_value(&mut rest)?;
+            let value = next_value(&mut rest)?;
+            if except.iter().all(|other| **other != *key) {
                 count += 1;
                 bytes.extend_from_slice(key);
                 bytes.extend_from_slice(value);
@@ -120,10 +125,10 @@ fn map_header(map: &[u8]) -> Option<(usize, &[u8])> {
     }
 }
 
-/// Returns the encoded keys and values of a map.
-fn entries(map: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
-    let (count, mut rest) = map_header(map)?;
-    (0..count).map(|_| Some((next_value(&mut rest)?, next_value(&mut rest)?))).collect()
+/// Returns the encoded keys of a map.
+fn keys(map: &[u8]) -> Vec<Box<[u8]>> {
+    let (_, mut rest) = map_header(map).unwrap_or_default();
+    std::iter::from_fn(|| next_value(&mut rest)).step_by(2).map(Box::from).collect()
 }
 
 fn next_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
