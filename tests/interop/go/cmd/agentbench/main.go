@@ -59,12 +59,6 @@ var requests = []struct {
 	{"DNS over UDP, 3 instances", (*server).resolver},
 }
 
-// cost is that of one request.
-type cost struct {
-	counts.Counts
-	cpuMicroseconds float64
-}
-
 // ofServers are measured once, on new servers of both programs at the same time.
 var ofServers = []measurement{
 	{"5,000 blocking queries, a connection each: memory each, bytes", waitingQuery},
@@ -128,18 +122,18 @@ func together(measure func(*server) float64, servers []*server) []float64 {
 // compareRequests measures each kind of request in alternating rounds, and prints the median of each process.
 func compareRequests(servers []*server) {
 	for _, request := range requests {
-		measured := make([][]cost, len(servers))
+		measured := make([][]counts.Cost, len(servers))
 		for range rounds {
 			for i, s := range servers {
 				measured[i] = append(measured[i], s.costOfCall(request.connect))
 			}
 		}
-		medians := func(figure func(cost) float64) []float64 {
-			return figures.Each(measured, func(costs []cost) float64 { return figures.Median(figures.Each(costs, figure)) })
+		medians := func(figure func(counts.Cost) float64) []float64 {
+			return figures.Each(measured, func(costs []counts.Cost) float64 { return figures.Median(figures.Each(costs, figure)) })
 		}
-		figures.Row(request.name+": CPU, µs", medians(func(c cost) float64 { return c.cpuMicroseconds }))
+		figures.Row(request.name+": CPU, µs", medians(func(c counts.Cost) float64 { return c.CPUMicroseconds }))
 		for _, kind := range counts.Kinds {
-			figures.RowUnlessZero(request.name+": "+kind.Name, medians(func(c cost) float64 { return kind.Of(c.Counts) }))
+			figures.RowUnlessZero(request.name+": "+kind.Name, medians(func(c counts.Cost) float64 { return kind.Of(c.Counts) }))
 		}
 	}
 }
@@ -155,22 +149,14 @@ func (s *server) fill() {
 }
 
 // costOfCall runs the calls of several clients for one round.
-func (s *server) costOfCall(connect func(*server) func()) cost {
+func (s *server) costOfCall(connect func(*server) func()) counts.Cost {
 	// Each client makes its first call before the round, so that connecting does not count.
 	connected := make([]func(), clients)
 	for i := range connected {
 		connected[i] = connect(s)
 		connected[i]()
 	}
-	var calls atomic.Int64
-	endCount, before, end := counts.Begin(s.PID()), s.CPU(), time.Now().Add(roundLength)
-	agentproc.Together(clients, func(i int) {
-		for ; time.Now().Before(end); calls.Add(1) {
-			connected[i]()
-		}
-	})
-	used := float64((s.CPU() - before).Microseconds())
-	return cost{endCount().Per(float64(calls.Load())), used / float64(calls.Load())}
+	return counts.Measure(counts.Calls(connected, roundLength), s.PID())
 }
 
 func (s *server) getter(path string) func() {

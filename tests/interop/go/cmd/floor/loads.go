@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"proconsul.test/interop/agentproc"
+	"proconsul.test/interop/counts"
 )
 
 const (
@@ -133,16 +134,7 @@ func reads(clientAgents int, connect reader, replyBytes, responseBytes int) func
 			clients = append(clients, connect(s, measured[0], fmt.Sprintf("/%d/%d/", replyBytes, responseBytes)))
 			clients[i]()
 		}
-		return measured, func() int {
-			var calls atomic.Int64
-			end := time.Now().Add(roundLength)
-			agentproc.Together(readers, func(i int) {
-				for ; time.Now().Before(end); calls.Add(1) {
-					clients[i]()
-				}
-			})
-			return int(calls.Load())
-		}
+		return measured, counts.Calls(clients, roundLength)
 	}
 }
 

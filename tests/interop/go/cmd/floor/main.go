@@ -15,7 +15,6 @@ import (
 	"proconsul.test/interop/agentproc"
 	"proconsul.test/interop/counts"
 	"proconsul.test/interop/figures"
-	"proconsul.test/interop/peer"
 )
 
 var roundLength = time.Second
@@ -25,12 +24,6 @@ type load struct {
 	name  string
 	setUp func(*site) (measured []*process, round func() int)
 	isTLS bool
-}
-
-// cost is that of one operation.
-type cost struct {
-	counts.Counts
-	cpuMicroseconds float64
 }
 
 func main() {
@@ -64,21 +57,13 @@ func (l load) measure(binary string, rounds int) {
 	for _, p := range measured {
 		pids = append(pids, p.Process.Pid)
 	}
-	cpu := func() (sum time.Duration) {
-		for _, pid := range pids {
-			sum += peer.CPU(pid)
-		}
-		return sum
-	}
-	var costs []cost
+	var costs []counts.Cost
 	for range rounds {
-		endCount, before := counts.Begin(pids...), cpu()
-		operations := float64(round())
-		costs = append(costs, cost{endCount().Per(operations), float64((cpu() - before).Microseconds()) / operations})
+		costs = append(costs, counts.Measure(round, pids...))
 	}
-	median := func(figure func(cost) float64) string {
+	median := func(figure func(counts.Cost) float64) string {
 		return figures.Number(figures.Median(figures.Each(costs, figure)))
 	}
-	fmt.Printf("| %s | %s | %s | %s |\n", l.name, median(func(c cost) float64 { return c.cpuMicroseconds }),
-		median(func(c cost) float64 { return c.SystemCalls }), median(func(c cost) float64 { return c.Switches }))
+	fmt.Printf("| %s | %s | %s | %s |\n", l.name, median(func(c counts.Cost) float64 { return c.CPUMicroseconds }),
+		median(func(c counts.Cost) float64 { return c.SystemCalls }), median(func(c counts.Cost) float64 { return c.Switches }))
 }
