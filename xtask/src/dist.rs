@@ -11,15 +11,18 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
     interop::servers::{Profile, build_proconsul, workspace_root},
+    pgo,
     run::succeed,
 };
 
 const USAGE: &str = "\
-cargo xtask dist [--binary PATH] [--out DIR]
+cargo xtask dist [--pgo | --binary PATH] [--out DIR]
 
 Builds the stripped release binary, and writes a .tar.gz and a .deb with it, its systemd unit, manual page and shell completions.
 Needs tar, gzip, readelf and dpkg-deb.
 
+  --pgo          optimize the binary by a profile of short benchmarks, and leave it in target/pgo/proconsul too; this compiles everything
+                 twice, and needs Linux on x86-64, Go and `rustup component add llvm-tools`
   --binary PATH  pack this binary, do not build one
   --out DIR      where to write; default: target/dist";
 
@@ -44,24 +47,42 @@ const COPIED: [(&str, &str); 4] = [
     ("LICENSE-APACHE", "share/doc/proconsul/LICENSE-APACHE"),
 ];
 
+/// Origin of the binary that is packed.
+enum Source {
+    Plain,
+    Profiled,
+    Given(PathBuf),
+}
+
 /// Runs the command with the arguments that follow `cargo xtask dist`.
 ///
 /// # Errors
 /// A wrong argument, or a build or a tool that fails.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let (mut binary, mut out) = (None, workspace_root().join("target/dist"));
-    for pair in args.chunks(2) {
-        match (pair[0].as_str(), pair.get(1)) {
-            ("--binary", Some(path)) => binary = Some(PathBuf::from(path)),
-            ("--out", Some(path)) => out = path.into(),
+    let mut source = Source::Plain;
+    let mut out = workspace_root().join("target/dist");
+    let mut args = args.iter();
+    while let Some(flag) = args.next() {
+        let mut path = || args.next().map(PathBuf::from).with_context(|| format!("{flag} needs a path\n\n{USAGE}"));
+        match (flag.as_str(), &source) {
+            ("--pgo", Source::Given(_)) | ("--binary", Source::Profiled) => {
+                bail!("--pgo builds a binary, so it excludes --binary")
+            }
+            ("--pgo", _) => source = Source::Profiled,
+            ("--binary", _) => source = Source::Given(path()?),
+            ("--out", _) => out = path()?,
             ("-h" | "--help", _) => {
                 println!("{USAGE}");
                 return Ok(());
             }
-            _ => bail!("{pair:?}: no such arguments\n\n{USAGE}"),
+            _ => bail!("{flag}: no such argument\n\n{USAGE}"),
         }
     }
-    let binary = binary.map_or_else(|| build_proconsul(Profile::Release), Ok)?;
+    let binary = match source {
+        Source::Plain => build_proconsul(Profile::Release)?,
+        Source::Profiled => pgo::build()?,
+        Source::Given(binary) => binary,
+    };
     fs::create_dir_all(&out)?;
     let root = tempfile::tempdir()?;
     stage(&binary, &root.path().join("usr"))?;

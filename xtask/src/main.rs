@@ -14,6 +14,7 @@ mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
 mod metadata; // the workspace's packages, from `cargo metadata`
 mod package; // the crates' archives, checked outside the workspace
+mod pgo; // the release binary that a profile has optimized
 mod platforms; // type checks for other operating systems
 mod release_check; // the checks that CI leaves to a release
 mod released; // public APIs compared with those of a released version

@@ -1,15 +1,17 @@
 //go:build linux && amd64
 
-// Command hotcode finds the functions that servers and client agents run, and prints the linker script that puts them side by side.
-// `cargo xtask hot-code` runs it.
+// Command hotcode finds the functions that servers and client agents run, and prints the order that puts them side by side.
+// `cargo xtask hot-code` and `cargo xtask dist --pgo` run it.
 //
-//	hotcode -proconsul PATH -map PATH -programs DIRECTORY
+//	hotcode -proconsul PATH -programs DIRECTORY [-map PATH | -untraced]
 //
-// The binary must have its symbols, and the map is the one that LLD wrote for it. The directory has the benchmarks that serve as
-// training. They get this program in place of proconsul, and it then runs proconsul with a breakpoint on every function.
+// The binary must have its symbols. With the map that LLD wrote for it, the order is a linker script, and otherwise a list of symbols. The
+// directory has the benchmarks that serve as training. They get this program in place of proconsul, and it then runs proconsul with a
+// breakpoint on every function. With -untraced they get proconsul itself, for a build that records its own profile.
 package main
 
 import (
+	"debug/elf"
 	"flag"
 	"fmt"
 	"log"
@@ -26,13 +28,13 @@ const (
 	recordsVariable = "HOT_CODE_RECORDS"
 )
 
-// training has the benchmarks, each with its arguments. self stands for this program.
+// training has the benchmarks, each with its arguments. self stands for the program that they measure.
 var training = [][]string{
 	{"realagents", "-agents", "10", "-quick"},
-	{"datacenter", "-agents", "100", "-quick", "-phases", "rest,broadcast,deploy,zone,return"},
+	{"datacenter", "-agents", "100", "-quick"},
 	{"agentbench", "-only", "client", "-quick", "-consul", self},
 	{"agentbench", "-only", "server", "-quick", "-consul", self},
-	{"load", "compare", "-only", "read-agents,health,grpc,forwarded,write-agents", "-rounds", "1"},
+	{"load", "compare", "-only", "calls,catalog,forwarded,write-lone,write-agents", "-quick"},
 	{"proxybench", "-quick"},
 }
 
@@ -42,26 +44,41 @@ func main() {
 	if binary := os.Getenv(binaryVariable); binary != "" {
 		os.Exit(trace(binary, os.Args[1:], os.Getenv(recordsVariable)))
 	}
-	binary, linkMap := flag.String("proconsul", "", "proconsul binary, with symbols"), flag.String("map", "", "LLD's map of that binary")
+	binary := flag.String("proconsul", "", "proconsul binary, with symbols")
 	programs := flag.String("programs", "", "directory with the benchmark programs")
+	linkMap := flag.String("map", "", "LLD's map of the binary, for a linker script")
+	untraced := flag.Bool("untraced", false, "only run the benchmarks")
 	flag.Parse()
-	if *binary == "" || *linkMap == "" || *programs == "" {
+	if *binary == "" || *programs == "" {
 		flag.Usage()
 		os.Exit(2)
 	}
-	records, own := agentproc.Must(os.MkdirTemp("", "hotcode")), agentproc.Must(os.Executable())
+	if *untraced {
+		train(*programs, *binary)
+		return
+	}
+	records := agentproc.Must(os.MkdirTemp("", "hotcode"))
 	defer os.RemoveAll(records)
+	train(*programs, agentproc.Must(os.Executable()), binaryVariable+"="+*binary, recordsVariable+"="+records)
+	if *linkMap != "" {
+		fmt.Print(script(readMap(agentproc.Must(os.Open(*linkMap))), readRecords(records)))
+	} else {
+		fmt.Print(symbolList(agentproc.Must(agentproc.Must(elf.Open(*binary)).Symbols()), readRecords(records)))
+	}
+}
+
+// train runs the benchmarks in a directory on a program, with more variables in their environment.
+func train(programs, measured string, variables ...string) {
 	for _, words := range training {
-		command := exec.Command(filepath.Join(*programs, words[0]))
+		command := exec.Command(filepath.Join(programs, words[0]))
 		for _, word := range words[1:] {
-			command.Args = append(command.Args, map[bool]string{true: own, false: word}[word == self])
+			command.Args = append(command.Args, map[bool]string{true: measured, false: word}[word == self])
 		}
-		command.Args = append(command.Args, "-proconsul", own)
-		command.Env = append(os.Environ(), binaryVariable+"="+*binary, recordsVariable+"="+records)
+		command.Args = append(command.Args, "-proconsul", measured)
+		command.Env = append(os.Environ(), variables...)
 		command.Stderr = os.Stderr
 		if err := command.Run(); err != nil {
 			log.Panicf("%v: %v", words, err)
 		}
 	}
-	fmt.Print(script(readMap(agentproc.Must(os.Open(*linkMap))), readRecords(records)))
 }

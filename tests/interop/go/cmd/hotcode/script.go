@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"debug/elf"
 	"fmt"
 	"io"
 	"maps"
@@ -110,4 +111,23 @@ func script(sections []inputSection, roles []role) string {
 		}
 	}
 	return out.String() + "}\n} INSERT BEFORE .text;\n"
+}
+
+// symbolList returns the names of the functions, a line for each, as LLD's --symbol-ordering-file takes them. Within a role they keep the
+// order of the binary, in which LLD has put callers beside their callees.
+func symbolList(symbols []elf.Symbol, roles []role) string {
+	unlisted := map[uint64]string{}
+	for _, symbol := range symbols {
+		if elf.ST_TYPE(symbol.Info) == elf.STT_FUNC {
+			unlisted[symbol.Value] = symbol.Name + "\n"
+		}
+	}
+	var out strings.Builder
+	for _, r := range roles {
+		for _, address := range slices.Sorted(slices.Values(r.addresses)) {
+			out.WriteString(unlisted[address])
+			delete(unlisted, address)
+		}
+	}
+	return out.String()
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"debug/elf"
 	"strings"
 	"testing"
 )
@@ -21,5 +22,16 @@ func TestTheScriptNamesEachFunctionOnceAndWithoutTheHashesOfItsBuild(t *testing.
 	want := "/* first */\n*.tokio.*-cgu.*(\n.text._RNvCs*_3std5write\n.text._ZN5tokio4poll17h*\n)\n/* second */\n*aes.o(\n.text\n)\n}"
 	if !strings.Contains(got, want) {
 		t.Errorf("the script is\n%s", got)
+	}
+}
+
+func TestTheListNamesEachFunctionOnceWithTheFirstRoleThatRunsIt(t *testing.T) {
+	function := elf.ST_INFO(elf.STB_LOCAL, elf.STT_FUNC)
+	symbols := []elf.Symbol{
+		{Name: "server", Value: 1, Info: function}, {Name: "both", Value: 2, Info: function}, {Name: "client", Value: 3, Info: function},
+		{Name: "unused", Value: 4, Info: function}, {Name: "label", Value: 3},
+	}
+	if got := symbolList(symbols, []role{{"first", []uint64{3, 2, 3}}, {"second", []uint64{2, 1}}}); got != "both\nclient\nserver\n" {
+		t.Errorf("the list is %q", got)
 	}
 }
