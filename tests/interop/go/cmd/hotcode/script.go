@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"debug/elf"
 	"fmt"
 	"io"
@@ -114,19 +115,33 @@ func script(sections []inputSection, roles []role) string {
 }
 
 // symbolList returns the names of the functions, a line for each, as LLD's --symbol-ordering-file takes them. Within a role they keep the
-// order of the binary, in which LLD has put callers beside their callees.
+// order of the binary, in which LLD has put callers beside their callees. The role's cold parts follow them, the smallest first, because
+// little of a large one runs.
 func symbolList(symbols []elf.Symbol, roles []role) string {
-	unlisted := map[uint64]string{}
+	unlisted := map[uint64]elf.Symbol{}
 	for _, symbol := range symbols {
-		if elf.ST_TYPE(symbol.Info) == elf.STT_FUNC {
-			unlisted[symbol.Value] = symbol.Name + "\n"
+		if isCode(symbol) {
+			unlisted[symbol.Value] = symbol
 		}
+	}
+	coldBytes := func(symbol elf.Symbol) uint64 {
+		if strings.HasSuffix(symbol.Name, coldSuffix) {
+			return symbol.Size
+		}
+		return 0
 	}
 	var out strings.Builder
 	for _, r := range roles {
+		var run []elf.Symbol
 		for _, address := range slices.Sorted(slices.Values(r.addresses)) {
-			out.WriteString(unlisted[address])
-			delete(unlisted, address)
+			if symbol, isUnlisted := unlisted[address]; isUnlisted {
+				run = append(run, symbol)
+				delete(unlisted, address)
+			}
+		}
+		slices.SortStableFunc(run, func(a, b elf.Symbol) int { return cmp.Compare(coldBytes(a), coldBytes(b)) })
+		for _, symbol := range run {
+			fmt.Fprintln(&out, symbol.Name)
 		}
 	}
 	return out.String()

@@ -4,6 +4,7 @@ package main
 
 import (
 	"debug/elf"
+	"maps"
 	"strings"
 	"testing"
 )
@@ -26,12 +27,24 @@ func TestTheScriptNamesEachFunctionOnceAndWithoutTheHashesOfItsBuild(t *testing.
 }
 
 func TestTheListNamesEachFunctionOnceWithTheFirstRoleThatRunsIt(t *testing.T) {
-	function := elf.ST_INFO(elf.STB_LOCAL, elf.STT_FUNC)
-	symbols := []elf.Symbol{
-		{Name: "server", Value: 1, Info: function}, {Name: "both", Value: 2, Info: function}, {Name: "client", Value: 3, Info: function},
-		{Name: "unused", Value: 4, Info: function}, {Name: "label", Value: 3},
+	function := func(name string, address uint64) elf.Symbol {
+		return elf.Symbol{Name: name, Value: address, Size: 1, Info: elf.ST_INFO(elf.STB_LOCAL, elf.STT_FUNC)}
 	}
-	if got := symbolList(symbols, []role{{"first", []uint64{3, 2, 3}}, {"second", []uint64{2, 1}}}); got != "both\nclient\nserver\n" {
+	symbols := []elf.Symbol{
+		{Name: "both.cold", Value: 0, Size: 1}, function("server", 1), function("both", 2), function("client", 3), function("unused", 4),
+		{Name: "label", Value: 3},
+	}
+	got := symbolList(symbols, []role{{"first", []uint64{3, 0, 2, 3}}, {"second", []uint64{2, 1}}})
+	if got != "both\nclient\nboth.cold\nserver\n" {
 		t.Errorf("the list is %q", got)
+	}
+}
+
+func TestAColdPartIsEnteredWhereItsFunctionJumpsTo(t *testing.T) {
+	// jne 0x124, jmp 0x110 (within the function), call 0x126, jmp 0x128
+	code := []byte("\x0f\x85\x1e\x00\x00\x00" + "\xe9\x05\x00\x00\x00" + "\xe8\x16\x00\x00\x00" + "\xe9\x13\x00\x00\x00")
+	symbols := []elf.Symbol{{Name: "f", Value: 0x100, Size: uint64(len(code))}, {Name: "f.cold", Value: 0x120, Size: 0x10}}
+	if got := entries(symbols, code, 0x100); !maps.Equal(got, map[uint64]uint64{0x100: 0x100, 0x124: 0x120, 0x128: 0x120}) {
+		t.Errorf("the entries are %x", got)
 	}
 }

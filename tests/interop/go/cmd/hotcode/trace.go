@@ -23,6 +23,8 @@ type tracee struct {
 	memory, records *os.File
 	base            uint64
 	firstBytes      map[uint64]byte
+	// symbols has the address of the function, or of the cold part, that each breakpoint is in.
+	symbols map[uint64]uint64
 }
 
 // trace runs the binary, and returns its exit code. A file in the directory gets a line with the address of each function that is hit.
@@ -62,7 +64,7 @@ func trace(binary string, args []string, directory string) int {
 
 // arm sets the breakpoints in a process that has not begun to run.
 func arm(binary string, pid int) *tracee {
-	t := &tracee{firstBytes: map[uint64]byte{}}
+	t := &tracee{firstBytes: map[uint64]byte{}, symbols: map[uint64]uint64{}}
 	t.memory = agentproc.Must(os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0))
 	agentproc.Must(fmt.Sscanf(string(agentproc.Must(os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)))), "%x-", &t.base))
 	file := agentproc.Must(elf.Open(binary))
@@ -73,11 +75,10 @@ func arm(binary string, pid int) *tracee {
 			continue
 		}
 		code := agentproc.Must(section.Data())
-		for _, symbol := range symbols {
-			_, isKnown := t.firstBytes[symbol.Value]
-			if int(symbol.Section) == number && elf.ST_TYPE(symbol.Info) == elf.STT_FUNC && symbol.Size > 0 && !isKnown {
-				t.firstBytes[symbol.Value], code[symbol.Value-section.Addr] = code[symbol.Value-section.Addr], breakpoint
-			}
+		inSection := slices.DeleteFunc(slices.Clone(symbols), func(symbol elf.Symbol) bool { return int(symbol.Section) != number || !isCode(symbol) })
+		for entry, symbol := range entries(inSection, code, section.Addr) {
+			t.symbols[entry] = symbol
+			t.firstBytes[entry], code[entry-section.Addr] = code[entry-section.Addr], breakpoint
 		}
 		agentproc.Must(t.memory.WriteAt(code, int64(t.base+section.Addr)))
 	}
@@ -94,5 +95,5 @@ func (t *tracee) hit(thread int) {
 	address := registers.Rip - t.base
 	_, _ = t.memory.WriteAt([]byte{t.firstBytes[address]}, int64(registers.Rip))
 	_ = unix.PtraceSetRegs(thread, &registers)
-	agentproc.Must(fmt.Fprintf(t.records, "%x\n", address))
+	agentproc.Must(fmt.Fprintf(t.records, "%x\n", t.symbols[address]))
 }
