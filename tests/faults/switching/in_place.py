@@ -160,7 +160,7 @@ class _Datacenter:
         for server in self.servers:
 
             def has_all(server: Host = server) -> bool:
-                # A Consul server that has just started serves stale reads before it has applied its log, and then finds no key.
+                # Just after its start, a Consul server has not applied its log yet, and a stale read finds no key.
                 found = {it["Key"]: it["Value"] for it in server.api("GET", "kv/load/?recurse&stale") or []}
                 ballast = server.api("GET", "kv/ballast/?keys&stale") or []
                 is_whole = all(base64.b64decode(found.get(key, "")) == key.encode() for key in written)
