@@ -2,7 +2,7 @@
 //!
 //! Consul's servers send a reply while they encode it, 4 KiB at a time. Each piece wakes the reader and is acknowledged in a packet, and
 //! that costs more than everything else that a client agent does with the reply. So while such replies keep coming, the socket leaves the
-//! runtime's poller and is read by a timer. Single calls, small replies, and replies that arrive in one piece never wait.
+//! runtime's poller and is read by a timer. Small replies, and replies that arrive in one piece, start no such pause.
 mod trickle; // decides when reads pause
 
 use std::{
