@@ -14,6 +14,13 @@ use crate::{
 
 const MS: Duration = Duration::from_millis(1);
 
+/// Lets the other tasks run, while the clock stands still.
+async fn settle() {
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn writes_that_arrive_during_a_round_are_appended_together_after_it() {
     let lab = Lab::leader().await;
@@ -35,10 +42,7 @@ async fn followers_learn_the_commit_of_a_sparse_write_without_a_delay() {
     for _ in 0..3 {
         sleep(TICK * 2).await;
         let index = lab.write("sparse").await;
-        // The other tasks run, and the clock stands still.
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
+        settle().await;
         assert!(["a", "b"].iter().any(|id| lab.peers.get(id).committed == index));
     }
 }
@@ -64,12 +68,6 @@ async fn the_commit_index_of_dense_writes_travels_with_the_next_entries() {
 #[tokio::test(start_paused = true)]
 async fn in_pairs_of_writes_the_first_commit_index_travels_with_the_second_write_and_the_second_waits_for_nothing() {
     let lab = Lab::leader().await;
-    let settle = async || {
-        // The other tasks run, and the clock stands still.
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
-    };
     let mut is_known = Vec::new();
     for _ in 0..10 {
         sleep(TICK * 2).await;
