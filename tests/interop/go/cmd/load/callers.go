@@ -195,7 +195,7 @@ func (c *comparison) flood(binary string) {
 	request := object{"Datacenter": peer.Datacenter, "Token": m.token, "Create": true, "ACLToken": object{"AccessorID": limitedAccessor, "Policies": policies}}
 	agentproc.Must(0, w.Call("ACL.TokenSet", request, &limited))
 
-	fmt.Print("| flood, 4x16 | p99 of another token's reads at rest, µs | with the flood | with its limit | that to rest |\n|---|---:|---:|---:|---:|\n")
+	fmt.Print("| flood, 4x16 | p99 of another token's reads at rest, µs | with the flood | with its limit | limited ÷ at rest |\n|---|---:|---:|---:|---:|\n")
 	for _, f := range [][2]string{{"key reads", "kv-get"}, {"health of 100 instances", "health"}, {"durable key writes", "kv-put"}} {
 		columns := make([][]float64, 4)
 		for round := range c.rounds {

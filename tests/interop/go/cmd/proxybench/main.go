@@ -42,7 +42,7 @@ var figureNames = []string{
 	"a wildcard intention: CPU, ms",
 	"a wildcard intention: time until the last has it, ms",
 	"a root rotation: CPU, ms",
-	"a root rotation: CPU beyond that of the same time at rest, ms",
+	"a root rotation: CPU minus the idle CPU of the same period, ms",
 }
 
 func main() {
