@@ -91,6 +91,8 @@ SCENARIOS: dict[str, list[Scenario]] = {
     "A host changes its program, or restarts": [
         Scenario("switch", "switching.in_place", "4 min",
                  "three Consul servers and two agents switch in place under load, and back", (VAULT,), _PEER),
+        Scenario("histories", "switching.histories", "15 min",
+                 "after seeded histories of Consul, both programs reach the same state", (ROOT, IP), _PEER),
         Scenario("import-time", "switching.import_time", "3 min",
                  "the import of 1 GB, beside Consul's own start on it", consul=_PEER),
         Scenario("rolling-restart", "switching.rolling_restart", "4 min",

@@ -3,7 +3,7 @@
 import contextlib
 import json
 import subprocess
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 
 from faults.lab.checks import Failure, wait_for
@@ -51,6 +51,12 @@ class Host(Server):
 
     def request(self, method: str, path: str, body: Json = None, timeout: float = 20) -> tuple[Json, int]:
         """The JSON and the index of a response; None for status 404. Raises one of `CALL_ERRORS` for a failure."""
+        response, text = self.exchange(method, path, body, timeout)
+        found = json.loads(text) if response.status == 200 and text else None
+        return found, int(response.getheader("X-Consul-Index", "0"))
+
+    def exchange(self, method: str, path: str, body: Json = None, timeout: float = 20) -> tuple[HTTPResponse, bytes]:
+        """A response of status 200 or 404, with its body. Raises one of `CALL_ERRORS` for a failure."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body)
         try:
             with contextlib.closing(HTTPConnection("127.0.0.1", self.ports["http"], timeout=timeout)) as conn:
@@ -61,8 +67,7 @@ class Host(Server):
             raise Refused(repr(error)) from error
         if response.status not in (200, 404):
             raise Refused(f"{response.status} {text[:200]!r}")
-        found = json.loads(text) if response.status == 200 and text else None
-        return found, int(response.getheader("X-Consul-Index", "0"))
+        return response, text
 
     def api(self, method: str, path: str, body: Json = None) -> Json:
         return self.request(method, path, body)[0]
