@@ -24,6 +24,12 @@ impl TokenBucket {
         self.tokens -= f64::from(u8::from(has_token));
         has_token
     }
+
+    /// Undoes a successful [`take`](Self::take).
+    #[doc(hidden)]
+    pub fn give_back(&mut self) {
+        self.tokens = (self.tokens + 1.0).min(self.burst);
+    }
 }
 
 #[cfg(test)]
