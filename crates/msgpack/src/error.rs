@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use crate::text;
+use crate::{reader::kind, text};
 
 /// Kind of value that a descriptor byte announces, in the codec's own numbering (peers see the number in two of its texts).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,27 @@ pub enum Kind {
     Ext = 12,
 }
 
+impl Kind {
+    fn in_words(self) -> &'static str {
+        match self {
+            Self::Nil => "nil",
+            Self::Int | Self::Uint => "an integer",
+            Self::Float => "a float",
+            Self::Bool => "a bool",
+            Self::Raw => "a string",
+            Self::Bin => "a byte string in the newer binary form",
+            Self::Map => "a map",
+            Self::List => "a list",
+            Self::Ext => "an extension",
+        }
+    }
+}
+
+/// Describes the value that begins with `byte`.
+fn found(byte: u8) -> &'static str {
+    kind(byte).map_or("a byte that begins no value", Kind::in_words)
+}
+
 /// Reason why bytes are not a value of the wanted type.
 ///
 /// `Display` is for operators and may change. [`DecodeError::wire_text`] is for Go peers and may not.
@@ -35,19 +56,19 @@ pub enum DecodeError {
     #[error("the bytes end inside a number, a string or a length")]
     UnexpectedEof,
     /// The value is neither an integer nor, where one is wanted, a float.
-    #[error("{0:#04x} does not begin a number of the wanted kind")]
+    #[error("expected {}, found {}", if kind(*.0) == Some(Kind::Float) { "an integer" } else { "a number" }, found(*.0))]
     NotNumber(u8),
     /// The value is neither a bool nor the integer 0 or 1.
-    #[error("{0:#04x} does not begin a bool")]
+    #[error("expected a bool, found {}", found(*.0))]
     NotBool(u8),
     /// The byte does not begin a string, a byte string or a map, where one of these is wanted; map keys included.
-    #[error("{0:#04x} does not begin a string, a byte string or a map")]
+    #[error("expected a string, a byte string or a map, found {}", found(*.0))]
     NotLength(u8),
     /// The value is neither a map nor a list, where a structure is wanted.
-    #[error("a structure cannot be read from {0:?}")]
+    #[error("expected a structure, found {}", .0.in_words())]
     NotStruct(Kind),
     /// The value is neither a list nor a map, where a list is wanted.
-    #[error("a list cannot be read from {0:?}")]
+    #[error("expected a list, found {}", .0.in_words())]
     NotList(Kind),
     /// The byte begins no value, where a structure or a list is wanted.
     #[error("{0:#04x} begins no value, a structure or list was wanted")]
@@ -65,7 +86,7 @@ pub enum DecodeError {
     #[error("{0} does not fit a 32 bit float")]
     FloatOverflow(f64),
     /// The integer is negative where an unsigned one is wanted. For the one-byte forms the field is the byte, as in Go's text.
-    #[error("a negative integer ({0}) for an unsigned one")]
+    #[error("a negative integer ({}) for an unsigned one", if *.0 > 0 { .0 - 256 } else { *.0 })]
     Negative(i64),
     /// The list has more elements than the fixed array.
     #[error("{claimed} elements for an array of {len}")]

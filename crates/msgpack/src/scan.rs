@@ -42,6 +42,8 @@ pub struct Scanner {
     length: Option<Length>,
     /// True once the value's first byte has come.
     begun: bool,
+    /// A key from -32 to -1 is a number, and not the header of a string.
+    is_standard: bool,
 }
 
 /// An incomplete length.
@@ -61,7 +63,13 @@ impl Default for Scanner {
 impl Scanner {
     /// Creates a scanner, ready for the first byte of a value.
     pub fn new() -> Self {
-        Self { open: Open::one(), pass: 0, length: None, begun: false }
+        Self { open: Open::one(), pass: 0, length: None, begun: false, is_standard: false }
+    }
+
+    /// Creates a scanner that follows the MessagePack specification where Go's decoder does not: a map's key may be from -32 to -1.
+    #[doc(hidden)]
+    pub fn standard() -> Self {
+        Self { is_standard: true, ..Self::new() }
     }
 
     /// Returns true between values: no byte of the next one has come.
@@ -141,7 +149,7 @@ impl Scanner {
     #[inline]
     fn begin(&mut self, byte: u8) -> Result<(), DecodeError> {
         self.begun = true;
-        let as_key = if self.open.key_is_due() { key_token(byte) } else { None };
+        let as_key = if self.open.key_is_due() && !self.is_standard { key_token(byte) } else { None };
         let token = as_key.unwrap_or_else(|| token(byte));
         self.open.begin_part();
         match token {

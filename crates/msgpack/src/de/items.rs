@@ -44,7 +44,8 @@ impl<'de> Items<'_, 'de> {
     /// [`EXPANSION_BYTES_MAX`].
     #[inline]
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
-        let start = self.begin_part()?;
+        let is_free = const { !std::mem::needs_drop::<T::Value>() } && !self.parts.keyed && memory::plain_is_free();
+        let start = if is_free { self.de.r.at() } else { self.begin_part()? };
         let value = seed.deserialize(&mut *self.de)?;
         if self.parts.many && size_of::<T::Value>() > EXPANSION_FREE {
             self.count_expansion(start, size_of::<T::Value>())?;

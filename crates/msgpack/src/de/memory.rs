@@ -22,6 +22,8 @@ pub(super) const MAP_BYTES: usize = 512;
 thread_local! {
     /// Bytes that the current request may still take. `None` outside [`decoding_request`].
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Set within [`decoding_message`].
+    static PLAIN_IS_FREE: Cell<Option<()>> = const { Cell::new(None) };
 }
 
 /// Runs `decode` on a caller's request. Its decoders fail with [`DecodeError::TooLarge`] beyond [`REQUEST_MEMORY_BYTES_MAX`].
@@ -39,6 +41,20 @@ pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
 pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeError>) -> Result<(), DecodeError> {
     let _restore = Scoped::set(&LEFT, bytes_max);
     decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
+}
+
+/// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`, which does not count the elements of lists that own no
+/// allocation, such as numbers. [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their memory.
+#[doc(hidden)]
+#[inline]
+pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
+    let _restore = (Scoped::set(&LEFT, bytes_max), Scoped::set(&PLAIN_IS_FREE, ()));
+    decode()
+}
+
+#[inline]
+pub(super) fn plain_is_free() -> bool {
+    PLAIN_IS_FREE.get().is_some()
 }
 
 /// Counts memory towards the limit of the current request, if there is one.
