@@ -95,13 +95,20 @@ pub trait Parked: Send {
 pub trait SendAnswer: Send + Sync {
     /// Accepts the answer of the parked call number `slot`. An answer for a slot that is gone is dropped.
     fn send(&self, slot: u64, answer: Result<Bytes, Fault>);
+
+    /// Returns this crate's own connection, which takes more than answers.
+    #[cfg(feature = "tokio")]
+    #[doc(hidden)]
+    fn as_connection(&self) -> Option<&crate::server::Connection> {
+        None
+    }
 }
 
 /// Destination of a parked call's answer: a connection and the number of the call.
 #[derive(Clone)]
 pub struct ReplyTo {
-    connection: Arc<dyn SendAnswer>,
-    slot: u64,
+    pub(crate) connection: Arc<dyn SendAnswer>,
+    pub(crate) slot: u64,
 }
 
 impl ReplyTo {

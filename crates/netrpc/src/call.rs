@@ -7,11 +7,17 @@ use std::{
 use proconsul_msgpack::GoStr;
 use proconsul_types::CallInfo;
 
+use crate::Form;
+
 thread_local! {
     /// The token of the call that a server is passing to its service. A released [`Call`] cannot get another field.
     pub(crate) static TOKEN: RefCell<Option<GoStr>> = const { RefCell::new(None) };
     /// The address of that call's connection, if its header names another caller.
     pub(crate) static FORWARDER: Cell<Option<SocketAddr>> = const { Cell::new(None) };
+    /// The `Arguments` and `Streams` of that call.
+    pub(crate) static FORM: Cell<Option<Form>> = const { Cell::new(None) };
+    /// The `Metadata` of that call.
+    pub(crate) static METADATA: RefCell<Option<Vec<(String, String)>>> = const { RefCell::new(None) };
 }
 
 /// One request: the facts of its header, and its body, borrowed from the read buffer.
@@ -36,6 +42,18 @@ impl Call<'_> {
     /// peer claims. Ask for it within the service's `call`.
     pub fn forwarder(&self) -> Option<SocketAddr> {
         FORWARDER.get()
+    }
+
+    /// Returns the method as the header describes it. Ask for it within the service's `call`.
+    #[doc(hidden)]
+    pub fn form(&self) -> Form {
+        FORM.get().unwrap_or_default()
+    }
+
+    /// Takes the `Metadata` of the header. Ask for it within the service's `call`.
+    #[doc(hidden)]
+    pub fn take_metadata(&self) -> Vec<(String, String)> {
+        METADATA.take().unwrap_or_default()
     }
 }
 

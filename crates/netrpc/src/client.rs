@@ -17,7 +17,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::{
-    HEADER_BYTES_MAX, ResponseHeader,
+    Extras, HEADER_BYTES_MAX, ResponseHeader,
     header::{HopsOfResponse, Written, read_usual_response, write_header_with_additions},
 };
 
@@ -48,6 +48,16 @@ pub struct Client<IO> {
     /// A call was begun and not ended, so the position in the stream is unknown.
     broken: bool,
     token: Option<Arc<Secret>>,
+}
+
+/// A whole response.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Responded {
+    /// The text of an error; empty for a reply.
+    pub error: GoStr,
+    /// The reply, or the body of the error.
+    pub body: Bytes,
 }
 
 /// Reason why a call has no reply.
@@ -140,6 +150,20 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         timeout: Option<Duration>,
         caller: Option<SocketAddr>,
     ) -> Result<Bytes, CallError> {
+        let Responded { error, body } = self.exchange(method, body, timeout, caller, None).await?;
+        if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error)) }
+    }
+
+    /// As [`pass_on`](Self::pass_on), with more keys in the header. An error of the server is a response here.
+    #[doc(hidden)]
+    pub async fn exchange(
+        &mut self,
+        method: &str,
+        body: &[u8],
+        timeout: Option<Duration>,
+        caller: Option<SocketAddr>,
+        extras: Option<&Extras>,
+    ) -> Result<Responded, CallError> {
         if self.broken {
             return Err(CallError::Broken);
         }
@@ -149,8 +173,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         {
             let is_copied = body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored();
             let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { body.len() } else { 0 });
-            let token = self.token.as_ref().map(|token| token.reveal().as_bytes());
-            write_header_with_additions(&mut request, method, seq, timeout, additions(caller, token));
+            let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
+            let token = token.map(|token| token.reveal().as_bytes());
+            write_header_with_additions(&mut request, method, seq, timeout, additions(caller, token, extras));
             if is_copied {
                 request.extend_from_slice(body);
                 self.io.write_all(&request).await?;
@@ -179,7 +204,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             // An empty rest would still hold the reply's allocation.
             self.input = BytesMut::new();
         }
-        if header.error.as_bytes().is_empty() { Ok(reply) } else { Err(CallError::Answered(header.error)) }
+        Ok(Responded { error: header.error, body: reply })
     }
 
     /// Returns the byte stream, for inspection or to close it early.
@@ -192,9 +217,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.io
     }
 
+    /// Returns the byte stream, and the bytes that were read ahead.
+    #[doc(hidden)]
+    pub fn into_parts(self) -> (IO, BytesMut) {
+        (self.io, self.input)
+    }
+
     /// Reads one msgpack value.
     async fn value(&mut self, seq: RequestSeq, limit: usize) -> Result<Bytes, CallError> {
-        let mut scanner = Scanner::new();
+        let mut scanner = Scanner::standard();
         let mut scanned = 0;
         loop {
             match scanner.feed(&self.input[scanned..])? {
@@ -216,10 +247,17 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
 }
 
 /// Returns the additions of a request's header, with the trace that the current task works for.
-fn additions(caller: Option<SocketAddr>, token: Option<&[u8]>) -> Written<'_> {
+fn additions<'a>(caller: Option<SocketAddr>, token: Option<&'a [u8]>, extras: Option<&'a Extras>) -> Written<'a> {
     let trace = proconsul_trace::Context::current();
     let traceparent = trace.as_ref().map(|trace| trace.parent().to_bytes());
-    Written { caller, token, traceparent, wants_hops: trace.is_some_and(|trace| trace.hops().is_some()) }
+    Written {
+        caller,
+        token,
+        traceparent,
+        wants_hops: trace.is_some_and(|trace| trace.hops().is_some()),
+        metadata: extras.map_or(&[], |extras| &extras.metadata),
+        form: extras.map(|extras| extras.form).unwrap_or_default(),
+    }
 }
 
 /// Decodes the header of a response, and passes its hops to the current trace if that has asked for them.

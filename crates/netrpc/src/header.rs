@@ -1,8 +1,10 @@
 //! Request and response headers: one msgpack value each.
-use std::{borrow::Cow, fmt, net::SocketAddr, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Value, Wire};
 use proconsul_types::RequestSeq;
+
+use crate::{Arity, Form};
 
 /// Largest request header that is read. The longest method name of the protocol has 38 bytes; the rest is room for unknown
 /// fields, and for unknown method names, which are repeated in the error.
@@ -26,7 +28,7 @@ struct RequestFields {
     seq: u64,
 }
 
-/// The header as a map, with this project's `Timeout`, `Caller`, `Token`, `Traceparent` and `Hops`.
+/// The header as a map, with this project's keys.
 #[derive(Clone, Debug, Default, Wire)]
 struct NamedFields {
     #[wire(embed)]
@@ -41,6 +43,18 @@ struct NamedFields {
     traceparent: Value,
     /// True if the caller wants the spans of its call in the response's header.
     hops: Value,
+    /// See [`Extras`](crate::Extras).
+    metadata: Value,
+    arguments: Value,
+    streams: Value,
+}
+
+/// Returns the value of a key as a `T`. A value of any other type is ignored, as Go ignores the whole key.
+fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
+    if *value == Value::default() {
+        return None;
+    }
+    proconsul_msgpack::from_slice(&proconsul_msgpack::to_vec(value).ok()?).ok()
 }
 
 /// Length of a W3C `traceparent` in version 0.
@@ -53,11 +67,14 @@ pub(crate) struct Additions {
     pub(crate) token: Option<GoStr>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) wants_hops: bool,
+    pub(crate) metadata: Vec<(String, String)>,
+    pub(crate) form: Form,
 }
 
 impl Additions {
     fn boxed_if_any(self) -> Option<Box<Self>> {
-        (self.caller.is_some() || self.token.is_some() || self.traceparent.is_some()).then(|| Box::new(self))
+        let has_extras = self.token.is_some() || !self.metadata.is_empty() || self.form != Form::default();
+        (self.caller.is_some() || self.traceparent.is_some() || has_extras).then(|| Box::new(self))
     }
 }
 
@@ -98,7 +115,7 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
         decoder.decode::<NamedFields>()
     };
     match decoded {
-        Ok(NamedFields { usual, timeout, caller, token, traceparent, hops }) => {
+        Ok(NamedFields { usual, timeout, caller, token, traceparent, hops, metadata, arguments, streams }) => {
             let header = RequestHeader {
                 method: Cow::Owned(usual.service_method.as_bytes().to_vec()),
                 seq: RequestSeq(usual.seq),
@@ -109,6 +126,11 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
                 token: Some(token).filter(|token| !token.as_bytes().is_empty()),
                 traceparent: traceparent.as_str().and_then(|text| text.as_bytes().try_into().ok()),
                 wants_hops: hops == Value::Bool(true),
+                metadata: typed::<BTreeMap<_, _>>(&metadata).into_iter().flatten().collect(),
+                form: Form {
+                    arguments: typed(&arguments).map(|(all, required)| Arity { all, required }),
+                    streams: typed(&streams).unwrap_or(0),
+                },
             };
             Ok(Some((header, additions.boxed_if_any(), decoder.position())))
         }
@@ -122,12 +144,15 @@ const USUAL_METHOD: &[u8] = b"\xadServiceMethod";
 const TIMEOUT_KEY: &[u8] = b"\xa7Timeout";
 const CALLER_KEY: &[u8] = b"\xa6Caller";
 const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
+const TOKEN_KEY: &[u8] = b"\xa5Token";
+/// The key, and the head of its list.
+const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
 const HOPS_KEY: &[u8] = b"\xa4Hops";
 
-/// Reads the form that every Go client writes without a decoder, also with `Timeout`, `Caller` and `Traceparent` in this order. `None`
+/// Reads the form that every Go client writes without a decoder, also with `Timeout` and the usual additions. `None`
 /// means another form, or an incomplete header.
 fn read_usual(data: &[u8]) -> Option<Read<'_>> {
-    let (&keys @ 0x82..=0x85, rest) = data.split_first()? else { return None };
+    let (&keys @ 0x82..=0x87, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
     let (method, mut rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
     let mut keys_left = keys - 0x82;
@@ -144,7 +169,7 @@ fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     Some((header, additions, data.len() - rest.len()))
 }
 
-/// Reads the last `keys` keys of a header, if they are `Caller` and `Traceparent`.
+/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent` and `Arguments` in this order.
 fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     let mut text_of = |key: &[u8]| {
         let (text, after) = read_raw(rest.strip_prefix(key).filter(|_| keys > 0)?)?;
@@ -153,8 +178,17 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
         Some(text)
     };
     let caller = text_of(CALLER_KEY).and_then(address);
+    let token = text_of(TOKEN_KEY).filter(|token| !token.is_empty()).map(GoStr::from);
     let traceparent = text_of(TRACEPARENT_KEY).and_then(|text| text.try_into().ok());
-    (keys == 0).then(|| Additions { caller, traceparent, ..Additions::default() })
+    let mut form = Form::default();
+    if let Some(&[all @ ..0x80, required @ ..0x80, ref after @ ..]) =
+        rest.strip_prefix(ARGUMENTS_KEY).filter(|_| keys > 0)
+    {
+        form.arguments = Some(Arity { all, required });
+        *rest = after;
+        keys -= 1;
+    }
+    (keys == 0).then(|| Additions { caller, token, form, traceparent, ..Additions::default() })
 }
 
 /// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
@@ -211,6 +245,8 @@ pub(crate) struct Written<'a> {
     pub(crate) token: Option<&'a [u8]>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) wants_hops: bool,
+    pub(crate) metadata: &'a [(String, String)],
+    pub(crate) form: Form,
 }
 
 /// As [`write_request_header`], plus the additions that are set.
@@ -219,9 +255,18 @@ pub(crate) fn write_header_with_additions(
     method: &str,
     seq: RequestSeq,
     timeout: Option<Duration>,
-    Written { caller, token, traceparent, wants_hops }: Written<'_>,
+    Written { caller, token, traceparent, wants_hops, metadata, form }: Written<'_>,
 ) {
-    let optional = [timeout.is_some(), caller.is_some(), token.is_some(), traceparent.is_some(), wants_hops];
+    let optional = [
+        timeout.is_some(),
+        caller.is_some(),
+        token.is_some(),
+        traceparent.is_some(),
+        wants_hops,
+        form.arguments.is_some(),
+        form.streams != 0,
+        !metadata.is_empty(),
+    ];
     out.push(0x82 + optional.into_iter().map(u8::from).sum::<u8>());
     out.extend_from_slice(SEQ_KEY);
     write_uint(out, seq.0);
@@ -236,7 +281,7 @@ pub(crate) fn write_header_with_additions(
         write_raw(out, caller.to_string().as_bytes());
     }
     if let Some(token) = token {
-        out.extend_from_slice(b"\xa5Token");
+        out.extend_from_slice(TOKEN_KEY);
         write_raw(out, token);
     }
     if let Some(traceparent) = traceparent {
@@ -246,6 +291,23 @@ pub(crate) fn write_header_with_additions(
     if wants_hops {
         out.extend_from_slice(HOPS_KEY);
         out.push(0xc3);
+    }
+    if let Some(Arity { all, required }) = form.arguments {
+        out.extend_from_slice(ARGUMENTS_KEY);
+        write_uint(out, all.into());
+        write_uint(out, required.into());
+    }
+    if form.streams != 0 {
+        out.extend_from_slice(b"\xa7Streams");
+        write_uint(out, form.streams.into());
+    }
+    if !metadata.is_empty() {
+        out.extend_from_slice(b"\xa8Metadata\xdf");
+        out.extend_from_slice(&(metadata.len() as u32).to_be_bytes());
+        for (key, value) in metadata {
+            write_raw(out, key.as_bytes());
+            write_raw(out, value.as_bytes());
+        }
     }
 }
 
@@ -404,7 +466,8 @@ mod tests {
 
     #[test]
     fn every_combination_of_additions_is_read_back_however_it_is_cut() {
-        for bits in 0..32 {
+        let metadata = [("tenant".to_owned(), "a".to_owned())];
+        for bits in 0..256 {
             let has = |bit: u8| bits >> bit & 1 == 1;
             let timeout = has(0).then_some(Duration::from_secs(1));
             let written = Written {
@@ -412,6 +475,8 @@ mod tests {
                 token: has(2).then_some(b"t"),
                 traceparent: has(3).then_some([b'0'; TRACEPARENT_BYTES]),
                 wants_hops: has(3) && has(4),
+                metadata: if has(5) { &metadata } else { &[] },
+                form: Form { arguments: has(6).then_some(Arity { all: 2, required: 1 }), streams: has(7).into() },
             };
             let mut out = Vec::new();
             write_header_with_additions(&mut out, "KVS.Get", RequestSeq(1), timeout, written);
@@ -419,9 +484,16 @@ mod tests {
             // A body that begins like a key is not a part of the header.
             out.extend_from_slice(b"\xa6Caller\xa71.1.1.1");
             let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
-            let Written { caller, token, traceparent, wants_hops } = written;
-            let expected = Additions { caller, token: token.map(GoStr::from), traceparent, wants_hops };
-            assert_eq!((header.timeout, read), (timeout, expected.boxed_if_any()), "{bits:05b}");
+            let Written { caller, token, traceparent, wants_hops, metadata, form } = written;
+            let expected = Additions {
+                caller,
+                token: token.map(GoStr::from),
+                traceparent,
+                wants_hops,
+                metadata: metadata.to_vec(),
+                form,
+            };
+            assert_eq!((header.timeout, read), (timeout, expected.boxed_if_any()), "{bits:08b}");
         }
     }
 

@@ -99,15 +99,19 @@ enum Look {
     /// The decoder has to find the end.
     Measure,
     /// The body is larger than its bound; the text is the error.
-    TooLarge(&'static str),
+    TooLarge(GoStr),
 }
 
 impl Partial {
     /// Looks for the end of the body in `bytes`, which start with the body and may go past it.
-    fn look(&mut self, bytes: &[u8]) -> Look {
+    fn look(&mut self, bytes: &[u8], methods: &MethodTable) -> Look {
+        let own_max = methods.own_body_bytes_max;
         if let Body::Scanned { scanner, scanned } = &mut self.body {
             match scanner.feed(bytes.get(*scanned..).unwrap_or_default()) {
-                Ok(Scan::More) if bytes.len() > BODY_BYTES_MAX => return Look::TooLarge(TOO_LARGE),
+                Ok(Scan::More) if bytes.len() > own_max.unwrap_or(BODY_BYTES_MAX) => return too_large(own_max),
+                Ok(Scan::Complete { used }) if own_max.is_some_and(|max| *scanned + used > max) => {
+                    return too_large(own_max);
+                }
                 Ok(Scan::More) => {
                     *scanned = bytes.len();
                     return Look::Wait;
@@ -121,7 +125,7 @@ impl Partial {
         match length {
             Some(length) => Look::Ends((*length).min(bytes.len())),
             None if bytes.len() <= *seen => Look::Wait,
-            None if *seen > ODD_BODY_BYTES_MAX => Look::TooLarge(ODD_TOO_LARGE),
+            None if *seen > ODD_BODY_BYTES_MAX => Look::TooLarge(ODD_TOO_LARGE.into()),
             None => {
                 *seen = bytes.len();
                 Look::Measure
@@ -151,7 +155,7 @@ impl Intake {
             Phase::Header if rest.is_empty() => Step::Wait,
             Phase::Header => self.header(rest, at, methods),
             Phase::Partial(partial) => {
-                let (asked, look) = (partial.asked, partial.look(rest));
+                let (asked, look) = (partial.asked, partial.look(rest, methods));
                 self.body(asked, &look, rest, at, methods)
             }
         }
@@ -174,9 +178,10 @@ impl Intake {
             }
         };
         let asked = Asked { method, seq: header.seq, timeout: header.timeout };
-        let mut partial = Partial { asked, body: Body::Scanned { scanner: Scanner::new(), scanned: 0 } };
+        let scanner = if methods.own_body_bytes_max.is_some() { Scanner::standard() } else { Scanner::new() };
+        let mut partial = Partial { asked, body: Body::Scanned { scanner, scanned: 0 } };
         let body = &rest[used..];
-        let look = partial.look(body);
+        let look = partial.look(body, methods);
         // A request that arrives whole, as most do, is never boxed.
         if !matches!(look, Look::Ends(_)) {
             self.phase = Phase::Partial(Box::new(partial));
@@ -197,7 +202,7 @@ impl Intake {
         match look {
             Look::Wait => Step::Wait,
             Look::Measure => Step::Measure { method, bytes: rest },
-            Look::TooLarge(text) => self.refuse(methods, method, seq, GoStr::from(*text)),
+            Look::TooLarge(text) => self.refuse(methods, method, seq, text.clone()),
             Look::Ends(length) => {
                 *at += length;
                 self.phase = Phase::Busy;
@@ -303,6 +308,13 @@ impl Intake {
         self.phase = Phase::Closed;
         Step::Close
     }
+}
+
+#[cold]
+fn too_large(own_max: Option<usize>) -> Look {
+    Look::TooLarge(own_max.map_or(TOO_LARGE.into(), |max| {
+        format!("rpc: request body is larger than {max} bytes: send it in parts, or raise the server's netrpc_message_bytes_max").into()
+    }))
 }
 
 /// Error of this server only: Consul reads on until memory is exhausted.

@@ -8,6 +8,7 @@
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 mod answer; // a handler's answer: a reply now, a reply later, or a fault
 mod call; // one request: header facts and body
+mod extras; // keys of a header for services other than Consul's
 mod fault; // an error that is sent to the caller
 mod header; // request and response headers
 mod intake; // splits the bytes of one stream into calls
@@ -22,6 +23,8 @@ pub mod server;
 
 pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer, encoded};
 pub use call::Call;
+#[doc(hidden)]
+pub use extras::{Arity, Extras, Form};
 pub use fault::{Fault, Then};
 pub use header::{
     HEADER_BYTES_MAX, RequestHeader, ResponseHeader, read_request_header, write_error, write_passed_on_header,

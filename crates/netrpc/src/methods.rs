@@ -11,6 +11,8 @@ pub struct MethodTable {
     rows: &'static [MethodRow],
     by_name: HashMap<&'static [u8], u16, RandomState>,
     services: HashSet<&'static [u8], RandomState>,
+    /// See [`Registry::for_own_services`](crate::Registry::for_own_services).
+    pub(crate) own_body_bytes_max: Option<usize>,
 }
 
 impl MethodTable {
@@ -20,7 +22,7 @@ impl MethodTable {
         let by_name =
             offered().filter_map(|(index, row)| Some((row.name.as_bytes(), u16::try_from(index).ok()?))).collect();
         let services = offered().map(|(_, row)| row.service().as_bytes()).collect();
-        Self { rows, by_name, services }
+        Self { rows, by_name, services, own_body_bytes_max: None }
     }
 
     /// Returns all rows, offered by this listener or not.

@@ -44,6 +44,14 @@ impl Registry {
         Self { methods: MethodTable::new(rows, listener), handlers }
     }
 
+    /// Prepares for services other than Consul's: a body is any standard MessagePack value of up to `body_bytes_max`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_own_services(mut self, body_bytes_max: usize) -> Self {
+        self.methods.own_body_bytes_max = Some(body_bytes_max);
+        self
+    }
+
     /// Sets the handler of the row number `index`. A second one replaces the first. An index past the table is ignored, because
     /// nothing could call it.
     pub fn insert(&mut self, index: u16, handler: impl Handler + 'static) -> &mut Self {

@@ -7,6 +7,7 @@ mod buffers; // per-thread read and write buffers
 mod calls; // pending calls of one connection
 mod connection; // shared handle of a connection: wake, answer, stop, describe
 mod describe; // description of a connection: its streams and pending calls
+mod duplex; // a call that keeps its stream after its response
 mod go_away; // go-away of a session, and the wait until its peer knows
 mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
@@ -28,6 +29,8 @@ use std::{
 
 pub use connection::Connection;
 pub use describe::{ASKING_MAX, CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription};
+#[doc(hidden)]
+pub use duplex::Duplex;
 pub use go_away::GO_AWAY_ANSWER_MAX;
 pub use large_answers::LARGE_BYTES_PER_TURN;
 #[allow(deprecated, reason = "the name stays for programs that have it")]

@@ -11,10 +11,14 @@ use futures_util::{
     future::{AbortHandle, Abortable},
     stream::{FuturesUnordered, Stream},
 };
+use parking_lot::Mutex;
 use proconsul_types::{MethodRow, RequestSeq};
 use slab::Slab;
 
-use super::{CallDescription, CallState, Connection};
+use super::{
+    CallDescription, CallState, Connection,
+    duplex::{Pipe, Pipes},
+};
 use crate::{Answer, Fault, Park, Parked, ReplyTo};
 
 /// Destination of an answer: a stream of the connection (`K`), and the request's number and method, which the answer's header
@@ -30,6 +34,8 @@ pub(super) struct To<K> {
 pub(super) struct Calls<K, F> {
     slots: Slab<Slot<K>>,
     futures: FuturesUnordered<Abortable<Numbered<F>>>,
+    /// The calls that have taken over their streams. It is one pointer while there are none.
+    pipes: Option<Box<Pipes>>,
     /// Part of each call's number. It tells a call from an earlier one in the same slot.
     generation: u32,
 }
@@ -58,7 +64,7 @@ impl Parked for Placeholder {
 
 impl<K, F> Default for Calls<K, F> {
     fn default() -> Self {
-        Self { slots: Slab::new(), futures: FuturesUnordered::new(), generation: 0 }
+        Self { slots: Slab::new(), futures: FuturesUnordered::new(), pipes: None, generation: 0 }
     }
 }
 
@@ -114,7 +120,26 @@ where
         (u64::from(self.generation) << 32) | index as u64
     }
 
+    /// Returns the destination of a pending call's answer.
+    pub(super) fn destination(&self, number: u64) -> Option<To<K>> {
+        self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32).map(|slot| slot.to)
+    }
+
+    /// Lets a pending call take over its stream.
+    pub(super) fn attach(&mut self, number: u64, pipe: Arc<Mutex<Pipe>>) {
+        self.pipes.get_or_insert_default().insert(number, pipe);
+    }
+
+    pub(super) fn has_pipes(&self) -> bool {
+        self.pipes.is_some()
+    }
+
+    pub(super) fn pipe(&self, number: u64) -> Option<&Mutex<Pipe>> {
+        self.pipes.as_ref()?.get(&number).map(|pipe| &**pipe)
+    }
+
     fn remove(&mut self, number: u64) -> Option<Slot<K>> {
+        self.pipes.take_if(|pipes| pipes.remove(&number).is_some() && pipes.is_empty());
         let slot = self.slots.get(index(number))?;
         (u64::from(slot.generation) == number >> 32).then(|| self.slots.remove(index(number)))
     }

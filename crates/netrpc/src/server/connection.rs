@@ -15,7 +15,10 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use proconsul_types::Stop;
 
-use super::describe::{Description, DescriptionWaiters};
+use super::{
+    describe::{Description, DescriptionWaiters},
+    duplex::Pipe,
+};
 use crate::{Fault, SendAnswer};
 
 /// Bit that asks for a description. It shares a byte with [`Stop`], so that a turn loads one number.
@@ -29,8 +32,8 @@ pub struct Connection {
     /// The bits of [`Stop`], and [`DESCRIBE`].
     asked: AtomicU8,
     waker: AtomicWaker,
-    /// Answers that the task has not written yet. At most one for each parked call, which the number of streams bounds.
-    answers: Mutex<Vec<(u64, Result<Bytes, Fault>)>>,
+    /// Answers that the task has not written yet. At most two for each parked call, which the number of streams bounds.
+    answers: Mutex<Vec<(u64, Delivery)>>,
     asking: DescriptionWaiters,
 }
 
@@ -120,10 +123,21 @@ impl Connection {
     }
 
     /// Takes the answers of parked calls since the last turn.
-    pub(super) fn take_answers(&self) -> Vec<(u64, Result<Bytes, Fault>)> {
+    pub(super) fn take_answers(&self) -> Vec<(u64, Delivery)> {
         let mut answers = self.answers.lock();
         if answers.is_empty() { Vec::new() } else { std::mem::take(&mut *answers) }
     }
+}
+
+/// What a parked call sends to its connection.
+pub(super) enum Delivery {
+    Answer(Result<Bytes, Fault>),
+    /// An error with a body.
+    Failure(Box<(Fault, Bytes)>),
+    /// A reply after which the call keeps its stream.
+    Duplex(Bytes, Arc<Mutex<Pipe>>),
+    /// The call has read from its pipe, or written to it.
+    Progress,
 }
 
 /// Requests to a connection's task from outside.
@@ -136,9 +150,19 @@ pub(super) struct Asked {
 
 impl SendAnswer for Connection {
     fn send(&self, slot: u64, answer: Result<Bytes, Fault>) {
+        self.deliver(slot, Delivery::Answer(answer));
+    }
+
+    fn as_connection(&self) -> Option<&Connection> {
+        Some(self)
+    }
+}
+
+impl Connection {
+    pub(super) fn deliver(&self, slot: u64, delivery: Delivery) {
         let first = {
             let mut answers = self.answers.lock();
-            answers.push((slot, answer));
+            answers.push((slot, delivery));
             answers.len() == 1
         };
         if first {

@@ -4,6 +4,7 @@
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
 mod describe; // description of a session
+mod duplex; // streams that calls have taken over
 mod pressure; // back pressure: queues, rejects and resets streams
 
 use std::{
@@ -269,11 +270,12 @@ where
 
     /// Writes the responses that have become ready since the last turn.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
-        for (number, answer) in self.turn.connection.take_answers() {
-            if let Some(to) = self.turn.calls.answered(number, answer.is_ok()) {
-                let errors = self.turn.errors;
-                let answered = self.turn.deliver(&mut self.session, to, answer);
-                self.note(to.stream, answered, self.turn.errors - errors, now, cx);
+        for (number, delivery) in self.turn.connection.take_answers() {
+            let errors = self.turn.errors;
+            if let Some((key, answered)) = self.turn.deliver(&mut self.session, number, delivery)
+                && !self.pump(key, &[])
+            {
+                self.note(key, answered, self.turn.errors - errors, now, cx);
             }
         }
         while let Poll::Ready((to, received_ms, result)) = self.turn.calls.poll_ready(cx) {
@@ -323,6 +325,9 @@ where
                 return;
             }
         }
+        if self.pump(key, bytes) {
+            return;
+        }
         if more {
             self.keep(key, bytes, now);
         } else {
@@ -360,6 +365,8 @@ where
             self.closing = true;
         } else if entry.stream.pending().is_none() {
             self.serve(key, &[], now, cx);
+        } else {
+            self.pump(key, &[]);
         }
     }
 
@@ -368,6 +375,8 @@ where
         let Some(entry) = self.session.get_mut(key) else { return };
         if entry.stream.pending().is_none() && (entry.stream.held() > 0 || entry.ended) {
             self.serve(key, &[], now, cx);
+        } else {
+            self.pump(key, &[]);
         }
     }
 
@@ -498,7 +507,9 @@ where
         {
             if let Some(entry) = self.session.get_mut(key) {
                 entry.blocked_on_peer = false;
-                self.serve(key, &[], now, cx);
+                if !self.pump(key, &[]) {
+                    self.serve(key, &[], now, cx);
+                }
             }
         }
     }

@@ -39,6 +39,8 @@ pub struct SingleServer<IO, S, F> {
     timer: Timer,
     /// The peer will send no more.
     ended: bool,
+    /// A call has taken over the stream, so the connection ends with that call.
+    is_taken_over: bool,
     lingering_close: LingeringClose,
 }
 
@@ -58,6 +60,7 @@ impl<S> Server<S> {
             long_reply: Bytes::new(),
             timer: Timer::default(),
             ended: false,
+            is_taken_over: false,
             lingering_close: LingeringClose::default(),
         }
     }
@@ -152,6 +155,9 @@ where
         self.take_answers(&mut buffers.output, now, cx);
         for read in 0.. {
             self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
+            if self.pump(&mut buffers.output).is_some() {
+                self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
+            }
             if !self.long_reply.is_empty() {
                 if self.unsent.len() > 0 {
                     break;
@@ -207,7 +213,9 @@ where
             }
             return self.close_lingering(&mut buffers.input, now, cx);
         }
-        self.unsent.check(self.turn.server.limits.write_timeout, now)?;
+        if let Some(limit) = self.write_timeout() {
+            self.unsent.check(limit, now)?;
+        }
         self.wait(now, cx)
     }
 
@@ -216,13 +224,37 @@ where
         ready!(self.lingering_close.poll(&mut self.io, input, &mut self.timer, now, cx))?;
         let stops = self.turn.connection.stopping() != Stop::No;
         Poll::Ready(match self.turn.refused {
-            _ if stops => Ok(()),
+            _ if stops || self.is_taken_over => Ok(()),
             true => Err(End::Refused),
             false => Err(End::Malformed),
         })
     }
 
+    /// Moves bytes between the connection and the call that has taken it over. Returns `None` without such a call.
+    fn pump(&mut self, output: &mut Vec<u8>) -> Option<()> {
+        let number = self.stream.pending()?;
+        let room = if self.unsent.len() == 0 { usize::MAX } else { 0 };
+        let pumped = self.turn.calls.pipe(number)?.lock().pump(&self.stream.take_held(), room);
+        self.is_taken_over = true;
+        output.extend_from_slice(&pumped.output);
+        match pumped.outcome {
+            Some(ok) => self.turn.end_duplex(number, ok),
+            None if self.ended => self.turn.calls.cancel(number),
+            None => return Some(()),
+        }
+        self.stream.close();
+        Some(())
+    }
+
+    /// A call that has taken over the stream has no limit: without yamux, a full socket is its back pressure.
+    fn write_timeout(&self) -> Option<std::time::Duration> {
+        (!self.turn.calls.has_pipes()).then_some(self.turn.server.limits.write_timeout)
+    }
+
     fn may_read(&self) -> bool {
+        if let Some(pipe) = self.stream.pending().and_then(|number| self.turn.calls.pipe(number)) {
+            return pipe.lock().unread() < PIPELINED_BYTES_MAX;
+        }
         let busy = self.stream.pending().is_some();
         !self.ended
             && self.unsent.len() < if busy { OUTPUT_BYTES_STOP_READING } else { OUTPUT_BYTES_STOP_SERVING }
@@ -246,10 +278,9 @@ where
     fn take_answers(&mut self, output: &mut Vec<u8>, now: Instant, cx: &mut Context<'_>) {
         let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
         let mut any = false;
-        for (number, answer) in self.turn.connection.take_answers() {
-            if let Some(to) = self.turn.calls.answered(number, answer.is_ok()) {
-                let errors = self.turn.errors;
-                let answered = self.turn.deliver(&mut sink, to, answer);
+        for (number, delivery) in self.turn.connection.take_answers() {
+            let errors = self.turn.errors;
+            if let Some(((), answered)) = self.turn.deliver(&mut sink, number, delivery) {
                 self.stream.count_errors(self.turn.errors - errors);
                 any |= note(&mut self.stream, answered);
             }
@@ -273,7 +304,8 @@ where
         if request.is_some_and(|deadline| deadline <= now) {
             return Poll::Ready(Err(End::SlowRequest { limit }));
         }
-        let next = [request, self.unsent.deadline(limits.write_timeout)].into_iter().flatten().min();
+        let next =
+            [request, self.write_timeout().and_then(|limit| self.unsent.deadline(limit))].into_iter().flatten().min();
         if self.timer.poll(next, cx) {
             cx.waker().wake_by_ref();
         }

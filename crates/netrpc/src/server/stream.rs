@@ -97,6 +97,11 @@ impl Stream {
         append(&mut self.held, chunk);
     }
 
+    /// Takes the bytes behind the pending call, which has taken over the stream.
+    pub(super) fn take_held(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.held)
+    }
+
     /// As [`hold`](Self::hold), for the beginning of a request: starts its read timeout.
     pub(super) fn begin(&mut self, chunk: &[u8], now: Instant) {
         self.hold(chunk);

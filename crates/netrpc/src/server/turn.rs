@@ -19,13 +19,14 @@ use super::{
     Connection, RpcService, Server,
     asked_hops::AskedHops,
     calls::{Calls, To, millis_since},
+    connection::Delivery,
     large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
     late_encoding::LateEncoding,
     spans,
 };
 use crate::{
     Answer, Call, Fault, Intake, Park, Reply, Step, Then,
-    call::{FORWARDER, TOKEN},
+    call::{FORM, FORWARDER, METADATA, TOKEN},
     header::{Additions, write_response_header_with_hops},
     write_error,
 };
@@ -177,10 +178,16 @@ where
                     let waiting = sink.waiting();
                     let token = intake.token().map(|token| Scoped::set(&TOKEN, token.clone()));
                     let forwarder = intake.caller().map(|_| Scoped::set(&FORWARDER, self.connection.peer()));
+                    let extras = intake.additions().map(|Additions { form, metadata, .. }| {
+                        (
+                            Scoped::set(&FORM, *form),
+                            (!metadata.is_empty()).then(|| Scoped::set(&METADATA, metadata.clone())),
+                        )
+                    });
                     let trace =
                         intake.additions().and_then(|additions| self.enter_trace(additions, sink.id(stream), seq));
                     let answered = self.call(sink, to, Call { info, body }, cx);
-                    drop((token, forwarder, trace));
+                    drop((token, forwarder, extras, trace));
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
                         Answered::Open => intake.answered(),
@@ -264,18 +271,40 @@ where
         millis_since(self.connection.since(), received)
     }
 
-    /// Writes the answer of a parked call.
+    /// Writes what the parked call `number` has sent, and returns its stream. `None` if the call was cancelled meanwhile.
     pub(super) fn deliver<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
-        to: To<K>,
-        answer: Result<Bytes, Fault>,
-    ) -> Answered {
+        number: u64,
+        delivery: Delivery,
+    ) -> Option<(K, Answered)> {
+        let to = match &delivery {
+            Delivery::Answer(answer) => self.calls.answered(number, answer.is_ok()),
+            Delivery::Failure(_) => self.calls.answered(number, false),
+            Delivery::Duplex(..) | Delivery::Progress => self.calls.destination(number),
+        }?;
         let _spans = spans::enter(sink, &to);
-        match answer {
-            Ok(body) => self.late_reply(sink, to, Reply::Encoded(body), 0),
-            Err(fault) => self.fault(sink, to, &fault),
-        }
+        let answered = match delivery {
+            Delivery::Answer(Ok(body)) => self.late_reply(sink, to, Reply::Encoded(body), 0),
+            Delivery::Answer(Err(fault)) => self.fault(sink, to, &fault),
+            Delivery::Failure(failure) => self.fault_with(sink, to, &failure.0, &failure.1),
+            Delivery::Duplex(reply, pipe) => {
+                self.late_reply(sink, to, Reply::Encoded(reply), 0);
+                self.calls.attach(number, pipe);
+                Answered::Later(number)
+            }
+            Delivery::Progress => {
+                self.calls.pipe(number)?.lock().acknowledge();
+                Answered::Later(number)
+            }
+        };
+        Some((to.stream, answered))
+    }
+
+    /// Ends a call that has taken over its stream, after its last output.
+    pub(super) fn end_duplex(&mut self, number: u64, ok: bool) {
+        self.calls.answered(number, ok);
+        self.errors += u64::from(!ok);
     }
 
     /// Writes the reply to a call of an earlier turn, and notes if its method gives large answers.
@@ -355,6 +384,17 @@ where
     }
 
     fn fault<L: AnswerSink<Stream = K>>(&mut self, sink: &mut L, to: To<K>, fault: &Fault) -> Answered {
+        // The empty map stands in for a body.
+        self.fault_with(sink, to, fault, &[0x80])
+    }
+
+    fn fault_with<L: AnswerSink<Stream = K>>(
+        &mut self,
+        sink: &mut L,
+        to: To<K>,
+        fault: &Fault,
+        body: &[u8],
+    ) -> Answered {
         self.errors += 1;
         // The text is not logged: it may repeat what the caller sent.
         tracing::trace!(then = ?fault.then, "answered with an error");
@@ -364,7 +404,7 @@ where
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
         sink.send(to.stream, |out| {
             write_response_header_with_hops(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref());
-            out.push(0x80); // the empty map that stands in for a body
+            out.extend_from_slice(body);
         });
         match fault.then {
             Then::KeepOpen => Answered::Open,

@@ -1,0 +1,47 @@
+//! Keys of a request's header that only services other than Consul's use. Go's codec neither writes nor reads them.
+use std::{fmt, sync::Arc};
+
+use proconsul_types::Secret;
+
+/// What a call carries in its header beside its method and its timeout.
+#[derive(Clone, Default)]
+pub struct Extras {
+    /// `Token`. It takes the place of the stream's token.
+    pub token: Option<Arc<Secret>>,
+    /// `Metadata`, a map of strings.
+    pub metadata: Vec<(String, String)>,
+    /// `Arguments` and `Streams`.
+    pub form: Form,
+}
+
+/// The method as the caller knows it, which may be another version than the server has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Form {
+    /// `Arguments`, a list of two numbers.
+    pub arguments: Option<Arity>,
+    /// `Streams`: the sum of [`Self::REPLIES`] and [`Self::REQUESTS`], or 0.
+    pub streams: u8,
+}
+
+impl Form {
+    /// The method has a stream of replies.
+    pub const REPLIES: u8 = 1;
+    /// The method has a stream of requests.
+    pub const REQUESTS: u8 = 2;
+}
+
+/// The number of a method's arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Arity {
+    /// All arguments.
+    pub all: u8,
+    /// The arguments up to the last one that is not optional.
+    pub required: u8,
+}
+
+/// Leaves out the metadata, which may hold credentials.
+impl fmt::Debug for Extras {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Extras").field("form", &self.form).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,165 @@
+//! A call that keeps its stream after its response, to exchange bytes in both directions.
+//!
+//! The call stays parked, so a graceful stop waits for it, and the loss of its client cancels it. Its task and the connection's task
+//! share two small buffers. The connection takes output only as far as the stream's window allows, and opens the peer's window only for
+//! input that the call has read. So a stream that is not read holds none of the session's backlog, and delays no other call.
+use std::{
+    collections::HashMap,
+    fmt, io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
+
+use bytes::{Buf, BytesMut};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::connection::Delivery;
+use crate::ReplyTo;
+
+/// Bytes that a call may write ahead of its stream's window.
+const OUTPUT_BYTES_MAX: usize = 64 * 1024;
+
+/// The call's end of its stream. Reads and writes never fail: when the peer goes, the connection drops the [parked](crate::Parked) call.
+#[derive(Clone)]
+pub struct Duplex {
+    pipe: Arc<Mutex<Pipe>>,
+    to: ReplyTo,
+}
+
+#[derive(Default)]
+pub(super) struct Pipe {
+    input: BytesMut,
+    output: BytesMut,
+    /// The call will write no more. True if it has succeeded.
+    outcome: Option<bool>,
+    /// The connection has been told to look, so that its queue has at most one entry for this call.
+    is_announced: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+impl ReplyTo {
+    /// Responds with `reply`, one encoded value, and takes over the stream.
+    #[doc(hidden)]
+    pub fn into_duplex(self, reply: bytes::Bytes) -> Duplex {
+        let pipe = Arc::<Mutex<Pipe>>::default();
+        self.deliver(Delivery::Duplex(reply, Arc::clone(&pipe)));
+        Duplex { pipe, to: self }
+    }
+
+    /// Responds with an error whose body is one encoded value, in place of the empty map. A Go client discards that body.
+    #[doc(hidden)]
+    pub fn fail_with(self, fault: crate::Fault, body: bytes::Bytes) {
+        self.deliver(Delivery::Failure(Box::new((fault, body))));
+    }
+
+    fn deliver(&self, delivery: Delivery) {
+        if let Some(connection) = self.connection.as_connection() {
+            connection.deliver(self.slot, delivery);
+        }
+    }
+}
+
+impl Duplex {
+    /// Ends the call, and closes the stream once the peer has taken the output.
+    pub fn finish(&self, ok: bool) {
+        let mut pipe = self.pipe.lock();
+        pipe.outcome.get_or_insert(ok);
+        self.announce(&mut pipe);
+    }
+
+    /// Ends the call at once as a failure, and drops the output that the peer has not taken.
+    pub fn cut(&self) {
+        let mut pipe = self.pipe.lock();
+        pipe.output = BytesMut::new();
+        pipe.outcome = Some(false);
+        self.announce(&mut pipe);
+    }
+
+    fn announce(&self, pipe: &mut Pipe) {
+        if !std::mem::replace(&mut pipe.is_announced, true) {
+            self.to.deliver(Delivery::Progress);
+        }
+    }
+}
+
+impl AsyncRead for Duplex {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut pipe = self.pipe.lock();
+        if pipe.input.is_empty() {
+            pipe.input = BytesMut::new();
+            pipe.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let length = pipe.input.len().min(into.remaining());
+        into.put_slice(&pipe.input[..length]);
+        pipe.input.advance(length);
+        self.announce(&mut pipe);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Duplex {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let mut pipe = self.pipe.lock();
+        let room = OUTPUT_BYTES_MAX - pipe.output.len();
+        if room == 0 {
+            pipe.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let length = bytes.len().min(room);
+        pipe.output.extend_from_slice(&bytes[..length]);
+        self.announce(&mut pipe);
+        Poll::Ready(Ok(length))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl fmt::Debug for Duplex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Duplex").field(&self.to).finish()
+    }
+}
+
+/// What the connection has taken from a call.
+pub(super) struct Pumped {
+    pub(super) output: BytesMut,
+    /// More output waits for room.
+    pub(super) has_more: bool,
+    /// This was the last output. True if the call has succeeded.
+    pub(super) outcome: Option<bool>,
+}
+
+impl Pipe {
+    /// Gives `input` to the call, and takes up to `room` bytes of its output.
+    pub(super) fn pump(&mut self, input: &[u8], room: usize) -> Pumped {
+        self.input.extend_from_slice(input);
+        let has_more = room < self.output.len();
+        let output = if has_more { self.output.split_to(room) } else { std::mem::take(&mut self.output) };
+        let wakers = [self.reader.take_if(|_| !input.is_empty()), self.writer.take_if(|_| !output.is_empty())];
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        Pumped { output, has_more, outcome: self.outcome.filter(|_| !has_more) }
+    }
+
+    /// Notes that the connection has received the call's [`Delivery::Progress`].
+    pub(super) fn acknowledge(&mut self) {
+        self.is_announced = false;
+    }
+
+    /// Returns the bytes of input that the call has not read.
+    pub(super) fn unread(&self) -> usize {
+        self.input.len()
+    }
+}
+
+/// The pipes of a connection, by the numbers of their calls.
+pub(super) type Pipes = HashMap<u64, Arc<Mutex<Pipe>>, foldhash::fast::RandomState>;

@@ -1,0 +1,63 @@
+//! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::Duplex).
+use std::future::Future;
+
+use proconsul_yamux::StreamKey;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::SessionServer;
+use crate::{Answer, Fault, server::RpcService};
+
+impl<IO, S, F> SessionServer<IO, S, F>
+where
+    IO: AsyncRead + AsyncWrite + Unpin,
+    S: RpcService<F>,
+    F: Future<Output = Result<Answer, Fault>> + Unpin,
+{
+    /// Gives `input` to the call that has taken over the stream, and sends its output. Returns false if no call has taken it over.
+    #[inline]
+    pub(super) fn pump(&mut self, key: StreamKey, input: &[u8]) -> bool {
+        self.turn.calls.has_pipes() && self.pump_pipe(key, input).is_some()
+    }
+
+    fn pump_pipe(&mut self, key: StreamKey, input: &[u8]) -> Option<()> {
+        let is_behind = self.is_behind();
+        let room = if is_behind { 0 } else { self.session.send_window(key) as usize };
+        let entry = self.session.get_mut(key)?;
+        let number = entry.stream.pending()?;
+        let pipe = self.turn.calls.pipe(number)?;
+        // A half-close cancels the call, because Go's yamux cannot reset a stream.
+        if entry.ended {
+            self.close(key);
+            return Some(());
+        }
+        // Bytes that came before the response come first. Those that arrived together with the request have been credited already,
+        // so the call's first reads must not credit them again.
+        let mut early = entry.stream.take_held();
+        self.held -= early.len();
+        entry.uncredited = entry.uncredited.saturating_add(input.len() as u32);
+        let mut pipe = pipe.lock();
+        let pumped = if early.is_empty() {
+            pipe.pump(input, room)
+        } else {
+            early.extend_from_slice(input);
+            pipe.pump(&early, room)
+        };
+        let credit = (entry.uncredited as usize).saturating_sub(pipe.unread());
+        drop(pipe);
+        entry.uncredited -= credit as u32;
+        // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
+        if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {
+            self.forget_closed_streams();
+            self.blocked_on_peer.push_back(key);
+        }
+        self.session.consumed(key, credit);
+        if !pumped.output.is_empty() {
+            self.session.write(key, &pumped.output);
+        }
+        if let Some(ok) = pumped.outcome {
+            self.turn.end_duplex(number, ok);
+            self.close(key);
+        }
+        Some(())
+    }
+}
