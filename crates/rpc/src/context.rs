@@ -16,6 +16,7 @@ pub struct Context {
     pub(crate) is_repeatable: bool,
     pub(crate) deadline: Option<Instant>,
     pub(crate) token: Option<Secret>,
+    pub(crate) metadata: Vec<(String, String)>,
     pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -66,6 +67,12 @@ impl Context {
         self.token.as_ref().map(Secret::reveal)
     }
 
+    /// Returns a value of the call's metadata, whatever the case of its key. Nothing has checked it. For gRPC, it has the ASCII metadata
+    /// other than `grpc-*`, `content-type`, `te` and `user-agent`.
+    pub fn metadata(&self, key: &str) -> Option<&str> {
+        self.metadata.iter().find(|(own, _)| own.eq_ignore_ascii_case(key)).map(|(_, value)| value.as_str())
+    }
+
     /// Adds a value for later layers and the handler, such as the user that a token belongs to.
     pub fn insert<T: Any + Send + Sync>(&mut self, value: T) {
         self.values.push(Arc::new(value));
@@ -84,4 +91,17 @@ impl fmt::Debug for Context {
             .field("address", &self.address())
             .finish_non_exhaustive()
     }
+}
+
+/// Returns true for a key that gRPC itself sends.
+#[cfg(feature = "grpc")]
+pub(crate) fn is_of_grpc(key: &str) -> bool {
+    key.starts_with("grpc-") || matches!(key, "content-type" | "te" | "user-agent")
+}
+
+/// Returns the caller's own metadata. Most calls have none, and allocate nothing here.
+#[cfg(feature = "grpc")]
+pub(crate) fn metadata_of(headers: &http::HeaderMap) -> Vec<(String, String)> {
+    let own = headers.iter().filter(|(key, _)| !is_of_grpc(key.as_str()));
+    own.filter_map(|(key, value)| Some((key.as_str().to_owned(), value.to_str().ok()?.to_owned()))).collect()
 }

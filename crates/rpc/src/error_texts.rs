@@ -5,12 +5,15 @@ use proconsul_netrpc::Fault;
 use proconsul_router::ErrorChain;
 use proconsul_types::WireText;
 
-use crate::{BoxError, CallError};
+use crate::{BoxError, CallError, method::Signature};
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
 const OF_THE_SYSTEM: &str = "rpc: ";
 
 const REFUSED: &str = "rpc: refused: ";
+
+/// Precedes the names of the arguments in a refusal.
+const DECLARED: &str = "; the server's method takes (";
 
 /// Beginnings of the errors that a server sends before any handler runs.
 const BEFORE_THE_HANDLER: [&str; 4] =
@@ -19,6 +22,16 @@ const BEFORE_THE_HANDLER: [&str; 4] =
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {
     Fault::answer(format!("{REFUSED}{why}"))
+}
+
+pub(crate) fn is_refused(fault: &Fault) -> bool {
+    fault.text.as_bytes().starts_with(REFUSED.as_bytes())
+}
+
+/// Returns the refusal of an argument.
+pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
+    let names: Vec<_> = signature.parameters.iter().map(|parameter| parameter.name).collect();
+    refused(format_args!("the argument of {} cannot be decoded: {why}{DECLARED}{})", signature.name, names.join(", ")))
 }
 
 /// Returns the error of a call that a layer has ended while or after its handler ran.

@@ -24,6 +24,8 @@ pub struct Response(pub(crate) Reply);
 pub(crate) enum Reply {
     NetRpc(Bytes),
     Watched(Subscription),
+    /// The lock only keeps a [`Response`] `Sync`.
+    Items(parking_lot::Mutex<crate::method::Items>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Response<tonic::body::Body>>),
 }

@@ -2,15 +2,19 @@
 #[cfg(feature = "tls")]
 mod certificates; // mTLS from files, from memory, and for tests
 mod client; // the client and its builder
+mod codec; // Consul's dialect of MessagePack, and the standard one
 #[doc(hidden)]
 pub mod connections; // open connections, and the reasons of their ends
 mod context; // what a handler knows about its call
 mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire
+mod inherited; // a handler's deadline and end, for its own calls
 mod layers; // tower layers on either side
 mod limit_callers; // a layer that gives each caller its own rates
 mod method; // services as lists of methods
+mod schema; // methods with their types, and changes that break a peer
 mod server; // the server and its builder
+mod stream; // streams of requests and of replies
 mod watched; // values that blocking queries wait for
 
 #[cfg(feature = "tls")]
@@ -18,8 +22,10 @@ pub use certificates::{Certificates, TestCa};
 #[cfg(feature = "grpc")]
 pub use client::Channel;
 pub use client::{CALL_TIMEOUT, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, Outgoing, TOKEN_BYTES_MAX};
+pub use codec::MESSAGE_BYTES_MAX;
 pub use context::Context;
 pub use error::{BoxError, BuildError, CallError, Denied, Result};
+pub use inherited::within_call;
 pub use layers::{Next, Response};
 pub use limit_callers::{LimitCallers, LimitedCallers, RateLimited};
 pub use method::{Message, Method, Service};
@@ -57,7 +63,9 @@ pub use proconsul_netrpc::server::Limits;
 pub use proconsul_rpc_macros::service;
 /// Spans of your own, and the tracer of the process. Every server continues its callers' traces, and every client passes the current one on.
 pub use proconsul_trace as trace;
+pub use schema::{Schema, SchemaError, ServiceClient};
 pub use server::{Incoming, OwnConnection, Server, ServerBuilder};
+pub use stream::{ItemSender, Streaming};
 pub use watched::Watched;
 
 /// The code of the guide runs as tests.
@@ -70,6 +78,29 @@ struct Guide;
 pub mod __private {
     pub use crate::{
         client::call,
-        method::{NoArgument, boxed_error, is_message},
+        codec::Codec,
+        method::{
+            Is, NoArgument, NotOption, Parameter, Returns, Signature, boxed_error, is_message, replying, streaming,
+            typed_error, watching,
+        },
+        schema::Traced,
+        server::Requests,
+    };
+}
+
+/// For the command `proconsul rpc` and the fuzz targets; not part of the interface.
+#[doc(hidden)]
+pub mod wire {
+    pub use crate::{
+        codec::Codec,
+        method::{
+            ErrorBody,
+            arguments::{adapt, split_query},
+        },
+        schema::{
+            SCHEMA_METHOD,
+            text::{Definition, Member, Role, STANDARD_MSGPACK, Type},
+        },
+        stream::frames::{Frame, FrameError, Frames, OPENED},
     };
 }

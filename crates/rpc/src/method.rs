@@ -1,18 +1,30 @@
 //! A net/rpc service as a list of methods, each with its handler.
-use std::{cell::Cell, fmt, future::Future, sync::Arc, time::Duration};
+pub(crate) mod arguments; // callers with fewer or more optional arguments
+mod coding; // keeps long decoding and encoding off a connection's task
+mod handler; // typed handlers as functions of bytes
+mod signature; // what a server and a client both know about a method
 
-use futures_util::future::BoxFuture;
-use proconsul_msgpack::{EncodeError, decoding_request, from_slice};
-use proconsul_netrpc::{Answer, Encode, Fault, HandlerFuture, Reply};
+use std::{fmt, future::Future, sync::Arc};
+
+use proconsul_msgpack::EncodeError;
+use proconsul_netrpc::{Arity, Encode};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, IgnoredAny},
     ser::SerializeMap,
 };
 
+pub(crate) use self::{
+    coding::Coding,
+    handler::{Failure, Handling, Invocation, Items, Produced},
+};
+pub use self::{
+    handler::{ErrorBody, replying, streaming, typed_error, watching},
+    signature::{Is, NotOption, Parameter, Returns, Signature},
+};
 use crate::{
-    BoxError, Context, Result, Watched, error_texts,
-    watched::{Query, Subscription},
+    BoxError, Context, Result, Watched,
+    codec::{Codec, MESSAGE_BYTES},
 };
 
 /// A type that can be an argument or a reply. Every type with serde's two traits is one.
@@ -45,24 +57,14 @@ impl Service for Method {
 
 /// A net/rpc method and its handler.
 pub struct Method {
-    pub(crate) name: &'static str,
-    pub(crate) is_repeatable: bool,
-    pub(crate) handler: Handler,
+    pub(crate) coding: Arc<Coding>,
+    pub(crate) start: Box<handler::Start>,
+    /// `None` for a method without a trait, which takes the body as it is.
+    pub(crate) fits: Option<Fits>,
 }
 
-/// Decodes an argument, and starts a handler.
-#[derive(Clone)]
-pub(crate) enum Handler {
-    Call(Arc<Start<HandlerFuture>>),
-    Watch(Arc<Start<Result<Subscribing, Fault>>>),
-}
-
-type Subscribing = BoxFuture<'static, Result<Subscription, Fault>>;
-
-type Start<T> = dyn Fn(Context, &[u8]) -> T + Send + Sync;
-
-/// Capacity with which a message is encoded. Most need no more.
-const MESSAGE_BYTES: usize = 256;
+/// Says whether a body decodes as the arguments, under a limit on the size of messages.
+type Fits = fn(Codec, &[u8], usize) -> bool;
 
 impl Method {
     /// Makes a method that must not run twice. `name` is `Service.Method`.
@@ -73,17 +75,8 @@ impl Method {
     where
         F: Future<Output = Result<R>> + Send + 'static,
     {
-        let start = move |context, body: &[u8]| {
-            let handling = match decode(name, body) {
-                Ok(argument) => handler(context, argument),
-                Err(fault) => return HandlerFuture::ready(Err(fault)),
-            };
-            HandlerFuture::pending(async move {
-                let reply = handling.await.map_err(|error| error_texts::of_handler(name, &error))?;
-                Ok(Answer::Now(Reply::value(Uninterrupted(Cell::new(Some(reply))))))
-            })
-        };
-        Self { name, is_repeatable: false, handler: Handler::Call(Arc::new(start)) }
+        let signature = Signature::plain::<A, R>(name, false, Returns::Reply);
+        Self { fits: None, ..replying(signature, move |context, argument, _| handler(context, argument)) }
     }
 
     /// Makes a method that may run twice.
@@ -94,7 +87,8 @@ impl Method {
     where
         F: Future<Output = Result<R>> + Send + 'static,
     {
-        Self { is_repeatable: true, ..Self::once(name, handler) }
+        let signature = Signature::plain::<A, R>(name, true, Returns::Reply);
+        Self { fits: None, ..replying(signature, move |context, argument, _| handler(context, argument)) }
     }
 
     /// Makes a blocking query. Its handler chooses the value to watch, and runs again before a change is sent.
@@ -105,42 +99,26 @@ impl Method {
     where
         F: Future<Output = Result<Watched<V>>> + Send + 'static,
     {
-        let start = move |context, body: &[u8]| {
-            let query: Query<A> = decode(name, body)?;
-            let seen = query.seen();
-            let wait = query.wait();
-            let handling = handler(context, query.argument);
-            Ok(Box::pin(async move {
-                let watched = handling.await.map_err(|error| error_texts::of_handler(name, &error))?;
-                Ok(watched.subscribe(seen, wait))
-            }) as Subscribing)
-        };
-        Self { name, is_repeatable: true, handler: Handler::Watch(Arc::new(start)) }
+        let signature = Signature::plain::<A, V>(name, true, Returns::Watched);
+        Self { fits: None, ..watching(signature, move |context, argument, _| handler(context, argument)) }
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        self.coding.signature.name
+    }
+
+    /// Returns true if a body certainly has this method's number of arguments.
+    pub(crate) fn takes_as_it_is(&self, body: &[u8], sent: Option<Arity>) -> bool {
+        let signature = &self.coding.signature;
+        let is_within_query = signature.returns == Returns::Watched && sent.is_none();
+        self.fits.is_none() || (!is_within_query && arguments::is_as_declared(body, sent, signature.arity()))
     }
 }
 
 impl fmt::Debug for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Method").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Method").field("name", &self.name()).finish_non_exhaustive()
     }
-}
-
-/// A reply that the connection encodes straight into its output.
-///
-/// A connection interrupts a long encoding by unwinding, which would poison a lock that the user's `Serialize` holds. So this encoding has
-/// no time limit. It also drops the reply, because the connection catches a panic only while it encodes.
-struct Uninterrupted<R>(Cell<Option<R>>);
-
-impl<R: Serialize> Encode for Uninterrupted<R> {
-    fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        let encoded = self.0.take().and_then(|reply| proconsul_budget::within(Duration::MAX, || reply.encode(out)));
-        encoded.unwrap_or_else(|| Err(serde::ser::Error::custom("the reply was encoded before")))
-    }
-}
-
-pub(crate) fn decode<A: DeserializeOwned>(method: &str, body: &[u8]) -> Result<A, Fault> {
-    decoding_request(|| from_slice(body))
-        .map_err(|error| error_texts::refused(format_args!("the argument of {method} cannot be decoded: {error}")))
 }
 
 pub(crate) fn encode(value: &(impl Encode + ?Sized)) -> Result<Vec<u8>, EncodeError> {

@@ -14,6 +14,7 @@ use proconsul_types::Stop;
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::grpc::{NOT_RUN_KEY, TOKEN_KEY, status_of};
+pub use self::netrpc::Requests;
 pub(crate) use self::port::Port;
 pub use self::{builder::ServerBuilder, incoming::Incoming, own_connection::OwnConnection};
 use crate::{BuildError, Client};

@@ -2,7 +2,7 @@
 use std::{
     fmt,
     hash::{DefaultHasher, Hasher},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use proconsul_router::TimeLimits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::method::encode;
+use crate::{codec::Codec, method::encode};
 
 /// A value whose changes clients can follow. Return a clone of it from a method with `#[rpc(watch)]`. Clones are the same value.
 ///
@@ -28,6 +28,8 @@ struct Shared<T> {
     /// Locked while a change is published, so that changes are published in their order.
     value: Mutex<T>,
     published: watch::Sender<Published>,
+    /// The same for a service with another codec, from its first query on.
+    recoded: OnceLock<(Codec, watch::Sender<Published>)>,
 }
 
 struct Published {
@@ -94,17 +96,17 @@ pub(crate) struct Current<V> {
 }
 
 impl Published {
-    fn new(index: u64, value: &impl Serialize) -> Self {
-        match Self::encode(index, value) {
+    fn new(codec: Codec, index: u64, value: &impl Serialize) -> Self {
+        match Self::encode(codec, index, value) {
             Ok((digest, reply)) => Self { version: Version { index, digest }, reply: Ok(reply.into()) },
             Err(error) => Self { version: Version { index, digest: u64::MAX }, reply: Err(Fault::unencodable(&error)) },
         }
     }
 
     /// Returns the digest and the reply. The value comes first in the reply, so that it is encoded once and in place.
-    fn encode(index: u64, value: &impl Serialize) -> Result<(u64, Vec<u8>), EncodeError> {
+    fn encode(codec: Codec, index: u64, value: &impl Serialize) -> Result<(u64, Vec<u8>), EncodeError> {
         let mut reply = b"\x83\xa5Value".to_vec();
-        value.encode(&mut reply)?;
+        codec.encode_into(&mut reply, value)?;
         // Servers that were built with different compilers may hash differently. A client then sees one value twice when it moves.
         let mut hasher = DefaultHasher::new();
         hasher.write(&reply);
@@ -120,8 +122,8 @@ impl Published {
 impl<T: Serialize> Watched<T> {
     /// Creates a watched value.
     pub fn new(value: T) -> Self {
-        let published = watch::Sender::new(Published::new(0, &value));
-        Self(Arc::new(Shared { value: Mutex::new(value), published }))
+        let published = watch::Sender::new(Published::new(Codec::Consul, 0, &value));
+        Self(Arc::new(Shared { value: Mutex::new(value), published, recoded: OnceLock::new() }))
     }
 
     /// Returns a copy of the value.
@@ -141,7 +143,7 @@ impl<T: Serialize> Watched<T> {
     pub fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let mut value = self.0.value.lock();
         let result = change(&mut value);
-        self.0.published.send_replace(Published::new(self.index(), &*value));
+        self.publish(self.index(), &value);
         result
     }
 
@@ -152,7 +154,7 @@ impl<T: Serialize> Watched<T> {
         let is_newer = index >= self.index();
         if is_newer {
             *current = value;
-            self.0.published.send_replace(Published::new(index, &*current));
+            self.publish(index, &current);
         }
         is_newer
     }
@@ -161,8 +163,27 @@ impl<T: Serialize> Watched<T> {
         self.0.published.borrow().version.index
     }
 
-    pub(crate) fn subscribe(&self, seen: Version, wait: Duration) -> Subscription {
-        Subscription { published: self.0.published.subscribe(), seen, wait }
+    fn publish(&self, index: u64, value: &T) {
+        self.0.published.send_replace(Published::new(Codec::Consul, index, value));
+        if let Some((codec, published)) = self.0.recoded.get() {
+            published.send_replace(Published::new(*codec, index, value));
+        }
+    }
+
+    pub(crate) fn subscribe(&self, codec: Codec, seen: Version, wait: Duration) -> Subscription {
+        let published = match self.0.recoded.get() {
+            _ if codec == Codec::Consul => &self.0.published,
+            Some((_, published)) => published,
+            None => {
+                let value = self.0.value.lock();
+                &self
+                    .0
+                    .recoded
+                    .get_or_init(|| (codec, watch::Sender::new(Published::new(codec, self.index(), &*value))))
+                    .1
+            }
+        };
+        Subscription { published: published.subscribe(), seen, wait }
     }
 }
 

@@ -28,6 +28,7 @@ pub struct ServerBuilder {
     methods: Vec<Method>,
     layers: Layers<Incoming>,
     limits: Limits,
+    netrpc: super::netrpc::Settings,
     settings: Settings,
     protocols: Vec<(OwnProtocol, OwnHandler)>,
     external_address: Option<String>,
@@ -94,6 +95,39 @@ impl ServerBuilder {
         Self { limits, ..self }
     }
 
+    /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is
+    /// [16 MiB](crate::MESSAGE_BYTES_MAX), and a value above 128 MiB counts as 128 MiB. Clients have the same setting.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().netrpc_message_bytes_max(64 << 20);
+    /// ```
+    pub fn netrpc_message_bytes_max(mut self, bytes: usize) -> Self {
+        self.netrpc.message_bytes_max = bytes.min(crate::codec::MESSAGE_BYTES_CEILING);
+        self
+    }
+
+    /// Limits the calls with a [`Streaming`](crate::Streaming) that one connection has open. A further one is refused, and has not run.
+    /// The default is 1,024.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().netrpc_streams_max(100);
+    /// ```
+    pub fn netrpc_streams_max(mut self, streams: usize) -> Self {
+        self.netrpc.streams_max = streams;
+        self
+    }
+
+    /// Leaves out the method `Rpc.Schema`, which gives the [`Schema`](crate::Schema) of the net/rpc services to every caller that the layers
+    /// admit. `proconsul rpc` cannot call these services then.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().without_schema();
+    /// ```
+    pub fn without_schema(mut self) -> Self {
+        self.netrpc.has_schema = false;
+        self
+    }
+
     /// Listens on `address`, which is `host:port`, and starts to serve. Port 0 is any free port.
     ///
     /// # Errors
@@ -142,7 +176,7 @@ impl ServerBuilder {
         let port = Port {
             #[cfg(feature = "grpc")]
             grpc: super::grpc::Grpc::new(self.grpc, layers.clone()).await?,
-            netrpc: NetRpc::new(self.methods, layers, self.limits, stop.subscribe())?,
+            netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, stop.subscribe())?,
             open: Default::default(),
             own_protocols,
             own_handlers,

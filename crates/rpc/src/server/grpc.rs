@@ -121,6 +121,7 @@ impl Handler for BehindLayers {
             is_repeatable: false,
             deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
             token: request.headers().get(TOKEN_KEY).and_then(|token| token.to_str().ok()).map(Secret::new),
+            metadata: crate::context::metadata_of(request.headers()),
             values: Vec::new(),
         };
         let request = Request::Grpc(Arc::clone(&self.handler), Box::new(request));

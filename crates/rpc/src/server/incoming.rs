@@ -1,15 +1,13 @@
 //! A call of either RPC system, as the layers of a server see it.
 use std::{fmt, future::ready};
 
-use bytes::Bytes;
-use futures_util::{FutureExt, TryFutureExt};
-use proconsul_netrpc::{Answer, Fault, HandlerFuture};
+use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
 
+use super::netrpc::{NetRpcRequest, OwnFailure};
 use crate::{
-    BoxError, Context, Next, Response,
-    layers::{Calling, Passes, Reply, Stopped},
-    method::{Handler, decode},
+    Context, Next, Response,
+    layers::{Calling, Passes, Stopped},
 };
 
 /// A call on its way through the [layers of a server](crate::ServerBuilder::layer). Its argument is not decoded yet.
@@ -21,7 +19,7 @@ pub struct Incoming {
 
 /// A request with the handler that it goes to.
 pub(super) enum Request {
-    NetRpc(Handler, Bytes),
+    NetRpc(NetRpcRequest, OwnFailure),
     #[cfg(feature = "grpc")]
     Grpc(std::sync::Arc<dyn proconsul_grpc_server::Handler>, Box<http::Request<tonic::body::Body>>),
 }
@@ -41,7 +39,7 @@ impl Incoming {
     /// header. Returns `None` for gRPC, and for an argument of another type.
     pub fn argument<T: DeserializeOwned>(&self) -> Option<T> {
         match &self.request {
-            Request::NetRpc(_, body) => decode(self.context.method(), body).ok(),
+            Request::NetRpc(request, _) => request.argument(),
             #[cfg(feature = "grpc")]
             Request::Grpc(..) => None,
         }
@@ -70,32 +68,16 @@ impl Incoming {
         }
     }
 
-    /// Starts the handler. An error of a net/rpc handler is a [`Fault`].
+    /// Starts the handler.
     pub(super) fn dispatch(self) -> Calling {
         if let Err(error) = self.passes.count() {
             return ready(Err(error)).boxed();
         }
         match self.request {
-            Request::NetRpc(Handler::Call(start), body) => encoded_reply(start(self.context, &body)).boxed(),
-            Request::NetRpc(Handler::Watch(start), body) => match start(self.context, &body) {
-                Ok(handling) => {
-                    handling.map_ok(|subscription| Response(Reply::Watched(subscription))).err_into().boxed()
-                }
-                Err(fault) => ready(Err(fault.into())).boxed(),
-            },
+            Request::NetRpc(request, own) => request.dispatch(self.context, own).boxed(),
             #[cfg(feature = "grpc")]
             Request::Grpc(handler, request) => super::grpc::dispatch(&*handler, self.context, *request),
         }
-    }
-}
-
-async fn encoded_reply(handling: HandlerFuture) -> Result<Response, BoxError> {
-    match handling.await? {
-        Answer::Now(proconsul_netrpc::Reply::Value(reply)) => {
-            let reply = crate::method::encode(&*reply).map_err(|error| Fault::unencodable(&error))?;
-            Ok(Response(Reply::NetRpc(reply.into())))
-        }
-        _ => Err(Fault::answer("rpc: the handler has not returned a value").into()),
     }
 }
 

@@ -1,32 +1,63 @@
 //! net/rpc calls, from their connection through the user's layers to their handlers.
+mod request; // a request on its way through the layers
+mod streams; // calls with streams
+
 use std::{
     collections::BTreeMap,
     future::ready,
-    sync::Arc,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{self, Poll},
 };
 
 use bytes::Bytes;
+use futures_util::{
+    FutureExt,
+    future::{Either, Map},
+};
 use parking_lot::Mutex;
 use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Registry, server::Server};
-use proconsul_router::ErrorChain;
+use proconsul_netrpc::{
+    Answer, Arity, Call, Fault, Form, HandlerFuture, Park, Parked, Registry, ReplyTo, server::Server,
+};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
 use tokio::sync::watch;
 use tower_layer::Layer;
 
-use super::incoming::{Incoming, Request};
+pub(super) use self::request::{NetRpcRequest, OwnFailure};
+pub use self::streams::Requests;
+use self::streams::{Allowance, StreamCall};
 use crate::{
-    BuildError, Context, Limits, Method, Next,
+    BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
     context::Caller,
     error_texts,
-    layers::{Reply, Stopped},
-    method::{Handler, NoArgument},
+    layers::{FOREIGN_RESPONSE, Reply},
+    method::{Failure, Handling, Invocation, NoArgument, Produced, Returns},
+    schema::SCHEMA_METHOD,
 };
+
+/// Default of [`ServerBuilder::netrpc_streams_max`](crate::ServerBuilder::netrpc_streams_max).
+const STREAMS_MAX: usize = 1024;
 
 /// The method by which a router tests a server.
 const PING: &str = "Status.Ping";
+
+/// The builder's settings for net/rpc.
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) message_bytes_max: usize,
+    pub(super) streams_max: usize,
+    pub(super) has_schema: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { message_bytes_max: MESSAGE_BYTES_MAX, streams_max: STREAMS_MAX, has_schema: true }
+    }
+}
 
 /// The net/rpc side of a server.
 pub(super) struct NetRpc {
@@ -36,10 +67,12 @@ pub(super) struct NetRpc {
 }
 
 struct Methods {
-    /// In the order of the rows.
-    handlers: Vec<Handler>,
-    /// The built-in ping comes after the user's methods, and does not pass the layers: a refused ping would make a server look lost.
-    of_the_user: usize,
+    /// In the order of the rows. The built-in ping is the row after them, and does not pass the layers: a refused ping would make a server
+    /// look lost.
+    handlers: Vec<Arc<Method>>,
+    settings: Settings,
+    /// While it is false the built-in ping fails, so that clients prefer other servers.
+    is_serving: Arc<AtomicBool>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
 }
@@ -49,41 +82,52 @@ impl NetRpc {
         mut methods: Vec<Method>,
         layers: Option<Next<Incoming>>,
         limits: Limits,
+        settings: Settings,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
         for (position, method) in methods.iter().enumerate() {
-            if !method.name.contains('.') {
-                return Err(BuildError::MethodName(method.name));
+            if !method.name().contains('.') {
+                return Err(BuildError::MethodName(method.name()));
             }
-            if methods[..position].iter().any(|earlier| earlier.name == method.name) {
-                return Err(BuildError::DuplicateMethod(method.name));
+            if methods[..position].iter().any(|earlier| earlier.name() == method.name()) {
+                return Err(BuildError::DuplicateMethod(method.name()));
             }
         }
-        let of_the_user = methods.len();
-        if methods.iter().all(|method| method.name != PING) {
-            methods.push(Method::repeatable(PING, |_, _: NoArgument| ready(Ok(NoArgument))));
+        if settings.has_schema && methods.iter().all(|method| method.name() != SCHEMA_METHOD) {
+            methods.push(schema_of(&methods));
         }
         let rows = rows(&methods);
-        let handlers = methods.into_iter().map(|method| method.handler).collect();
+        let handlers = methods.into_iter().map(Arc::new).collect();
+        let registry = Registry::new(rows, Listener::Rpc).for_own_services(settings.message_bytes_max);
         Ok(Self {
-            server: Server::new((), Arc::new(Registry::new(rows, Listener::Rpc)), limits),
+            server: Server::new((), Arc::new(registry), limits),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
-            methods: Arc::new(Methods { handlers, of_the_user, layers, stop }),
+            methods: Arc::new(Methods { handlers, settings, is_serving: Arc::new(true.into()), layers, stop }),
         })
     }
 
     /// Returns the server for the connection of `caller`.
     pub(super) fn server_for(&self, caller: Caller) -> Server<Trace<Stack<Dispatch>>> {
-        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller });
+        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller, allowance: None });
         self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack))
     }
 }
 
-/// Returns the table of these methods. A table must be `'static`, so each distinct one is allocated once and never freed.
+/// Returns the built-in method that describes `methods`. Their types are traced at its first call.
+fn schema_of(methods: &[Method]) -> Method {
+    let signatures: Vec<_> = methods.iter().map(|method| method.coding.signature).collect();
+    let text = LazyLock::new(move || Schema::of_methods(&signatures).to_string());
+    Method::repeatable(SCHEMA_METHOD, move |_, _: NoArgument| ready(Ok(String::clone(&text))))
+}
+
+/// Returns the table of these methods and the ping. A table must be `'static`, so each distinct one is allocated once and never freed.
 fn rows(methods: &[Method]) -> &'static [MethodRow] {
     type Key = Vec<(&'static str, bool)>;
     static TABLES: Mutex<BTreeMap<Key, &[MethodRow]>> = Mutex::new(BTreeMap::new());
-    let key: Key = methods.iter().map(|method| (method.name, method.is_repeatable)).collect();
+    let mut key: Key = methods.iter().map(|method| (method.name(), method.coding.signature.is_repeatable)).collect();
+    if key.iter().all(|(name, _)| *name != PING) {
+        key.push((PING, true));
+    }
     TABLES.lock().entry(key).or_insert_with_key(|key| {
         let row = |&(name, is_repeatable): &(&'static str, bool)| MethodRow {
             operation: if is_repeatable { Operation::Read } else { Operation::Write },
@@ -98,78 +142,153 @@ fn rows(methods: &[Method]) -> &'static [MethodRow] {
 pub(super) struct Dispatch {
     methods: Arc<Methods>,
     caller: Caller,
+    /// Made at the connection's first stream.
+    allowance: Option<Arc<Allowance>>,
 }
+
+/// A call that goes straight to its handler, or any other.
+type Dispatched = Either<Map<Handling, fn(Result<Produced, Failure>) -> Result<Answer, Fault>>, HandlerFuture>;
 
 impl tower_service::Service<Call<'_>> for Dispatch {
     type Response = Answer;
     type Error = Fault;
-    type Future = HandlerFuture;
+    type Future = Dispatched;
 
     /// Is always ready. Each call waits for the user's layers by itself, and the streams of a session bound the number of such calls.
     fn poll_ready(&mut self, _: &mut task::Context<'_>) -> Poll<Result<(), Fault>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, call: Call<'_>) -> HandlerFuture {
-        let index = usize::from(call.info.method_index);
-        let Some(handler) = self.methods.handlers.get(index) else {
-            return HandlerFuture::ready(Err(error_texts::refused("the method has no handler")));
+    fn call(&mut self, call: Call<'_>) -> Dispatched {
+        self.start(call).unwrap_or_else(|fault| HandlerFuture::ready(Err(fault)).right_future())
+    }
+}
+
+impl Dispatch {
+    fn start(&mut self, call: Call<'_>) -> Result<Dispatched, Fault> {
+        let Some(method) = self.methods.handlers.get(usize::from(call.info.method_index)) else {
+            return Ok(HandlerFuture::ready(self.methods.ping()).right_future());
         };
+        let coding = &method.coding;
+        let Form { arguments, streams } = call.form();
+        if streams != coding.signature.streams() {
+            return Err(other_streams(method, streams));
+        }
         let context = Context {
             method: call.info.method.name.into(),
             caller: self.caller.clone(),
             is_repeatable: call.info.method.operation == Operation::Read,
             deadline: call.info.deadline.map(Into::into),
             token: call.token().and_then(|token| str::from_utf8(token.as_bytes()).ok().map(Secret::new)),
+            metadata: call.take_metadata(),
             values: Vec::new(),
         };
-        match handler {
-            Handler::Call(start) if self.methods.layers.is_none() || index >= self.methods.of_the_user => {
-                start(context, call.body)
-            }
-            _ => {
-                HandlerFuture::pending(Arc::clone(&self.methods).respond(handler.clone(), context, call.body_to_keep()))
-            }
+        let message_bytes_max = self.methods.settings.message_bytes_max;
+        let requests = Requests::default();
+        let is_direct = self.methods.layers.is_none()
+            && (streams, coding.signature.returns) == (0, Returns::Reply)
+            && method.takes_as_it_is(call.body, arguments)
+            && coding.decoding.is_quick(call.body.len());
+        if is_direct {
+            let invocation = Invocation { context, requests, message_bytes_max, is_direct };
+            let handling = coding.decoding.timed(|| (method.start)(invocation, call.body))?;
+            return Ok(handling.map(answer as fn(_) -> _).left_future());
         }
+
+        let mut request =
+            NetRpcRequest { method: Arc::clone(method), body: call.body_to_keep(), requests, message_bytes_max };
+        let methods = Arc::clone(&self.methods);
+        if streams == 0 {
+            let responding = methods.respond(request, arguments, context);
+            return Ok(
+                HandlerFuture::pending(responding.map(|reply| answer(reply.map(Produced::Reply)))).right_future()
+            );
+        }
+        let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings));
+        let stream = StreamCall::admit(Arc::clone(allowance), Arc::clone(coding), call.info.method, context.deadline)?;
+        request.requests = stream.requests();
+        let opening = stream.open(methods.respond(request, arguments, context).boxed());
+        Ok(HandlerFuture::pending(opening.map(|opened| opened.or_else(|failure| answer(Err(failure))))).right_future())
     }
 }
 
 impl Methods {
-    async fn respond(self: Arc<Self>, handler: Handler, context: Context, body: Bytes) -> Result<Answer, Fault> {
-        let reply = match self.run(&handler, &context, &body).await? {
-            // A blocking query waits outside the layers, so that it uses up neither their time nor their permits.
-            Reply::Watched(subscription) if !subscription.has_news() => {
-                let mut stop = self.stop.clone();
-                tokio::select! {
-                    () = Span::child("blocking query").instrument(subscription.wait()) => {}
-                    _ = stop.wait_for(|stop| *stop != Stop::No) => {}
-                }
-                // The caller may have lost its permission meanwhile.
-                self.run(&handler, &context, &body).await?
-            }
-            reply => reply,
-        };
-        let reply = match reply {
-            Reply::NetRpc(reply) => reply,
-            Reply::Watched(subscription) => subscription.reply()?,
-            #[cfg(feature = "grpc")]
-            Reply::Grpc(_) => return Err(error_texts::aborted(crate::layers::FOREIGN_RESPONSE)),
-        };
-        Ok(Answer::Now(proconsul_netrpc::Reply::Encoded(reply)))
+    fn ping(&self) -> Result<Answer, Fault> {
+        if !self.is_serving.load(Relaxed) {
+            return Err(Fault::answer("rpc: not serving"));
+        }
+        Ok(Answer::Now(proconsul_netrpc::Reply::value(NoArgument)))
     }
 
-    async fn run(&self, handler: &Handler, context: &Context, body: &Bytes) -> Result<Reply, Fault> {
-        let request = Request::NetRpc(handler.clone(), body.clone());
+    async fn respond(
+        self: Arc<Self>,
+        mut request: NetRpcRequest,
+        arguments: Option<Arity>,
+        context: Context,
+    ) -> Result<Reply, Failure> {
+        request.adapt(arguments).await?;
         // Boxed, because this future would otherwise be most of the memory of a waiting query.
-        let Stopped { error, passes } =
-            match Box::pin(Incoming::run(self.layers.clone(), context.clone(), request)).await {
-                Ok(response) => return Ok(response.0),
-                Err(stopped) => stopped,
-            };
-        Err(match error.downcast::<Fault>() {
-            Ok(fault) => *fault,
-            Err(error) if passes == 0 => error_texts::refused(ErrorChain(&*error)),
-            Err(error) => error_texts::aborted(ErrorChain(&*error)),
-        })
+        let run = || Box::pin(request.clone().run(self.layers.clone(), context.clone()));
+        let subscription = match run().await? {
+            Reply::Watched(subscription) if !subscription.has_news() => subscription,
+            reply => return Ok(reply),
+        };
+        // A blocking query waits outside the layers, so that it uses up neither their time nor their permits.
+        let permitted = subscription.reply();
+        let mut stop = self.stop.clone();
+        tokio::select! {
+            () = Span::child("blocking query").instrument(subscription.wait()) => {}
+            _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+        }
+        // The caller may have lost its permission meanwhile. A refusal would say that the handler has not run, so this query ends without
+        // the change, and the caller's next query gets the refusal.
+        match run().await {
+            Err(failure) if error_texts::is_refused(&failure.fault) => Ok(Reply::NetRpc(permitted?)),
+            result => result,
+        }
     }
+}
+
+/// Returns the refusal of a caller whose version of the method has other streams.
+fn other_streams(method: &Method, expected: u8) -> Fault {
+    let in_words = |streams| match streams {
+        0 => "no stream",
+        Form::REPLIES => "a stream of replies",
+        Form::REQUESTS => "a stream of requests",
+        _ => "streams of requests and of replies",
+    };
+    let own = method.coding.signature.streams();
+    error_texts::refused(format_args!(
+        "{} has {} (Streams: {own}), but the caller expects {} (Streams: {expected})",
+        method.name(),
+        in_words(own),
+        in_words(expected)
+    ))
+}
+
+/// Returns the response of a call without streams.
+fn answer(result: Result<Produced, Failure>) -> Result<Answer, Fault> {
+    use proconsul_netrpc::Reply::{Encoded, Value};
+    match result {
+        Ok(Produced::Direct(reply)) => Ok(Answer::Now(Value(reply))),
+        Ok(Produced::Reply(Reply::NetRpc(reply))) => Ok(Answer::Now(Encoded(reply))),
+        Ok(Produced::Reply(Reply::Watched(subscription))) => Ok(Answer::Now(Encoded(subscription.reply()?))),
+        Ok(Produced::Reply(_)) => Err(error_texts::aborted(FOREIGN_RESPONSE)),
+        Err(Failure { fault, value: None }) => Err(fault),
+        Err(Failure { fault, value: Some(value) }) => Ok(Answer::Later(Box::new(TypedFailure(fault, value)))),
+    }
+}
+
+/// An error with its value. A [`Fault`] has only a text, so the call is parked, and responds at once.
+struct TypedFailure(Fault, Bytes);
+
+impl Park for TypedFailure {
+    fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
+        to.fail_with(self.0.clone(), self.1.clone());
+        self
+    }
+}
+
+impl Parked for TypedFailure {
+    fn done(self: Box<Self>, _ok: bool) {}
 }

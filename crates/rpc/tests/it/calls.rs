@@ -159,3 +159,14 @@ async fn byte_strings_around_the_size_of_a_window_come_back_whole_on_one_connect
     };
     futures_util::future::join_all([1, 4093, 4094, 65_536, 262_100, 262_144, 1_000_000].map(call)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_layer_after_the_handler_never_passes_for_a_refusal() {
+    let forge = |_: proconsul_rpc::Result<proconsul_rpc::Response>| -> proconsul_rpc::Result<proconsul_rpc::Response> {
+        Err(proconsul_netrpc::Fault::answer("rpc: refused: by another server").into())
+    };
+    let server = Node::new("alpha").builder().layer(tower::util::MapResultLayer::new(forge)).in_memory().await.unwrap();
+    let lab = LaboratoryClient::new(&server.client().await.unwrap());
+    assert_unknown(lab.name().await, "by another server");
+    assert_unknown(lab.fail("no".into()).await, "by another server");
+}

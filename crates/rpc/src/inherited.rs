@@ -1,0 +1,84 @@
+//! The deadline and the end of the call whose handler is running, for the calls that this handler makes.
+use std::{
+    cell::RefCell,
+    future::{Future, poll_fn},
+    pin::pin,
+};
+
+use futures_util::FutureExt;
+use tokio::{sync::watch, time::Instant};
+
+thread_local! {
+    /// Set only while a handler is polled. The handlers of a connection share a task, so a task-local value would not do.
+    static CURRENT: RefCell<Option<Inherited>> = const { RefCell::new(None) };
+}
+
+struct Inherited {
+    deadline: Option<Instant>,
+    /// Dropped with the call. It is made when [`within_call`] first needs it.
+    ended: Option<watch::Sender<()>>,
+}
+
+/// Lives as long as the handler of one call, and its stream of replies.
+pub(crate) struct Scope(Option<Inherited>);
+
+impl Scope {
+    pub(crate) fn new(deadline: Option<Instant>) -> Self {
+        Self(Some(Inherited { deadline, ended: None }))
+    }
+
+    /// Runs `work` as a part of the call.
+    pub(crate) fn enter<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        /// Restores the outer scope, also after a panic.
+        struct Leave<'a>(&'a mut Scope);
+        impl Drop for Leave<'_> {
+            fn drop(&mut self) {
+                self.0.swap();
+            }
+        }
+        self.swap();
+        let _leave = Leave(self);
+        work()
+    }
+
+    /// Polls `future` as a part of the call.
+    pub(crate) fn around<F: Future + Unpin>(&mut self, mut future: F) -> impl Future<Output = F::Output> {
+        poll_fn(move |cx| self.enter(|| future.poll_unpin(cx)))
+    }
+
+    fn swap(&mut self) {
+        CURRENT.with_borrow_mut(|current| std::mem::swap(current, &mut self.0));
+    }
+}
+
+/// Returns the deadline of the call whose handler is running.
+pub(crate) fn deadline() -> Option<Instant> {
+    CURRENT.with_borrow(|current| current.as_ref()?.deadline)
+}
+
+/// Ties a future that a handler spawns to the handler's call.
+///
+/// The calls that a handler awaits inherit its deadline, and are cancelled with it. A spawned task is on its own, unless it is wrapped
+/// in this function. It then has the call's deadline and trace, and is dropped when the call ends, with the result `None`.
+///
+/// ```
+/// use proconsul_rpc::{Client, Result, within_call};
+///
+/// async fn handler(stock: Client) -> Result<u32> {
+///     let counting = tokio::spawn(within_call(async move { stock.call("Stock.Count", &"bread").await }));
+///     Ok(counting.await?.ok_or("cancelled")??)
+/// }
+/// ```
+pub fn within_call<F: Future>(future: F) -> impl Future<Output = Option<F::Output>> {
+    let mut scope = Scope::new(deadline());
+    let ended = CURRENT.with_borrow_mut(|current| Some(current.as_mut()?.ended.get_or_insert_default().subscribe()));
+    proconsul_trace::Span::current().instrument(async move {
+        let Some(mut ended) = ended else { return Some(future.await) };
+        let future = pin!(future);
+        tokio::select! {
+            biased;
+            _ = ended.changed() => None,
+            output = scope.around(future) => Some(output),
+        }
+    })
+}

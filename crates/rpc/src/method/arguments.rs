@@ -1,0 +1,142 @@
+//! Rewrites the body of a caller whose version of a method has fewer or more optional arguments.
+//!
+//! No argument travels as an empty map, one as it is, and several as a list. So `[1, 2]` may be one argument or two. A generated client
+//! says which in the header's key `Arguments`. Go's clients and those of 0.1.3 do not, and then the first reading that decodes is taken.
+//! The body is rewritten before the layers, so that a layer never authorizes another argument than the handler gets.
+use proconsul_msgpack::{Scan, Scanner};
+use proconsul_netrpc::Arity;
+
+const NIL: u8 = 0xc0;
+const NO_ARGUMENT: &[u8] = &[0x80];
+
+/// Most arguments of a method, and most keys of a watch's query that are searched for its argument.
+const PARTS_MAX: usize = 16;
+
+/// Returns true if one argument with this encoding could be taken for none or for several.
+pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
+    body == NO_ARGUMENT || list(body).is_some()
+}
+
+/// Returns true if the body certainly needs no rewriting. It looks only at the first bytes.
+pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) -> bool {
+    match (sent, declared.all) {
+        (Some(sent), all) => sent.all == all,
+        (None, 0) => true,
+        (None, 1) => !is_ambiguous(body),
+        (None, all) => declared.required > 1 && list(body).is_some_and(|(length, _)| length == usize::from(all)),
+    }
+}
+
+/// Returns the body with the declared number of arguments, or `None` if it stays as it is. `fits` says whether a body decodes.
+///
+/// # Errors
+/// One side requires an argument that the other does not have.
+pub fn adapt(
+    body: &[u8],
+    sent: Option<Arity>,
+    declared: Arity,
+    fits: &dyn Fn(&[u8]) -> bool,
+) -> Result<Option<Vec<u8>>, String> {
+    if is_as_declared(body, sent, declared) {
+        return Ok(None);
+    }
+    let Some(sent) = sent else { return Ok(guess(body, declared, fits)) };
+    if sent.all >= declared.required && sent.required <= declared.all {
+        return Ok(split(body, sent.all).map(|arguments| join(&arguments, declared.all)));
+    }
+    // One side may have a tuple where the other has several arguments, or `()` where the other has none.
+    let is_unit = sent.all == 0 && declared.all == 1;
+    if (sent.all.min(declared.all) == 1 || is_unit) && fits(body) {
+        return Ok(None);
+    }
+    Err(format!(
+        "the caller's version has {} and the server's has {} arguments: only an `Option` can be added, at the end",
+        sent.all, declared.all
+    ))
+}
+
+/// Finds the arguments of a caller that has not said how many it sends.
+fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+    let required = usize::from(declared.required);
+    let none = (body == NO_ARGUMENT).then(Vec::new);
+    let one = Some(vec![body]);
+    // A list in place of the only argument is more likely a mistake than a newer caller, unless the rest of the list is nil.
+    let is_plausible =
+        |parts: &Vec<&[u8]>| declared.all > 1 || (parts.len() > 1 && parts[1..].iter().all(|part| *part == [NIL]));
+    let several = list(body).and_then(|(length, rest)| values(rest, length)).filter(is_plausible);
+    let readings = match &several {
+        Some(parts) if parts.len() > 1 && declared.all > 1 => [several, one, none],
+        _ if declared.all > 1 => [none, one, several],
+        _ => [one, none, several],
+    };
+    let mut readings: Vec<_> = readings.into_iter().flatten().filter(|parts| parts.len() >= required).collect();
+    if readings.len() > 1
+        && let Some(position) = readings.iter().position(|parts| fits(&join(parts, declared.all)))
+    {
+        readings.swap(0, position);
+    }
+    readings.first().map(|parts| join(parts, declared.all))
+}
+
+/// Returns the encoded arguments of a body that has `count` of them.
+pub(crate) fn split(body: &[u8], count: u8) -> Option<Vec<&[u8]>> {
+    match count {
+        0 => Some(Vec::new()),
+        1 => Some(vec![body]),
+        _ => list(body)
+            .filter(|(length, _)| *length == usize::from(count))
+            .and_then(|(length, rest)| values(rest, length)),
+    }
+}
+
+/// Returns the body of the first `count` arguments. Missing ones are nil.
+pub(crate) fn join(arguments: &[&[u8]], count: u8) -> Vec<u8> {
+    let mut body = match count {
+        0 => NO_ARGUMENT.to_vec(),
+        1 => Vec::new(),
+        2..16 => vec![0x90 | count],
+        _ => vec![0xdc, 0, count],
+    };
+    for position in 0..usize::from(count) {
+        body.extend_from_slice(arguments.get(position).copied().unwrap_or(&[NIL]));
+    }
+    body
+}
+
+/// Splits the query of a watch into what comes before its argument, the argument, and what follows.
+pub fn split_query(query: &[u8]) -> Option<[&[u8]; 3]> {
+    let (&head @ 0x80..=0x8f, mut rest) = query.split_first()? else { return None };
+    for _ in 0..head & 0x0f {
+        let (key, from_value) = value(rest)?;
+        let (argument, after) = value(from_value)?;
+        if key == b"\xa8Argument" {
+            return Some([&query[..query.len() - from_value.len()], argument, after]);
+        }
+        rest = after;
+    }
+    None
+}
+
+/// Returns the length of a list that is short enough to be one of arguments, and the bytes of its elements.
+fn list(body: &[u8]) -> Option<(usize, &[u8])> {
+    match body {
+        [head @ 0x90..=0x9f, rest @ ..] => Some((usize::from(head & 0x0f), rest)),
+        [0xdc, 0, length, rest @ ..] if usize::from(*length) <= PARTS_MAX => Some((usize::from(*length), rest)),
+        _ => None,
+    }
+}
+
+fn values(mut bytes: &[u8], count: usize) -> Option<Vec<&[u8]>> {
+    let next = |_| {
+        let (first, rest) = value(bytes)?;
+        bytes = rest;
+        Some(first)
+    };
+    (0..count).map(next).collect()
+}
+
+/// Splits `bytes` after their first value.
+fn value(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let Ok(Scan::Complete { used }) = Scanner::standard().feed(bytes) else { return None };
+    bytes.split_at_checked(used)
+}

@@ -1,0 +1,119 @@
+//! The methods of a service with their types, for tools and for a test of compatibility.
+mod compare; // the changes between two schemas that break a peer
+mod probe; // asks a type's `Deserialize` what it expects
+pub(crate) mod text; // the model of a schema, and its text
+mod tracer; // describes types by probing them
+
+use std::{env, fmt, fs, path::Path, str::FromStr};
+
+use self::text::Definition;
+pub use self::{probe::Traced, text::SchemaError};
+use crate::method::Signature;
+
+/// The built-in method that returns the text of a server's schema.
+pub const SCHEMA_METHOD: &str = "Rpc.Schema";
+
+/// The variable that lets [`Schema::assert_compatible`] write its file.
+const UPDATE: &str = "UPDATE_SCHEMA";
+
+/// The methods of a service, with the names and types of their arguments, replies and errors. `Display` and `FromStr` use a text with one
+/// line for each of them.
+///
+/// The types come from their `Deserialize`, and need no other derive. A type that serde reads without saying what it expects is `any`,
+/// and changes inside it are not found: untagged and internally tagged enums, structs with `flatten`, and `serde_json::Value`.
+///
+/// ```
+/// use proconsul_rpc::{Result, Schema};
+///
+/// #[proconsul_rpc::service]
+/// trait Shop {
+///     async fn price(&self, item: String, currency: String) -> Result<u32>;
+/// }
+///
+/// let released: Schema = "method Shop.Price\n  argument item string\n  reply u32".parse()?;
+/// let changes = Schema::of::<ShopClient>().breaking_changes(&released);
+/// assert_eq!(changes, ["Shop.Price: the new argument `currency` is not an `Option`"]);
+/// # Result::<()>::Ok(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Schema {
+    /// The methods, and then the structs and enums.
+    #[doc(hidden)]
+    pub definitions: Vec<Definition>,
+}
+
+/// A client that [`service`](crate::service) has written.
+#[diagnostic::on_unimplemented(note = "for a trait `Greeter`, write `Schema::of::<GreeterClient>()`")]
+pub trait ServiceClient {
+    /// The methods.
+    #[doc(hidden)]
+    const SIGNATURES: &'static [Signature];
+}
+
+impl Schema {
+    /// Returns the schema of the service that `C` is the client of.
+    pub fn of<C: ServiceClient>() -> Self {
+        Self::of_methods(C::SIGNATURES)
+    }
+
+    pub(crate) fn of_methods(signatures: &[Signature]) -> Self {
+        Self { definitions: tracer::describe(signatures) }
+    }
+
+    /// Names each change since `earlier` that would break a client or a server that still has `earlier`.
+    pub fn breaking_changes(&self, earlier: &Self) -> Vec<String> {
+        compare::breaking_changes(earlier, self)
+    }
+
+    /// Compares the schema with a committed copy, in a test. With the variable `UPDATE_SCHEMA=1` it writes the file instead.
+    ///
+    /// ```no_run
+    /// # #[proconsul_rpc::service] trait Shop { async fn open(&self) -> proconsul_rpc::Result<()>; }
+    /// proconsul_rpc::Schema::of::<ShopClient>().assert_compatible("shop.schema");
+    /// ```
+    ///
+    /// # Panics
+    /// There are [breaking changes](Self::breaking_changes), or the file cannot be used.
+    #[track_caller]
+    pub fn assert_compatible(&self, file: impl AsRef<Path>) {
+        let file = file.as_ref();
+        if let Err(error) = self.check(file) {
+            panic!(
+                "{}: {error}\nTo write the file from the current code, run this test with {UPDATE}=1.",
+                file.display()
+            );
+        }
+    }
+
+    fn check(&self, file: &Path) -> crate::Result<()> {
+        if env::var_os(UPDATE).is_some_and(|value| value == "1") {
+            return Ok(fs::write(file, self.to_string())?);
+        }
+        let changes = self.breaking_changes(&fs::read_to_string(file)?.parse()?);
+        if changes.is_empty() {
+            return Ok(());
+        }
+        Err(format!("these changes would break a peer:\n- {}", changes.join("\n- ")).into())
+    }
+
+    /// Returns the method, struct or enum with this name.
+    #[doc(hidden)]
+    pub fn find(&self, name: &str) -> Option<&Definition> {
+        self.definitions.iter().find(|definition| definition.name == name)
+    }
+}
+
+impl fmt::Display for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.definitions.iter().try_for_each(|definition| definition.fmt(f))
+    }
+}
+
+impl FromStr for Schema {
+    type Err = SchemaError;
+
+    fn from_str(text: &str) -> Result<Self, SchemaError> {
+        text::parse(text).map(|definitions| Self { definitions })
+    }
+}

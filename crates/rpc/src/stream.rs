@@ -1,0 +1,129 @@
+//! Streams of requests and of replies, as users see them.
+pub(crate) mod frames; // the items of a stream on the wire
+
+use std::{
+    fmt,
+    future::Future,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use futures_util::{
+    Stream, StreamExt, TryStreamExt,
+    future::maybe_done,
+    stream::{self, BoxStream},
+};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use crate::BoxError;
+
+/// The requests or the replies of one call. An error is its last item, so a stream that ends without one is complete.
+///
+/// In a [`service`](crate::service), an argument `Streaming<T>` is a stream of requests, and a result `Streaming<T>` is a stream of
+/// replies. The sender's stream is polled only as fast as the receiver reads. Dropping a stream of replies cancels its call.
+#[must_use = "a stream does nothing until it is read"]
+pub struct Streaming<T, E = BoxError>(
+    /// `None` after the end. The lock is never taken: it only makes the type `Sync`.
+    Mutex<Option<BoxStream<'static, Result<T, E>>>>,
+);
+
+impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
+    /// Wraps a stream of results.
+    ///
+    /// ```
+    /// # use proconsul_rpc::Streaming;
+    /// use futures_util::StreamExt;
+    /// let sevens: Streaming<u8> = Streaming::new(futures_util::stream::repeat(7).map(Ok));
+    /// ```
+    pub fn new(items: impl Stream<Item = Result<T, E>> + Send + 'static) -> Self {
+        Self(Mutex::new(Some(items.boxed())))
+    }
+
+    /// Makes a stream of the items of an iterator.
+    ///
+    /// ```
+    /// let digits: proconsul_rpc::Streaming<u8> = proconsul_rpc::Streaming::of(0..10);
+    /// ```
+    pub fn of(items: impl IntoIterator<Item = T, IntoIter: Send + 'static>) -> Self {
+        Self::new(stream::iter(items).map(Ok))
+    }
+
+    /// Makes a stream of the items that a future sends. The future runs while the stream is read, and its result ends the stream.
+    ///
+    /// ```
+    /// # use proconsul_rpc::Streaming;
+    /// let steps: Streaming<u8> = Streaming::produce(async |steps| {
+    ///     steps.send(50).await;
+    ///     Err("the disk is full".into())
+    /// });
+    /// ```
+    pub fn produce<F>(producer: impl FnOnce(ItemSender<T>) -> F) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+    {
+        let (sender, mut items) = mpsc::channel(1);
+        let mut producing = Box::pin(maybe_done(producer(ItemSender(sender))));
+        Self::new(stream::poll_fn(move |cx| {
+            let has_ended = producing.as_mut().poll(cx).is_ready();
+            if has_ended {
+                items.close();
+            }
+            match ready!(items.poll_recv(cx)) {
+                Some(item) => Poll::Ready(Some(Ok(item))),
+                None if has_ended => Poll::Ready(producing.as_mut().take_output().and_then(Result::err).map(Err)),
+                None => Poll::Pending,
+            }
+        }))
+    }
+
+    /// Converts the error, for example to pass on the stream of another call.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{CallError, Streaming};
+    /// fn relay(replies: Streaming<u8, CallError>) -> Streaming<u8> {
+    ///     replies.map_error(Into::into)
+    /// }
+    /// ```
+    pub fn map_error<F: Send + 'static>(self, convert: impl FnMut(E) -> F + Send + 'static) -> Streaming<T, F> {
+        Streaming::new(self.map_err(convert))
+    }
+
+    /// Waits for the next item, or for `None` at the end. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// The sender has ended the stream with an error, the stream was cut, or an item is too large or cannot be decoded.
+    pub async fn message(&mut self) -> Result<Option<T>, E> {
+        self.try_next().await
+    }
+}
+
+impl<T, E> Stream for Streaming<T, E> {
+    type Item = Result<T, E>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Some(items) = self.0.get_mut() else { return Poll::Ready(None) };
+        let item = ready!(items.poll_next_unpin(cx));
+        if !matches!(item, Some(Ok(_))) {
+            *self.0.get_mut() = None;
+        }
+        Poll::Ready(item)
+    }
+}
+
+impl<T, E> fmt::Debug for Streaming<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Streaming").finish_non_exhaustive()
+    }
+}
+
+/// Sends the items of [`Streaming::produce`].
+#[derive(Debug)]
+pub struct ItemSender<T>(mpsc::Sender<T>);
+
+impl<T> ItemSender<T> {
+    /// Sends an item, once the item before it has been taken. An item that is sent after the producer's end is dropped.
+    pub async fn send(&self, item: T) {
+        let _ended = self.0.send(item).await;
+    }
+}

@@ -1,0 +1,129 @@
+//! The items of a stream on the wire. `docs/develop/streams.md` has the table.
+//!
+//! A frame is one byte for its kind, four bytes for the length of its payload (big-endian), and the payload. Only a frame ends a stream:
+//! the end of the bytes is a cut.
+use std::io;
+
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// The reply with which a server opens a stream: `{"Stream": 1}`. Frames follow it in both directions.
+pub const OPENED: &[u8] = b"\x81\xa6Stream\x01";
+
+const HEAD_BYTES: usize = 5;
+
+/// Length to which the text of an error is cut.
+const TEXT_BYTES_MAX: usize = 64 * 1024;
+
+/// Least room for one read.
+const READ_BYTES: usize = 4 * 1024;
+
+/// One frame of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Frame {
+    /// An encoded item.
+    Item(Bytes),
+    /// The stream is complete.
+    End,
+    /// The stream has failed with this text.
+    Error(Bytes),
+    /// The body of a typed error. Its [`Frame::Error`] follows.
+    ErrorValue(Bytes),
+}
+
+/// A stream cannot go on.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum FrameError {
+    #[error(
+        "an item has {bytes} bytes, and the limit is {max}: send smaller items, or raise netrpc_message_bytes_max on both sides"
+    )]
+    TooLarge { bytes: usize, max: usize },
+    #[error("no frame of a stream has the kind {kind} and {bytes} bytes")]
+    Malformed { kind: u8, bytes: usize },
+    #[error("the stream was cut before its end")]
+    Cut(#[source] Option<io::Error>),
+}
+
+impl Frame {
+    /// Makes the frame of an error's text.
+    pub fn error(text: &[u8]) -> Self {
+        Self::Error(Bytes::copy_from_slice(&text[..text.len().min(TEXT_BYTES_MAX)]))
+    }
+
+    /// Makes the frame of an item, if the item has at most `max` bytes.
+    pub fn item(item: Bytes, max: usize) -> Result<Self, FrameError> {
+        if item.len() > max { Err(FrameError::TooLarge { bytes: item.len(), max }) } else { Ok(Self::Item(item)) }
+    }
+
+    /// Writes the frame. If the future is dropped, a part of it may have been written.
+    pub async fn write(&self, io: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        let (kind, payload): (u8, &[u8]) = match self {
+            Self::Item(item) => (0, item),
+            Self::End => (1, &[]),
+            Self::Error(text) => (2, text),
+            Self::ErrorValue(value) => (3, value),
+        };
+        let mut head = [kind; HEAD_BYTES];
+        head[1..].copy_from_slice(&u32::try_from(payload.len()).map_err(io::Error::other)?.to_be_bytes());
+        io.write_all_buf(&mut Buf::chain(&head[..], payload)).await
+    }
+}
+
+/// Reads frames. It allocates for the bytes that have arrived, and never for a declared length.
+#[derive(Debug)]
+pub struct Frames<R> {
+    io: R,
+    buffer: BytesMut,
+    item_bytes_max: usize,
+}
+
+impl<R: AsyncRead + Unpin> Frames<R> {
+    /// Reads `buffer`, and then `io`.
+    pub fn new(io: R, buffer: BytesMut, item_bytes_max: usize) -> Self {
+        Self { io, buffer, item_bytes_max }
+    }
+
+    /// Waits for the head of the next frame, checks it, and returns the length of the payload.
+    pub(crate) async fn announced(&mut self) -> Result<usize, FrameError> {
+        self.fill(HEAD_BYTES).await?;
+        let mut head = &self.buffer[..];
+        let kind = head.get_u8();
+        let bytes = head.get_u32() as usize;
+        match (kind, bytes) {
+            (0 | 3, _) if bytes > self.item_bytes_max => Err(FrameError::TooLarge { bytes, max: self.item_bytes_max }),
+            (0 | 3, _) | (1, 0) | (2, ..=TEXT_BYTES_MAX) => Ok(bytes),
+            _ => Err(FrameError::Malformed { kind, bytes }),
+        }
+    }
+
+    /// Waits for the next frame. Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Result<Frame, FrameError> {
+        let bytes = self.announced().await?;
+        self.fill(HEAD_BYTES + bytes).await?;
+        let kind = self.buffer[0];
+        self.buffer.advance(HEAD_BYTES);
+        let payload = self.buffer.split_to(bytes).freeze();
+        if bytes > READ_BYTES && self.buffer.len() < bytes {
+            // The rest would keep the allocation of a large item while the stream is idle.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(match kind {
+            0 => Frame::Item(payload),
+            1 => Frame::End,
+            2 => Frame::Error(payload),
+            _ => Frame::ErrorValue(payload),
+        })
+    }
+
+    async fn fill(&mut self, bytes: usize) -> Result<(), FrameError> {
+        while self.buffer.len() < bytes {
+            self.buffer.reserve(READ_BYTES);
+            match self.io.read_buf(&mut self.buffer).await {
+                Ok(1..) => {}
+                ended => return Err(FrameError::Cut(ended.err())),
+            }
+        }
+        Ok(())
+    }
+}
