@@ -163,6 +163,43 @@ impl Vault {
         self.manage(Method::DELETE, &self.config.intermediate, "", None).await
     }
 
+    /// Takes the steps of a new leader that change no mount: it connects, logs in or looks up its token, and reads the mounts'
+    /// certificates. In place of the writes, it asks Vault whether the token may make them. A token from a login is revoked at the end.
+    #[doc(hidden)]
+    pub async fn check_access(self, is_primary: bool) -> Result<(), Error> {
+        let outcome = self.check_mounts(is_primary).await;
+        self.log_out().await;
+        outcome
+    }
+
+    async fn check_mounts(&self, is_primary: bool) -> Result<(), Error> {
+        if is_primary {
+            self.config.check_root_path()?;
+            self.state_of(&self.config.root).await?;
+        }
+        let mount = &self.config.intermediate;
+        self.state_of(mount).await?;
+        for action in ["roles", "sign"] {
+            self.check_may_write(mount, &format!("{}/{action}/{LEAF_ROLE}", mount.path)).await?;
+        }
+        Ok(())
+    }
+
+    /// Only Vault's policy `default` lets a token read its own capabilities. A token without that policy passes.
+    async fn check_may_write(&self, mount: &Mount, path: &str) -> Result<(), Error> {
+        let body = Some(json!({"paths": [path]}));
+        let data = match self.send(&Request::new(Method::PUT, &mount.namespace, "sys/capabilities-self", body)).await {
+            Ok(response) => data_of(&response),
+            Err(error) if matches!(error.status(), Some(403 | 404)) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let granted = data[path].as_array().ok_or(Error::Missing("capabilities"))?;
+        if granted.iter().any(|capability| matches!(capability.as_str(), Some("root" | "update"))) {
+            return Ok(());
+        }
+        Err(Error::Config(format!("the token's Vault policy lacks the capability `update` on {path}")))
+    }
+
     async fn delete_issuer(&self, issuer: &str) -> Result<(), Error> {
         let mount = &self.config.intermediate;
         let path = format!("issuer/{issuer}");

@@ -115,6 +115,16 @@ impl Vault {
         result
     }
 
+    /// Revokes the token if it comes from a login. A configured token belongs to the operator, and stays valid.
+    pub(crate) async fn log_out(self) {
+        let session = self.state.lock().await.session.take();
+        let Some(session) = session.filter(|_| self.can_log_in()) else { return };
+        let request = Request::new(Method::PUT, &session.namespace, "auth/token/revoke-self", None);
+        if let Err(error) = session.send(&request).await {
+            tracing::debug!(%error, "the Vault token was not revoked, and remains until its lease expires");
+        }
+    }
+
     fn can_log_in(&self) -> bool {
         matches!(self.config.credentials, Credentials::Login(_))
     }

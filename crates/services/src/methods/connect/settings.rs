@@ -98,6 +98,21 @@ impl ConnectSettings {
         vault.map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
     }
 
+    /// Contacts Vault with the configuration that a cluster has stored, as this server would as the leader. It changes no mount, role
+    /// or certificate. With another provider it does nothing.
+    ///
+    /// # Errors
+    /// The configuration or one of its files cannot be used, or Vault is unreachable, is sealed, or denies access.
+    #[doc(hidden)]
+    pub async fn check_stored_vault(&self, stored: &CaConfiguration, is_primary: bool) -> Result<(), Fault> {
+        if stored.provider != VAULT {
+            return Ok(());
+        }
+        let Some(config) = Provider::usable(stored)?.vault else { return Ok(()) };
+        let vault = proconsul_vault::Vault::new(Arc::unwrap_or_clone(config), self.token_dirs.clone());
+        Box::pin(vault.check_access(is_primary)).await.map_err(fault)
+    }
+
     fn vault(&self) -> Option<Arc<proconsul_vault::Config>> {
         Provider::read(&self.as_stored().ok()?).ok()?.vault
     }
