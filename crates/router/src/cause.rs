@@ -7,7 +7,7 @@ use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
 
-use crate::ErrorChain;
+use crate::{ErrorChain, NoRoute, engine::Fact};
 
 /// Cause of an attempt's failure.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -68,6 +68,21 @@ pub enum Cause {
     /// The server has no leader, while another server has one. Only calls that may be made again end with this.
     #[error("the server is cut off from its leader")]
     CutOff,
+    /// There is no server to call. Nothing was sent.
+    #[error("no server is known")]
+    NoRoute(NoRoute),
+    /// The server has left its list. Only blocking queries end with this.
+    #[error("the server is no longer listed")]
+    Unlisted,
+    /// The attempt has left for a better server. Nothing was sent.
+    #[doc(hidden)]
+    #[error("the server is avoided")]
+    Avoided,
+    /// A gRPC attempt has failed with this status.
+    #[cfg(feature = "grpc")]
+    #[doc(hidden)]
+    #[error("{}", .1.message())]
+    Grpc(Fact, tonic::Status),
 }
 
 /// Endings of an error text which say that another server's connection closed. Go's pool takes the same ones for a lost connection.
@@ -88,14 +103,23 @@ impl Cause {
             // All servers were tried.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
-            (Self::Open(_) | Self::Dial(_), _) => Advice::AskAnother,
+            (Self::NoRoute(_), _) => Advice::TryLater,
+            (Self::Open(_) | Self::Dial(_) | Self::Avoided, _) => Advice::AskAnother,
+            #[cfg(feature = "grpc")]
+            (Self::Grpc(Fact::Unsent, status), _)
+            | (Self::Grpc(Fact::Lost | Fact::Answered, status), Operation::Read)
+                if status.code() == tonic::Code::Unavailable =>
+            {
+                Advice::AskAnother
+            }
             (
                 Self::Lost(_)
                 | Self::Stream(_)
                 | Self::Connection(_)
                 | Self::ClosedByPeer
                 | Self::Frozen(_)
-                | Self::CutOff,
+                | Self::CutOff
+                | Self::Unlisted,
                 Operation::Read,
             ) => Advice::AskAnother,
             _ => Advice::Report,
@@ -104,17 +128,27 @@ impl Cause {
 
     /// Returns whether the server cannot have received the call, so that even a write may be made again.
     pub fn is_unsent(&self) -> bool {
-        matches!(
-            self,
+        self.fact() == Fact::Unsent
+    }
+
+    /// Returns what the transport knows about the attempt. No text plays a part in it.
+    pub(crate) fn fact(&self) -> Fact {
+        match self {
             Self::Unreachable(_)
-                | Self::Dial(_)
-                | Self::Open(_)
-                | Self::Busy(_)
-                | Self::TooManyCalls(_)
-                | Self::TooManyConnections(_)
-                | Self::Closed
-                | Self::Encode(_)
-        )
+            | Self::Dial(_)
+            | Self::Open(_)
+            | Self::Busy(_)
+            | Self::TooManyCalls(_)
+            | Self::TooManyConnections(_)
+            | Self::Closed
+            | Self::Encode(_)
+            | Self::NoRoute(_)
+            | Self::Avoided => Fact::Unsent,
+            Self::Answered(_) => Fact::Answered,
+            #[cfg(feature = "grpc")]
+            Self::Grpc(fact, _) => *fact,
+            _ => Fact::Lost,
+        }
     }
 
     /// Returns true if the server, or a server to which it forwarded the call, found no leader. The call was not applied, so even a write
@@ -147,7 +181,7 @@ impl Cause {
     }
 
     /// Returns a server's error without the words of the servers that forwarded the call.
-    fn original_text(&self) -> Option<&str> {
+    pub(crate) fn original_text(&self) -> Option<&str> {
         let Self::Answered(text) = self else { return None };
         Some(text.as_str().trim_start_matches(FORWARDED))
     }

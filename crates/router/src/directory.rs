@@ -3,6 +3,7 @@ mod distance; // datacenters by distance, and their coordinates
 mod leaders; // leader checks, and servers that are cut off
 mod members; // servers out of gossip members
 mod rebalance; // new random orders of the lists, and pings
+mod steering; // suspicion, alternatives and the retry budget
 mod view; // facts for people
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
@@ -11,8 +12,8 @@ use fastrand::Rng;
 use proconsul_members::{ServerMeta, wan_name};
 
 use crate::{
-    Area, BreakerChange, NoRoute, Order, Outcome, Peer, ServerId,
-    server_list::{Fitness, Listed, ServerList, Wanted},
+    Area, Balance, BreakerChange, NoRoute, Order, Outcome, Peer, ServerId,
+    server_list::{Choice, Fitness, Listed, ServerList, Wanted},
 };
 
 pub use self::{
@@ -36,6 +37,7 @@ pub struct Directory {
     datacenter: Arc<str>,
     own_name: Arc<str>,
     order: Order,
+    balance: Option<Balance>,
     has_breaker: bool,
     /// Reads go to the first server of the list too.
     is_sticky: bool,
@@ -60,7 +62,11 @@ pub struct Pick {
     pub area: Area,
     /// Its number, for the servers to avoid.
     pub id: ServerId,
-    began: Instant,
+    pub(crate) began: Instant,
+    /// The server's latest attempt has failed.
+    pub(crate) has_failures: bool,
+    /// The server is not the only one of its list.
+    pub(crate) has_peers: bool,
     is_trial: bool,
     waits: bool,
 }
@@ -72,12 +78,13 @@ impl Directory {
         Self {
             own_name: own_name.into(),
             order,
+            balance: None,
             has_breaker: order == Order::Balanced,
             is_sticky: false,
             checks_leaders: false,
             random: Rng::with_seed(seed),
             // The node's own datacenter is known before its first server.
-            datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan)])]),
+            datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None)])]),
             datacenter,
             misfits: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -97,6 +104,20 @@ impl Directory {
     #[must_use]
     pub fn sticky(self) -> Self {
         Self { is_sticky: true, ..self }
+    }
+
+    /// Spreads calls by this policy, in place of the [`Order`].
+    ///
+    /// ```
+    /// use proconsul_router::{Balance, Directory, Order};
+    ///
+    /// let directory = Directory::new("billing", "", Order::Balanced, 7).with_balance(Balance::RoundRobin);
+    /// ```
+    #[must_use]
+    pub fn with_balance(mut self, balance: Balance) -> Self {
+        self.balance = Some(balance);
+        self.datacenters.values_mut().flatten().for_each(|list| list.balance = Some(balance));
+        self
     }
 
     /// Adds a server, or replaces the server with the same name. Returns why it is not called, if so.
@@ -143,8 +164,15 @@ impl Directory {
         avoid: &[ServerId],
         now: Instant,
     ) -> Result<Pick, NoRoute> {
-        let wanted = Wanted { any_server: any_server && !self.is_sticky, ..self.wanted(datacenter, avoid, now) };
+        self.choose(datacenter, Choice { any_server, ..Choice::avoiding(avoid) }, now)
+    }
+
+    pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
+        let wanted = self.wanted(datacenter, Choice { is_sticky: choice.is_sticky || self.is_sticky, ..choice }, now);
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
+        if let Some(list) = lists.first_mut().filter(|_| choice.is_new) {
+            list.budget.deposit();
+        }
         let (fitness, list) = best_list(lists, wanted).ok_or(NoRoute::NoServer)?;
         if wanted.fails_fast && fitness >= Fitness::LeftOut {
             list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
@@ -153,9 +181,10 @@ impl Directory {
             return Err(NoRoute::NoServer);
         }
         let area = list.area;
+        let has_peers = list.servers.len() > 1;
         let listed = list.choose(fitness, wanted, &mut self.random).ok_or(NoRoute::NoServer)?;
         listed.usage.is_recent = true;
-        Ok(Pick::new(area, listed, now))
+        Ok(Pick { has_peers, ..Pick::new(area, listed, now) })
     }
 
     /// Returns whether there is a server that this call has not tried and that may work.
@@ -183,13 +212,13 @@ impl Directory {
     }
 
     fn best_fitness(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> Option<Fitness> {
-        let wanted = self.wanted(datacenter, avoid, now);
+        let wanted = self.wanted(datacenter, Choice::avoiding(avoid), now);
         Some(best_list(self.datacenters.get_mut(datacenter)?, wanted)?.0)
     }
 
-    fn wanted<'a>(&self, datacenter: &str, avoid: &'a [ServerId], now: Instant) -> Wanted<'a> {
+    fn wanted<'a>(&self, datacenter: &str, choice: Choice<'a>, now: Instant) -> Wanted<'a> {
         let fails_fast = self.has_breaker && *datacenter != *self.datacenter;
-        Wanted { order: self.order, has_breaker: self.has_breaker, fails_fast, any_server: true, avoid, now }
+        Wanted { order: self.order, has_breaker: self.has_breaker, fails_fast, choice, now }
     }
 
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
@@ -281,7 +310,7 @@ impl Directory {
     fn list(&mut self, area: Area, datacenter: &str) -> &mut ServerList {
         let lists = self.datacenters.entry(datacenter.into()).or_default();
         let at = lists.iter().position(|list| list.area == area).unwrap_or_else(|| {
-            lists.push(ServerList::new(area));
+            lists.push(ServerList::new(area, self.balance));
             lists.len() - 1
         });
         &mut lists[at]
@@ -300,7 +329,21 @@ impl Pick {
     /// Counts a call to this server.
     fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
-        Self { server: Arc::clone(&listed.peer), area, id: listed.id, began: now, is_trial, waits: false }
+        Self {
+            server: Arc::clone(&listed.peer),
+            area,
+            id: listed.id,
+            began: now,
+            has_failures: listed.health.failures > 0,
+            has_peers: false,
+            is_trial,
+            waits: false,
+        }
+    }
+
+    /// Returns a second handle of the same attempt. Only one of the two may be reported as ended.
+    pub(crate) fn copy(&self) -> Self {
+        Self { server: Arc::clone(&self.server), ..*self }
     }
 }
 

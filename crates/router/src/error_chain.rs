@@ -7,12 +7,11 @@ pub struct ErrorChain<'e>(pub &'e dyn Error);
 
 impl fmt::Display for ErrorChain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut source = self.0.source();
-        while let Some(error) = source {
-            write!(f, ": {error}")?;
-            source = error.source();
+        let own = self.0.to_string();
+        // Some errors print their sources themselves.
+        match self.0.source().map(|source| format!(": {}", Self(source))) {
+            Some(sources) if !own.ends_with(&sources) => write!(f, "{own}{sources}"),
+            _ => f.write_str(&own),
         }
-        Ok(())
     }
 }

@@ -1,19 +1,37 @@
 //! Channels for tonic's generated clients. The feature `grpc`.
 mod answer; // response bodies, which end with the call's deadline
-mod any_server; // any server of a datacenter
 #[doc(hidden)]
-pub mod attempts; // a call and its retries
-mod channel; // channel to one server, which dials again when its connection is lost
+pub mod attempts; // a call, and Consul's service config on top of it
+mod channel; // the channel
+mod connection; // one HTTP/2 connection
+mod connections; // the connections to one server
 mod deadline; // the header `grpc-timeout`
+mod frames; // frames that h2 does not report
+mod health; // watches of a server's health
+mod legacy; // superseded items
 mod overload; // signal that a server sheds load
 mod replay; // request bodies that can be sent again
-mod retry; // retry policy
+mod retry; // Consul's service config
+mod routed; // calls through a router
+mod settings; // settings of connections
+mod span; // the span of a call
+mod transport; // one attempt
 
 pub use answer::{AnswerBody, is_answer, is_unsent};
-pub use any_server::AnyServer;
 pub use attempts::Repeatable;
 pub use channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL};
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use legacy::AnyServer;
 #[doc(hidden)]
 pub use overload::Overload;
 pub use replay::REPLAY_BYTES_MAX;
 pub use retry::{ATTEMPT_PAUSES, ATTEMPTS_MAX};
+pub use routed::BalanceKey;
+pub(crate) use routed::GrpcPool;
+pub use settings::{Http2Settings, Origin};
+#[doc(hidden)]
+pub use {
+    answer::{may_have_run, with_outcome},
+    frames::FrameCounts,
+    health::HealthReports,
+};

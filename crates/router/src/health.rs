@@ -68,6 +68,19 @@ pub(crate) struct Health {
     breaker: Option<Breaker>,
     /// Calls so far, raised to the counts of other servers.
     calls: u64,
+    suspicion: Suspicion,
+    /// Begin of the silence for which an attempt has failed, if the server has not responded since.
+    pub(crate) frozen_since: Option<Instant>,
+}
+
+/// What the attempts in flight have seen since the server's last response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Suspicion {
+    None,
+    /// A pong or a dial is overdue.
+    Suspected,
+    /// The silence has lasted for seconds.
+    Confirmed,
 }
 
 /// An unbroken series of failures.
@@ -107,6 +120,8 @@ impl Health {
             failing: None,
             breaker: None,
             calls: 0,
+            suspicion: Suspicion::None,
+            frozen_since: None,
         }
     }
 
@@ -127,18 +142,58 @@ impl Health {
     /// Returns true if a call to the server would only wait for a timeout. Gossip's verdict (`has_failed`) needs one failed attempt to
     /// confirm it, because gossip's packets may be lost where the server port is reachable.
     pub(crate) fn is_silent(&self, has_failed: bool) -> bool {
-        self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
+        self.suspicion == Suspicion::Confirmed
+            || has_failed && self.is_suspected()
+            || self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
+    }
+
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.suspicion != Suspicion::None
+    }
+
+    /// Leaves the server out until it responds, without counting a failure. Returns true if it was not left out before.
+    pub(crate) fn suspect(&mut self, now: Instant) -> bool {
+        let is_new = !self.is_left_out();
+        if !self.is_suspected() {
+            self.suspicion = Suspicion::Suspected;
+        }
+        self.leave_out(false, now);
+        is_new
+    }
+
+    pub(crate) fn confirm_suspicion(&mut self) {
+        if self.is_suspected() {
+            self.suspicion = Suspicion::Confirmed;
+        }
+    }
+
+    /// Records the length of the silence for which the attempt that was just reported has failed.
+    pub(crate) fn frozen_for(&mut self, silence: Duration, now: Instant) {
+        if self.failing.is_some() {
+            self.frozen_since = self.frozen_since.or(now.checked_sub(silence));
+        }
+    }
+
+    /// Learns from a call that has timed out, so that a server whose handlers hang loses its share.
+    pub(crate) fn took_at_least(&mut self, latency: Duration, now: Instant) {
+        if latency.as_secs_f64() > self.latency_seconds(now) {
+            self.measure(latency.as_secs_f64(), now);
+        }
     }
 
     /// Records that the failure which was just reported was a refused connection.
     pub(crate) fn refused(&mut self) {
         if let Some(failing) = &mut self.failing {
             failing.is_refused = true;
+            self.suspicion = Suspicion::None;
+            self.frozen_since = None;
         }
     }
 
     /// Lets calls try a silent server again, because gossip has heard from it.
     pub(crate) fn forget_silence(&mut self) {
+        self.suspicion = Suspicion::None;
+        self.frozen_since = None;
         self.failing = None;
     }
 
@@ -194,7 +249,7 @@ impl Health {
     pub(crate) fn answers(&mut self, now: Instant) {
         self.failures = 0;
         self.answered = Some(now);
-        self.failing = None;
+        self.forget_silence();
         self.breaker = None;
     }
 

@@ -5,16 +5,26 @@
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 mod area; // network areas
 mod backoff; // pauses that grow from failure to failure
+mod balance; // policies for the choice of a server
+#[cfg_attr(not(feature = "driver"), allow(dead_code, unreachable_pub, reason = "only the router retries"))]
+mod budget; // the retry budget
 #[cfg(feature = "driver")]
 mod cause; // causes of failed calls, with advice on a retry
 #[cfg(feature = "driver")]
 mod dialler; // connections to servers, as traits
+#[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router steers calls"))]
 mod directory; // servers of all datacenters, and the choice of one
+#[cfg(feature = "driver")]
+#[doc(hidden)]
+pub mod engine;
 mod error_chain; // errors with their sources in one line
 #[cfg(feature = "grpc")]
 pub mod grpc;
+#[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router suspects servers"))]
 mod health; // health of one server
 mod leader_status; // leader checks of one server
+#[cfg(feature = "driver")]
+mod liveness; // signs of life on a connection
 mod no_route; // reasons why no server can be chosen
 mod order; // order in which servers are asked
 mod peer; // servers as targets of calls
@@ -28,6 +38,7 @@ mod transport; // dialling by address, in clear or in TLS
 
 pub use area::Area;
 pub use backoff::Backoff;
+pub use balance::{Balance, key_of};
 #[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
 #[cfg(feature = "driver")]
@@ -36,6 +47,8 @@ pub use directory::{
     DATACENTERS_MAX, DatacenterMap, Directory, MISFITS_MAX, Misfit, Pick, Rebalance, SERVERS_MAX, ServerView,
     rebalance_delay,
 };
+#[cfg(feature = "driver")]
+pub use engine::Policy;
 pub use error_chain::ErrorChain;
 pub use health::{BreakerChange, FAILURES_MAX, Outcome, SILENT_AFTER, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME};
 pub use leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderStatus};
@@ -49,11 +62,14 @@ pub use pool::{
 };
 #[cfg(feature = "tls")]
 pub use pool::{Gateways, dial_through, dial_through_from};
+#[cfg(feature = "driver")]
+#[doc(hidden)]
+pub use pool::{RequestExtras, RpcStream};
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
 pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, LEADER_CHECK, Outgoing, Persistence, RouteError, Router,
-    RouterOptions, has_leader,
+    RouterOptions, SendError, SendOptions, has_leader,
 };
 pub use server_list::ServerId;
 #[cfg(feature = "tls")]

@@ -6,14 +6,15 @@ mod connect; // traits: connections and sessions
 mod gateways; // connections through mesh gateways
 mod opened; // connections outside of sessions
 mod options; // settings and bounds
+mod progress; // what a transport reports during an attempt
+mod rpc_stream; // streams that outlive their attempt
 mod session; // session over yamux and net/rpc
-mod silence; // when a silent server is pinged and given up
-mod spans; // the span of an attempt
+pub(crate) mod spans; // the span of an attempt
 mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 pub use connect::{Call, Connect, Session};
@@ -33,7 +34,6 @@ use proconsul_mux::{
 use proconsul_trace::Span;
 use proconsul_yamux::OpenError;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
-pub use silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE};
 use table::{Dial, Dialled, Pooled, Table};
 pub use tcp::TcpConnect;
 pub use time_limits::{TimeLimits, waits_for_news};
@@ -42,7 +42,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{Cause, Peer};
+pub(crate) use self::progress::{Progress, Unrouted};
+#[doc(hidden)]
+pub use self::{connect::RequestExtras, rpc_stream::RpcStream};
+pub use crate::liveness::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
+use crate::{Cause, ErrorChain, Peer, liveness::now};
 
 /// Methods for callers that have no certificate yet. Each call has a separate connection, after type byte 7.
 pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "AutoEncrypt.Sign"];
@@ -62,6 +66,8 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     connect: Box<dyn Connect>,
     options: PoolOptions,
+    /// Every new session has to prove that its server responds, before it gets a call.
+    greets: bool,
     table: Mutex<Table>,
 }
 
@@ -77,7 +83,11 @@ pub struct SessionView {
 impl Pool {
     /// Creates a pool without sessions. Idle ones are closed only while [`run`](Self::run) runs, or by [`reap`](Self::reap).
     pub fn new(connect: impl Connect, options: PoolOptions) -> Self {
-        Self(Arc::new(Inner { connect: Box::new(connect), options, table: Mutex::default() }))
+        Self::greeting(connect, options, false)
+    }
+
+    pub(crate) fn greeting(connect: impl Connect, options: PoolOptions, greets: bool) -> Self {
+        Self(Arc::new(Inner { connect: Box::new(connect), options, greets, table: Mutex::default() }))
     }
 
     /// Calls a method of a server within [`Call::timeout`], the time for a connection included. Must be used within a tokio
@@ -100,45 +110,76 @@ impl Pool {
         self.send(to, call, true).await
     }
 
-    pub(crate) async fn send(&self, to: &Arc<Peer>, call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
+    async fn send(&self, to: &Arc<Peer>, call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
+        // No router steers this call away from a suspected server. It waits unsent for a new session, which has to respond first.
+        if let Some(session) = self.0.table.lock().session(to).as_ref().and_then(|it| it.session.as_rpc_session()) {
+            session.give_up_if_suspected();
+        }
+        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
+        let progress = Unrouted(Some(if is_impatient { dial_patience } else { connect_timeout }));
+        let began = Instant::now();
+        let attempt = || async {
+            if INSECURE_METHODS.contains(&call.method) {
+                return Box::pin(self.call_insecure(to, call, &progress)).await;
+            }
+            let send = |pooled: Arc<Pooled>| async move {
+                let timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
+                pooled.session.call(Call { timeout, ..call }).await
+            };
+            self.on_session(to, &progress, send).await
+        };
         let limited = async {
             match call.timeout {
-                None => self.attempt(to, call, is_impatient).await,
-                Some(limit) => {
-                    timeout(limit, self.attempt(to, call, is_impatient)).await.unwrap_or(Err(Cause::TimedOut(limit)))
-                }
+                None => attempt().await,
+                Some(limit) => timeout(limit, attempt()).await.unwrap_or(Err(Cause::TimedOut(limit))),
             }
         };
         spans::attempt(to, call.method).instrument_fallible(limited).await
     }
 
-    async fn attempt(&self, to: &Arc<Peer>, mut call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
+    /// Calls one of the [`INSECURE_METHODS`].
+    pub(crate) async fn call_insecure(
+        &self,
+        to: &Arc<Peer>,
+        call: Call<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Bytes, Cause> {
+        let (_place, _) = self.0.enter(to)?;
+        let io = self.open(to, Route::RpcInsecure).await?;
+        progress.sending(None)?;
+        call_alone(io, call).await
+    }
+
+    /// Makes one attempt on the session with a server. If that session turns out to be over or full before anything was sent, `send` gets
+    /// a new session.
+    pub(crate) async fn on_session<T, F: Future<Output = Result<T, Cause>>>(
+        &self,
+        to: &Arc<Peer>,
+        progress: &dyn Progress,
+        send: impl Fn(Arc<Pooled>) -> F,
+    ) -> Result<T, Cause> {
         let (_place, mut ready) = self.0.enter(to)?;
-        if INSECURE_METHODS.contains(&call.method) {
-            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
-            return Box::pin(async move { call_alone(self.open(to, Route::RpcInsecure).await?, call).await }).await;
-        }
         let mut is_second = false;
         loop {
             let pooled = match ready.take().filter(|pooled| !pooled.session.is_over()) {
                 Some(pooled) => pooled,
+                // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
                 None => {
-                    let began = Instant::now();
-                    let connecting = Span::child("connect");
-                    let pooled =
-                        Box::pin(connecting.instrument_fallible(Inner::session(&self.0, to, is_impatient))).await?;
-                    call.timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
-                    pooled
+                    Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?
                 }
             };
             pooled.used();
-            let answer = pooled.session.call(call).await;
+            progress.sending(pooled.session.as_rpc_session().map(RpcSession::liveness))?;
+            // The strong references count the calls of a session.
+            let used = Arc::downgrade(&pooled);
+            let answer = send(pooled).await;
             if let Err(cause) = &answer
                 && (cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))))
             {
-                drop(self.0.forget(to, &pooled));
+                drop(used.upgrade().and_then(|pooled| self.0.forget(to, &pooled)));
                 if cause.is_unsent() && !is_second {
                     is_second = true;
+                    progress.unsent();
                     continue;
                 }
             }
@@ -160,6 +201,15 @@ impl Pool {
     pub fn remove(&self, server: &Peer) {
         let removed = self.0.table.lock().remove(server);
         drop(removed);
+    }
+
+    #[cfg(feature = "grpc")]
+    pub(crate) fn name_of(&self, server: &Peer) -> String {
+        self.0.name_of(server)
+    }
+
+    pub(crate) fn has_session(&self, with: &Peer) -> bool {
+        self.0.table.lock().session(with).is_some()
     }
 
     /// Closes sessions without calls for [`PoolOptions::idle_max`].
@@ -190,6 +240,11 @@ impl Pool {
 }
 
 impl Inner {
+    /// Names a server in errors. The server of a service may have a made-up address.
+    fn name_of(&self, server: &Peer) -> String {
+        if self.greets { server.name.to_string() } else { server.address.to_string() }
+    }
+
     /// Takes a place for a call, and the session with the server if there is one.
     fn enter(&self, to: &Arc<Peer>) -> Result<(OwnedSemaphorePermit, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
@@ -199,7 +254,7 @@ impl Inner {
     }
 
     /// Waits for a session with a server: from a dial in progress, or from a new dial.
-    async fn session(this: &Arc<Self>, to: &Arc<Peer>, is_impatient: bool) -> Result<Arc<Pooled>, Cause> {
+    async fn session(this: &Arc<Self>, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
             if let Some(pooled) = table.session(to).filter(|pooled| !pooled.session.is_over()) {
@@ -210,8 +265,11 @@ impl Inner {
                 None => Self::begin_dial(this, &mut table, to)?,
             }
         };
-        let limit = if is_impatient { this.options.dial_patience } else { this.options.connect_timeout };
-        let dialled = timeout(limit, dial).await.map_err(|_| late(to, limit))?;
+        progress.connecting(dial.began)?;
+        let dialled = match progress.patience() {
+            Some(limit) => timeout(limit, dial.result).await.map_err(|_| late(to, limit))?,
+            None => dial.result.await,
+        };
         dialled.unwrap_or(Err(Cause::Closed)) // with the runtime
     }
 
@@ -219,8 +277,8 @@ impl Inner {
     fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
-        let dial = told.shared();
-        let must_answer = table.begin(to, dial.clone());
+        let dial = Dial { began: now(), result: told.shared() };
+        let must_answer = table.begin(to, dial.clone()) || this.greets;
         let (this, to) = (Arc::clone(this), Arc::clone(to));
         tokio::spawn(async move {
             let dialled = this.dial(&to, must_answer, place).await;
@@ -235,9 +293,18 @@ impl Inner {
         let session = self.within(to, self.connect.connect(to)).await?;
         if must_answer {
             let began = Instant::now();
-            match timeout(self.options.connect_timeout, session.call(PING)).await {
-                Ok(Ok(_) | Err(Cause::Answered(_))) => {}
-                _ => return Err(late(to, began.elapsed())),
+            let greeting = async {
+                match session.as_rpc_session() {
+                    Some(session) => session.greet().await,
+                    None => session.call(PING).await.map(drop),
+                }
+            };
+            let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", why);
+            match timeout(self.options.connect_timeout, greeting).await {
+                Ok(Ok(()) | Err(Cause::Answered(_))) => {}
+                Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),
+                Ok(Err(Cause::Connection(error))) => return Err(failed(&ErrorChain(&*error))),
+                Ok(Err(_)) => return Err(failed(&"the server closed the connection")),
             }
         }
         Ok(Pooled::new(session, place))
@@ -254,9 +321,18 @@ impl Inner {
 }
 
 /// Error of a server that took too long to connect to.
-fn late(to: &Peer, limit: Duration) -> Cause {
+pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     let (server, cause) = (to.address.to_string(), DialCause::TimedOut(limit));
     Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause }))
+}
+
+/// Error of a connection that failed before the server's first frame, and so before any call.
+pub(crate) fn no_greeting(server: String, protocol: &str, why: &dyn fmt::Display) -> Cause {
+    let text = format!(
+        "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \
+         on this port, and uses TLS exactly if the client does"
+    );
+    Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(io::Error::other(text)) }))
 }
 
 impl fmt::Debug for Pool {

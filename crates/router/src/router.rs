@@ -1,59 +1,121 @@
 //! Calls servers of any datacenter.
-mod attempts; // retry policy of a call
-mod calling; // attempts of a call, one after the other
+mod attempt; // one attempt in flight
+mod calling; // the driver of a call
 mod cut_off; // leader checks, and moves away from a server that is cut off
 mod exchange; // a call or a connection, as the retries see it
+mod legacy; // superseded entry points
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod options; // settings
+mod redials; // pauses between failed dials
 mod route_error; // errors of calls
 
-use std::{fmt, net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use fastrand::Rng;
 use parking_lot::Mutex;
 use proconsul_members::{Coordinate, Member, MemberChange, ServerMeta};
 use proconsul_mux::Route;
+use tokio::sync::Notify;
 
+pub(crate) use self::{
+    attempt::Attempt,
+    exchange::{Exchange, Plan},
+};
 use self::{
-    cut_off::{CutOffs, UntilCutOff},
-    exchange::{OpenRoute, Placed},
+    cut_off::CutOffs,
+    exchange::{NetRpcCall, OpenRoute, OpenStream},
     metrics::Metrics,
+    redials::Redials,
 };
 pub use self::{
     cut_off::{LEADER_CHECK, has_leader},
     exchange::{Destination, Outgoing},
     metrics::LABELLED_SERVERS_MAX,
-    options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions},
-    route_error::RouteError,
+    options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions, SendOptions},
+    route_error::{RouteError, SendError},
 };
-use crate::{Area, Connect, DatacenterMap, Directory, Misfit, Opened, Pool, ServerView};
+use crate::{
+    Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RpcStream, ServerId,
+    ServerView, liveness::now,
+};
 
 /// Calls servers of any datacenter. Clones are the same router.
 ///
 /// Tell it of the members of each area by [`member_changed`](Self::member_changed), and let [`run`](Self::run) run beside the calls.
 #[derive(Clone)]
-pub struct Router(Arc<Inner>);
+pub struct Router(pub(crate) Arc<Inner>);
 
-struct Inner {
+pub(crate) struct Inner {
     directory: Mutex<Directory>,
     pool: Pool,
     options: RouterOptions,
     random: Mutex<Rng>,
     metrics: Metrics,
     cut_offs: CutOffs,
+    redials: Redials,
+    pub(crate) policy: Policy,
+    /// Wakes held calls when [`Router::set_servers`] adds a server.
+    listed: Notify,
+    #[cfg(feature = "grpc")]
+    pub(crate) grpc: crate::grpc::GrpcPool,
+}
+
+impl Inner {
+    fn random(&self) -> u64 {
+        self.random.lock().u64(..)
+    }
+
+    fn suspect(&self, pick: &Pick) {
+        if self.directory.lock().suspect(pick, now()) {
+            self.metrics.suspected();
+            tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
+        }
+    }
+
+    /// Takes a retry from a datacenter's budget, for a call that began at `began`.
+    fn withdraw(&self, datacenter: &str, began: Instant) -> bool {
+        let is_granted = self.directory.lock().budget(datacenter).is_none_or(|budget| budget.withdraw(began, now()));
+        if !is_granted {
+            self.metrics.over_budget();
+        }
+        is_granted
+    }
 }
 
 impl Router {
-    /// Creates a router for the servers of this directory.
+    /// Creates a router for the Consul servers of this directory.
     pub fn new(directory: Directory, connect: impl Connect, options: RouterOptions) -> Self {
+        Self::with_policy(directory, connect, options, Policy::CONSUL)
+    }
+
+    /// Creates a router with another policy than Consul's.
+    ///
+    /// ```
+    /// use proconsul_router::{Balance, Directory, Order, Policy, Router, RouterOptions, ServerMeta, TcpConnect};
+    ///
+    /// let directory = Directory::new("billing", "", Order::Balanced, 7).with_balance(Balance::RoundRobin);
+    /// let router = Router::with_policy(directory, TcpConnect::new("billing", None), RouterOptions::default(), Policy::SERVICE);
+    /// router.set_servers("billing", vec![ServerMeta::at("billing", "a", ([127, 0, 0, 1], 7000).into())]);
+    /// ```
+    pub fn with_policy(directory: Directory, connect: impl Connect, options: RouterOptions, policy: Policy) -> Self {
         Self(Arc::new(Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
-            pool: Pool::new(connect, options.pool),
+            pool: Pool::greeting(connect, options.pool, !policy.is_consul),
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
+            redials: Redials::default(),
+            policy,
+            listed: Notify::new(),
+            #[cfg(feature = "grpc")]
+            grpc: crate::grpc::GrpcPool::default(),
             options,
         }))
     }
@@ -64,38 +126,35 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or the last attempt failed.
     pub async fn call(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        self.0.make(to, &call, Persistence::Hold, &mut 0).await
+        Ok(self.0.make(to, &NetRpcCall { call, options: SendOptions::default() }).await?)
     }
 
-    /// As [`call`](Self::call), for a caller that has something better to do than to wait for a server.
+    /// As [`call`](Self::call), with options for this call, and with an error that says whether the call may have run.
     ///
     /// # Errors
-    /// As [`call`](Self::call).
-    pub async fn call_with(
+    /// [`SendError`].
+    pub async fn send(
         &self,
         to: Destination<'_>,
         call: Outgoing<'_>,
-        persistence: Persistence,
-    ) -> Result<Bytes, RouteError> {
-        self.0.make(to, &call, persistence, &mut 0).await
+        options: SendOptions<'_>,
+    ) -> Result<Bytes, SendError> {
+        self.0.make(to, &NetRpcCall { call, options }).await
     }
 
-    /// As [`call`](Self::call), for a caller that has to know whether a failed call may have run. It adds to `sent` each failed attempt that
-    /// a server may have received.
-    ///
-    /// With `is_sticky`, even a repeatable call goes to the server that gets the writes, until that server fails. Successive blocking
-    /// queries then see one server's state.
+    /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
     ///
     /// # Errors
-    /// As [`call`](Self::call).
-    pub async fn call_counting(
+    /// [`SendError`].
+    #[doc(hidden)]
+    pub async fn open_stream<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
         &self,
         to: Destination<'_>,
         call: Outgoing<'_>,
-        is_sticky: bool,
-        sent: &mut u32,
-    ) -> Result<Bytes, RouteError> {
-        self.0.make(to, &Placed { call, is_sticky }, Persistence::Hold, sent).await
+        options: SendOptions<'_>,
+        begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
+    ) -> Result<T, SendError> {
+        self.0.make(to, &OpenStream { call: NetRpcCall { call, options }, begin }).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
@@ -120,14 +179,7 @@ impl Router {
         let pings = route != Route::RpcInsecure
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
-        self.0.make(to, &OpenRoute { route, pings }, persistence, &mut 0).await
-    }
-
-    /// Makes the reads of a connection fail once its server is cut off from its leader while another server has one, so that its
-    /// streams start again elsewhere. This needs a directory [with leader checks](Directory::with_leader_checks).
-    pub fn until_cut_off(&self, mut opened: Opened) -> Opened {
-        opened.io = Box::new(UntilCutOff::new(opened.io, Arc::clone(&self.0), Arc::clone(&opened.server)));
-        opened
+        Ok(self.0.make(to, &OpenRoute { route, pings, persistence }).await?)
     }
 
     /// Rebalances, pings servers that are left out, checks leaders, and closes idle sessions until dropped.
@@ -153,12 +205,40 @@ impl Router {
         log_misfit(area, &name, misfit);
     }
 
-    /// Removes a server that left. Its session closes after the last call on it.
-    pub fn remove(&self, area: Area, datacenter: &str, name: &str) {
-        let removed = self.0.directory.lock().remove(area, datacenter, name);
-        if let Some(server) = removed {
-            self.0.pool.remove(&server);
+    /// Replaces the servers of the router's own datacenter. Servers that stay keep their health and their connections.
+    pub fn set_servers(&self, datacenter: &str, servers: Vec<ServerMeta>) {
+        let mut directory = self.0.directory.lock();
+        let known: Vec<_> = directory.servers(Area::Lan, datacenter).map(|(name, id)| (name.to_owned(), id)).collect();
+        let gone = known.iter().filter(|(name, _)| servers.iter().all(|server| server.name != *name));
+        let gone: Vec<_> =
+            gone.filter_map(|(name, id)| Some((directory.remove(Area::Lan, datacenter, name)?, *id))).collect();
+        for server in &servers {
+            log_misfit(Area::Lan, &server.name, directory.upsert(Area::Lan, server.clone(), now()));
         }
+        directory.arrange(datacenter, &servers);
+        drop(directory);
+        gone.iter().for_each(|(server, id)| self.drain(server, *id));
+        if servers.len() + gone.len() > known.len() {
+            self.0.listed.notify_waiters();
+        }
+    }
+
+    /// Removes a server that left. It gets no new call, its blocking queries move, and its connections close after their last calls.
+    pub fn remove(&self, area: Area, datacenter: &str, name: &str) {
+        let mut directory = self.0.directory.lock();
+        let id = directory.servers(area, datacenter).find(|(listed, _)| *listed == name).map(|(_, id)| id);
+        let removed = directory.remove(area, datacenter, name);
+        drop(directory);
+        if let Some((server, id)) = removed.zip(id) {
+            self.drain(&server, id);
+        }
+    }
+
+    fn drain(&self, server: &Peer, id: ServerId) {
+        self.0.pool.remove(server);
+        #[cfg(feature = "grpc")]
+        self.0.grpc.remove(server);
+        self.0.cut_offs.signal(id);
     }
 
     /// Learns that gossip lost a server.
@@ -211,11 +291,6 @@ fn log_misfit(area: Area, name: &str, misfit: Option<Misfit>) {
     if let Some(reason) = misfit {
         tracing::warn!(%area, name, %reason, "a member is not called");
     }
-}
-
-/// Returns the time of tokio's clock, which tests can move.
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 impl fmt::Debug for Router {

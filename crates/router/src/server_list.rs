@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 use fastrand::Rng;
 use proconsul_members::ServerMeta;
 
-use crate::{Area, LeaderStatus, Order, Peer, health::Health};
+use crate::{Area, Balance, LeaderStatus, Order, Peer, balance::score, budget::RetryBudget, health::Health};
 
 /// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,6 +24,8 @@ pub(crate) struct Listed {
     pub(crate) leader: LeaderStatus,
     /// It has no leader, and another server of the list has one.
     pub(crate) is_behind: bool,
+    /// Its health check reports that it wants no calls.
+    pub(crate) is_not_serving: bool,
     pub(crate) usage: Usage,
 }
 
@@ -36,6 +38,8 @@ pub(crate) struct Usage {
     pub(crate) is_recent: bool,
     /// Time at which a look for due checks found calls in flight. It is cleared when no call is in flight.
     pub(crate) busy_since: Option<Instant>,
+    /// Earliest time of the next health check.
+    pub(crate) next_check: Option<Instant>,
 }
 
 /// Servers of one datacenter in one area.
@@ -47,6 +51,35 @@ pub(crate) struct ServerList {
     pub(crate) is_offline: bool,
     /// Time of the next rebalance. `None`: its clock has not started.
     pub(crate) rebalance_at: Option<Instant>,
+    /// `None`: the servers are chosen by Consul's [`Order`].
+    pub(crate) balance: Option<Balance>,
+    /// Server of the latest call that stays with one server.
+    pub(crate) sticky: Option<ServerId>,
+    /// Server of the latest call in turn.
+    turn: Option<ServerId>,
+    pub(crate) budget: RetryBudget,
+}
+
+/// What a call asks of its next server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Choice<'a> {
+    /// Any server may answer.
+    pub(crate) any_server: bool,
+    /// The call stays with one server under every policy.
+    pub(crate) is_sticky: bool,
+    pub(crate) key: Option<u64>,
+    /// This is the call's first attempt.
+    pub(crate) is_new: bool,
+    /// Servers that the call has tried.
+    pub(crate) avoid: &'a [ServerId],
+    /// Servers that must not get this attempt.
+    pub(crate) exclude: &'a [ServerId],
+}
+
+impl<'a> Choice<'a> {
+    pub(crate) fn avoiding(avoid: &'a [ServerId]) -> Self {
+        Self { avoid, ..Self::default() }
+    }
 }
 
 /// Facts by which a server is chosen for a call.
@@ -57,10 +90,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) has_breaker: bool,
     /// Servers that are known to be down get no call, even if no other server is left.
     pub(crate) fails_fast: bool,
-    /// Any server may answer.
-    pub(crate) any_server: bool,
-    /// Servers that the call has tried.
-    pub(crate) avoid: &'a [ServerId],
+    pub(crate) choice: Choice<'a>,
     pub(crate) now: Instant,
 }
 
@@ -71,9 +101,9 @@ pub(crate) enum Fitness {
     Fresh,
     /// It works, and this call has tried it.
     Tried,
-    /// It lacks the leader that another server has, and this call has not tried it.
+    /// It lacks the leader that another server has or is not serving, and this call has not tried it.
     Behind,
-    /// It lacks the leader that another server has, and this call has tried it.
+    /// It lacks the leader that another server has or is not serving, and this call has tried it.
     BehindAndTried,
     /// It is left out, and this call has not tried it.
     LeftOut,
@@ -84,8 +114,17 @@ pub(crate) enum Fitness {
 }
 
 impl ServerList {
-    pub(crate) fn new(area: Area) -> Self {
-        Self { area, servers: Vec::new(), is_offline: true, rebalance_at: None }
+    pub(crate) fn new(area: Area, balance: Option<Balance>) -> Self {
+        Self {
+            area,
+            servers: Vec::new(),
+            is_offline: true,
+            rebalance_at: None,
+            balance,
+            sticky: None,
+            turn: None,
+            budget: RetryBudget::default(),
+        }
     }
 
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
@@ -132,7 +171,7 @@ impl ServerList {
 
     /// Moves a server to the end if it is the first.
     pub(crate) fn cycle(&mut self, id: ServerId) {
-        if self.servers.first().is_some_and(|first| first.id == id) {
+        if self.balance != Some(Balance::FirstListed) && self.servers.first().is_some_and(|first| first.id == id) {
             self.servers.rotate_left(1);
         }
     }
@@ -169,10 +208,30 @@ impl ServerList {
     /// Chooses among the servers of this fitness.
     pub(crate) fn choose(&mut self, fitness: Fitness, wanted: Wanted<'_>, random: &mut Rng) -> Option<&mut Listed> {
         let mut positions = (0..self.servers.len()).filter(|at| self.servers[*at].fitness(wanted) == fitness);
+        let Choice { any_server, is_sticky, key, .. } = wanted.choice;
+        let balance = match self.balance {
+            None if wanted.order == Order::Balanced && any_server && !is_sticky => Balance::LatencyAndLoad,
+            None | Some(Balance::FirstListed) => Balance::FirstListed,
+            Some(_) if is_sticky => Balance::StickyWrites,
+            Some(Balance::StickyWrites) if any_server => Balance::LatencyAndLoad,
+            Some(balance) => balance,
+        };
         let at = if fitness >= Fitness::LeftOut {
             // The server whose last failure is the oldest.
             positions.min_by_key(|at| self.servers[*at].health.trial_at())?
-        } else if wanted.order == Order::Balanced && wanted.any_server {
+        } else if let Some(key) = key {
+            positions.max_by_key(|at| score(key, &self.servers[*at].peer.name))?
+        } else if balance == Balance::RoundRobin {
+            let at = positions.min_by_key(|at| (Some(self.servers[*at].id) <= self.turn, self.servers[*at].id))?;
+            self.turn = Some(self.servers[at].id);
+            at
+        } else if balance == Balance::StickyWrites {
+            // The chosen server moves to the front, so that calls do not return to a server that recovers.
+            let at = positions.next()?;
+            self.sticky = Some(self.servers[at].id);
+            self.servers.rotate_left(at);
+            0
+        } else if balance == Balance::LatencyAndLoad {
             let (one, other) = two_of(positions.clone().count(), random);
             let one = positions.clone().nth(one)?;
             let other = other.and_then(|other| positions.nth(other)).unwrap_or(one);
@@ -223,24 +282,29 @@ impl Listed {
             is_replaced: false,
             leader: LeaderStatus::default(),
             is_behind: false,
+            is_not_serving: false,
             usage: Usage::default(),
         }
     }
 
     pub(crate) fn fitness(&self, wanted: Wanted<'_>) -> Fitness {
-        let is_usable = !wanted.has_breaker || (!self.is_replaced && self.health.is_usable(wanted.now));
-        let is_tried = wanted.avoid.contains(&self.id);
+        if wanted.choice.exclude.contains(&self.id) {
+            return Fitness::Down;
+        }
+        let may_be_left_out = wanted.has_breaker || self.health.is_suspected();
+        let is_usable = !may_be_left_out || (!self.is_replaced && self.health.is_usable(wanted.now));
+        let is_tried = wanted.choice.avoid.contains(&self.id);
         if wanted.fails_fast {
             // A refused connection costs little, so a call gets one attempt even if all servers have been refusing. The datacenter is then
             // in use again with the first call after its return.
-            let is_refused = self.health.refuses() && (is_tried || !is_usable && !wanted.avoid.is_empty());
+            let is_refused = self.health.refuses() && (is_tried || !is_usable && !wanted.choice.avoid.is_empty());
             if is_refused || self.is_replaced || !is_usable && self.health.is_silent(self.has_failed) {
                 return Fitness::Down;
             }
         }
         match (is_usable, is_tried) {
-            (true, false) if self.is_behind => Fitness::Behind,
-            (true, true) if self.is_behind => Fitness::BehindAndTried,
+            (true, false) if self.is_behind || self.is_not_serving => Fitness::Behind,
+            (true, true) if self.is_behind || self.is_not_serving => Fitness::BehindAndTried,
             (true, false) => Fitness::Fresh,
             (true, true) => Fitness::Tried,
             (false, false) => Fitness::LeftOut,

@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_netrpc::{BODY_BYTES_MAX, Encode};
-use proconsul_router::{Cause, Destination, RouteError, Router, ServerView};
+use proconsul_router::{Cause, Destination, Router, SendError, SendOptions, ServerView};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
@@ -28,12 +28,12 @@ pub use self::{
     discovery::LOOKUP_INTERVAL,
     outgoing::Outgoing,
 };
-use crate::{BoxError, BuildError, CallError, Message, Next, error_texts, method::encode};
+use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts, method::encode};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
 ///
 /// It keeps one connection to each server that it calls, and makes that connection at the first call. Repeatable calls are spread over the
-/// servers by their latency and load. All other calls go to one server, until that server fails.
+/// servers by their latency and load. All other calls go to one server, until that server fails or leaves. See [`Balance`](crate::Balance).
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
 
@@ -122,6 +122,17 @@ impl Client {
     }
 }
 
+impl crate::Server {
+    /// Opens a connection in memory, for a simulated network between [`ClientBuilder::connect_with`] and this server.
+    ///
+    /// # Errors
+    /// The server stops, or does not serve the route.
+    #[doc(hidden)]
+    pub fn connect_in_memory(&self, route: crate::Route) -> std::io::Result<tokio::io::DuplexStream> {
+        self.port.join(route)
+    }
+}
+
 impl Servers {
     async fn call(&self, method: &'static str, body: &[u8], is_repeatable: bool) -> Result<Bytes, CallError> {
         let call = proconsul_router::Outgoing {
@@ -131,15 +142,17 @@ impl Servers {
             timeout: self.timeout,
             ..Default::default()
         };
-        self.route(call).await
+        self.route(call, SendOptions::default()).await
     }
 
     /// Makes a call through the router. A blocking query stays with one server.
-    async fn route(&self, call: proconsul_router::Outgoing<'_>) -> Result<Bytes, CallError> {
-        let mut sent = 0;
-        let result =
-            self.router.call_counting(Destination::Datacenter(&self.datacenter), call, call.waits, &mut sent).await;
-        result.map_err(|error| call_error(error, sent))
+    async fn route(
+        &self,
+        call: proconsul_router::Outgoing<'_>,
+        mut options: SendOptions<'_>,
+    ) -> Result<Bytes, CallError> {
+        options.is_sticky = call.waits;
+        self.router.send(Destination::Datacenter(&self.datacenter), call, options).await.map_err(call_error)
     }
 }
 
@@ -170,16 +183,18 @@ fn decode_reply<R: DeserializeOwned>(method: &str, reply: &[u8]) -> Result<R, Ca
 }
 
 /// Judges whether a call may have run, by its last error and the number of its attempts that were sent.
-fn call_error(error: RouteError, sent: u32) -> CallError {
-    let cause: BoxError = match error {
-        RouteError::Call { cause: Cause::Answered(text), .. } => {
+fn call_error(error: SendError) -> CallError {
+    let may_have_run = error.may_have_run();
+    let cause: BoxError = match error.cause {
+        Cause::Answered(text) => {
             let last = error_texts::read(text.as_str());
-            return if sent > 1 { last.after_another_attempt() } else { last };
+            return if error.attempts_sent > 1 { last.after_another_attempt() } else { last };
         }
-        RouteError::Call { cause, .. } => cause.into(),
-        RouteError::NoRoute(_) => "no server is known".into(),
+        cause @ Cause::TimedOut(_) => cause.into(),
+        cause if error.is_timeout => Expired(cause).into(),
+        cause => cause.into(),
     };
-    if sent == 0 { CallError::NotRun(cause) } else { CallError::MayHaveRun(cause) }
+    if may_have_run { CallError::MayHaveRun(cause) } else { CallError::NotRun(cause) }
 }
 
 impl fmt::Debug for Client {

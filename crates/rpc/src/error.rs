@@ -1,7 +1,7 @@
 //! Errors of calls and of builders.
 use std::{error::Error, fmt, io};
 
-use proconsul_router::ErrorChain;
+use proconsul_router::{Cause, ErrorChain};
 
 use crate::OwnProtocol;
 
@@ -28,6 +28,24 @@ impl CallError {
     /// Returns false only if the call is known to have had no effect.
     pub fn may_have_run(&self) -> bool {
         !matches!(self, Self::NotRun(_))
+    }
+
+    /// Returns true if the call's deadline has passed, and false for a lost connection and every other error.
+    ///
+    /// ```
+    /// # fn example(error: proconsul_rpc::CallError) {
+    /// if error.is_timeout() && !error.may_have_run() {
+    ///     println!("no server was reached in time");
+    /// }
+    /// # }
+    /// ```
+    pub fn is_timeout(&self) -> bool {
+        let Some(cause) = self.source() else { return false };
+        #[cfg(feature = "grpc")]
+        if let Some(status) = cause.downcast_ref::<tonic::Status>() {
+            return status.code() == tonic::Code::DeadlineExceeded;
+        }
+        cause.is::<Expired>() || matches!(cause.downcast_ref(), Some(Cause::TimedOut(_)))
     }
 
     /// Returns the error of a call that has had an earlier attempt, whose outcome is unknown.
@@ -60,7 +78,19 @@ impl fmt::Debug for CallError {
     }
 }
 
-impl Error for CallError {}
+impl Error for CallError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::NotRun(cause) | Self::MayHaveRun(cause) => Some(&**cause),
+            Self::Failed(_) => None,
+        }
+    }
+}
+
+/// The deadline of a call has passed while it was held after this failure.
+#[derive(Debug, thiserror::Error)]
+#[error("the deadline has passed")]
+pub(crate) struct Expired(#[source] pub(crate) Cause);
 
 /// The error with which a layer refuses a caller. gRPC clients get `PERMISSION_DENIED`.
 #[derive(Debug, thiserror::Error)]
@@ -114,7 +144,9 @@ pub enum BuildError {
         error: io::Error,
     },
     /// A client has no server.
-    #[error("the client has no server: name one with `servers`, or let the stream of `discover` begin with one")]
+    #[error(
+        "the client has no server: name one with `servers`, or let the stream of `discover` begin with a list, even an empty one"
+    )]
     NoServers,
     /// A server's name is not `host:port`, or no name has an address.
     #[error("the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists")]

@@ -32,6 +32,7 @@ pub use method::{Message, Method, Service};
 pub use proconsul_layers::{CallerRates, LimitMode};
 pub use proconsul_mux::{Route, driver::OwnProtocol};
 pub use proconsul_netrpc::server::Limits;
+pub use proconsul_router::Balance;
 /// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
 /// `GreeterClient`, which has the same methods.
 ///

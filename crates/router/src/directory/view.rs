@@ -78,6 +78,9 @@ fn remark(list: &ServerList, listed: &Listed) -> Option<String> {
     if listed.is_behind && listed.health.failures == 0 {
         remarks.push("it has no leader, and another server has one".to_owned());
     }
+    if listed.is_not_serving {
+        remarks.push("it reports that it is not serving".to_owned());
+    }
     if let Some(other) = same_address {
         remarks.push(format!("{} has the same address", other.server.name));
     }

@@ -1,106 +1,119 @@
-//! Response bodies: they end with the call's deadline, and their failures are statuses.
+//! Response bodies, which end with the call's deadline, and the statuses of calls without a response.
 use std::{
     error::Error,
+    fmt,
     pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
-use h2::Reason;
-use http_body::{Body as HttpBody, Frame, SizeHint};
-use hyper::body::Incoming;
+use futures_util::{FutureExt, future::BoxFuture};
+use h2::{Reason, RecvStream};
+use http_body::{Body as HttpBody, Frame};
+use parking_lot::Mutex;
+use proconsul_types::WireText;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, Sleep, sleep_until},
 };
 use tonic::{Code, Status};
 
-use super::overload::Overload;
+use super::{
+    connection::{Connection, OwnedTask, Shared},
+    overload::Overload,
+};
+use crate::{
+    Cause, ErrorChain, Policy, SendError,
+    engine::Fact,
+    liveness::{InFlight, Liveness},
+};
+
+/// Metadata key with which a server's dispatch says that it has refused the call before any handler.
+pub(super) const NOT_RUN_KEY: &str = "proconsul-not-run";
 
 /// Body of a channel's response. The call counts as in progress until it is dropped.
-#[derive(Debug)]
 pub struct AnswerBody {
-    incoming: Incoming,
+    /// `None`: the response has ended.
+    open: Option<Box<OpenStream>>,
+    liveness: Arc<Liveness>,
+    pub(super) overload: Option<Overload>,
+    pub(super) permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Dropping this cancels the call at the server.
+struct OpenStream {
+    stream: RecvStream,
+    connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,
-    overload: Overload,
-    _permit: OwnedSemaphorePermit,
+    /// The mutex only makes the body `Sync`.
+    failure: Mutex<Option<BoxFuture<'static, Cause>>>,
+    upload: Option<OwnedTask>,
+    _in_flight: InFlight,
 }
 
 impl AnswerBody {
     pub(super) fn new(
-        incoming: Incoming,
+        stream: RecvStream,
+        connection: Arc<Connection>,
+        in_flight: InFlight,
+        upload: Option<OwnedTask>,
         deadline: Option<Instant>,
-        permit: OwnedSemaphorePermit,
-        overload: Overload,
     ) -> Self {
-        Self { incoming, deadline: deadline.map(|at| Box::pin(sleep_until(at))), overload, _permit: permit }
+        let liveness = Arc::clone(&connection.shared.liveness);
+        let deadline = deadline.filter(|_| !stream.is_end_stream()).map(|at| Box::pin(sleep_until(at)));
+        let open =
+            OpenStream { stream, connection, deadline, failure: Mutex::new(None), upload, _in_flight: in_flight };
+        Self { open: Some(Box::new(open)), liveness, overload: None, permit: None }
+    }
+
+    pub(super) fn liveness(&self) -> Arc<Liveness> {
+        Arc::clone(&self.liveness)
+    }
+
+    /// Makes the body fail with `UNAVAILABLE` when `failure` resolves.
+    pub(super) fn fail_with(&mut self, failure: BoxFuture<'static, Cause>) {
+        if let Some(open) = &mut self.open {
+            *open.failure.get_mut() = Some(failure);
+        }
+    }
+
+    /// Lets the request's stream go on when this body is dropped, so that its last messages still arrive.
+    pub(super) fn detach_upload(&mut self) {
+        if let Some(upload) = self.open.as_mut().and_then(|open| open.upload.as_mut()) {
+            upload.0 = None;
+        }
     }
 }
 
-/// Source of a status that no server sent.
-#[derive(Debug, thiserror::Error)]
-#[error("no server has answered")]
-struct NoAnswer {
-    /// No server can have received the call.
-    is_unsent: bool,
-}
-
-/// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
-pub fn is_answer(status: &Status) -> bool {
-    !status.source().is_some_and(|source| source.is::<NoAnswer>())
-}
-
-/// Returns true if no server can have received the call that ended with this status, because none could be connected to.
-pub fn is_unsent(status: &Status) -> bool {
-    status.source().and_then(|source| source.downcast_ref::<NoAnswer>()).is_some_and(|source| source.is_unsent)
-}
-
-/// Status of a call without an answer.
-pub(super) fn no_answer(code: Code, why: impl Into<String>) -> Status {
-    with_source(Status::new(code, why), NoAnswer { is_unsent: false })
-}
-
-/// Status of an attempt for which there was no connection.
-pub(super) fn unsent(why: impl Into<String>) -> Status {
-    with_source(Status::unavailable(why), NoAnswer { is_unsent: true })
-}
-
-fn with_source(mut status: Status, source: NoAnswer) -> Status {
-    status.set_source(Arc::new(source));
-    status
-}
-
-/// Status of a call whose deadline has passed.
-pub(super) fn deadline_exceeded() -> Status {
-    no_answer(Code::DeadlineExceeded, "context deadline exceeded")
-}
-
-/// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
-pub(super) fn status(error: &hyper::Error) -> Status {
-    let reason = h2_error(error).and_then(h2::Error::reason);
-    let code = match reason {
-        None | Some(Reason::REFUSED_STREAM) => Code::Unavailable,
-        Some(Reason::CANCEL) => Code::Cancelled,
-        Some(Reason::ENHANCE_YOUR_CALM) => Code::ResourceExhausted,
-        Some(Reason::INADEQUATE_SECURITY) => Code::PermissionDenied,
-        // A server that closes the connection gives no reason beyond that.
-        Some(Reason::NO_ERROR) if h2_error(error).is_some_and(h2::Error::is_go_away) => Code::Unavailable,
-        Some(_) => Code::Internal,
-    };
-    let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-    no_answer(code, why)
-}
-
-/// Returns whether the server says that it has not processed the call.
-pub(super) fn is_unseen(error: &hyper::Error) -> bool {
-    let Some(error) = h2_error(error) else { return false };
-    error.reason() == Some(Reason::REFUSED_STREAM)
-        || (error.is_go_away() && error.is_remote() && error.reason() == Some(Reason::NO_ERROR))
-}
-
-fn h2_error(error: &hyper::Error) -> Option<&h2::Error> {
-    error.source()?.downcast_ref()
+impl OpenStream {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        // The deadline comes first, because a busy stream always has a frame ready.
+        if self.deadline.as_mut().is_some_and(|deadline| deadline.poll_unpin(cx).is_ready()) {
+            return Poll::Ready(Some(Err(deadline_exceeded(false))));
+        }
+        let frame = match self.stream.poll_data(cx) {
+            Poll::Ready(Some(data)) => Some(data.map(|data| {
+                // This fails only on a stream that has closed.
+                let _closed = self.stream.flow_control().release_capacity(data.len());
+                Frame::data(data)
+            })),
+            Poll::Ready(None) => ready!(self.stream.poll_trailers(cx)).transpose().map(|trailers| {
+                let mut trailers = trailers?;
+                trailers.remove(NOT_RUN_KEY);
+                Ok(Frame::trailers(trailers))
+            }),
+            Poll::Pending => {
+                let Some(failure) = self.failure.get_mut() else { return Poll::Pending };
+                return failure.poll_unpin(cx).map(|cause| Some(Err(no_answer(Code::Unavailable, cause.to_string()))));
+            }
+        };
+        Poll::Ready(match frame {
+            // A server that has responded in full may stop the rest of the request in this way.
+            Some(Err(error)) if error.is_reset() && error.reason() == Some(Reason::NO_ERROR) => None,
+            frame => frame.map(|frame| frame.map_err(|error| status(&error, &self.connection.shared))),
+        })
+    }
 }
 
 impl HttpBody for AnswerBody {
@@ -108,25 +121,123 @@ impl HttpBody for AnswerBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if let Poll::Ready(frame) = Pin::new(&mut self.incoming).poll_frame(cx) {
-            let frame = frame.map(|frame| frame.map_err(|error| status(&error)));
-            let ended = match &frame {
-                Some(Ok(frame)) => frame.trailers_ref().and_then(Status::from_header_map),
-                Some(Err(status)) => Some(status.clone()),
-                None => None,
-            };
-            ended.iter().for_each(|status| self.overload.ended_with(status.code()));
-            return Poll::Ready(frame);
+        let Some(open) = &mut self.open else { return Poll::Ready(None) };
+        let frame = ready!(open.poll_frame(cx));
+        if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) {
+            self.open = None;
         }
-        let is_late = self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready());
-        if is_late { Poll::Ready(Some(Err(deadline_exceeded()))) } else { Poll::Pending }
+        match (&self.overload, &frame) {
+            (Some(overload), Some(Err(status))) => overload.ended_with(status.code()),
+            (Some(overload), Some(Ok(frame))) => {
+                frame.trailers_ref().and_then(Status::from_header_map).inspect(|it| overload.ended_with(it.code()));
+            }
+            _ => {}
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.incoming.is_end_stream()
+        self.open.as_ref().is_none_or(|open| open.stream.is_end_stream())
     }
+}
 
-    fn size_hint(&self) -> SizeHint {
-        self.incoming.size_hint()
+impl fmt::Debug for AnswerBody {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnswerBody").finish_non_exhaustive()
     }
+}
+
+/// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", if *is_refusal { "the server has refused the call" } else { "no server has answered" })]
+struct NoAnswer {
+    /// The last attempt was refused by a server's dispatch.
+    is_refusal: bool,
+    /// Some attempt may have reached a handler.
+    may_have_run: bool,
+}
+
+fn facts(status: &Status) -> Option<&NoAnswer> {
+    status.source()?.downcast_ref()
+}
+
+/// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
+pub fn is_answer(status: &Status) -> bool {
+    facts(status).is_none_or(|facts| facts.is_refusal)
+}
+
+/// Returns true if no server can have received the call that ended with this status, because none could be connected to.
+pub fn is_unsent(status: &Status) -> bool {
+    facts(status).is_some_and(|facts| !facts.is_refusal && !facts.may_have_run)
+}
+
+/// Returns whether a handler may have run, if the status is not the response of a handler.
+pub fn may_have_run(status: &Status) -> Option<bool> {
+    facts(status).map(|facts| facts.may_have_run)
+}
+
+/// Marks a status as not the handler's, and records whether a handler may have run.
+pub fn with_outcome(mut status: Status, may_have_run: bool) -> Status {
+    let is_refusal = facts(&status).is_some_and(|facts| facts.is_refusal);
+    status.set_source(Arc::new(NoAnswer { is_refusal, may_have_run }));
+    status
+}
+
+/// Status of a call without an answer.
+pub(super) fn no_answer(code: Code, why: impl Into<String>) -> Status {
+    with_outcome(Status::new(code, why), true)
+}
+
+/// Status of a call whose deadline has passed.
+pub(super) fn deadline_exceeded(is_unsent: bool) -> Status {
+    with_outcome(Status::deadline_exceeded("context deadline exceeded"), !is_unsent)
+}
+
+/// Returns the status of a call that has failed in a router.
+pub(super) fn status_of(error: SendError, policy: Policy) -> Status {
+    let may_have_run = error.may_have_run();
+    let status = match error.cause {
+        Cause::TimedOut(_) => return deadline_exceeded(!may_have_run),
+        cause if error.is_timeout => {
+            Status::deadline_exceeded(format!("context deadline exceeded: {}", ErrorChain(&cause)))
+        }
+        Cause::NoRoute(_) if policy.is_agent => Status::unavailable(WireText::NO_SERVERS),
+        Cause::NoRoute(reason) if policy.is_consul => Status::unavailable(reason.text()),
+        cause => return status_of_cause(cause, may_have_run),
+    };
+    with_outcome(status, may_have_run)
+}
+
+/// Returns the status of a call whose last attempt has failed with this cause.
+pub(super) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
+    let is_refusal = cause.fact() == Fact::Refused;
+    let mut status = match cause {
+        Cause::Grpc(Fact::Answered, status) => return status,
+        Cause::Grpc(_, status) => status,
+        cause => Status::unavailable(ErrorChain(&cause).to_string()),
+    };
+    status.set_source(Arc::new(NoAnswer { is_refusal, may_have_run }));
+    status
+}
+
+/// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
+pub(super) fn status(error: &h2::Error, connection: &Shared) -> Status {
+    if connection.has_timed_out.load(Relaxed) {
+        return no_answer(Code::Unavailable, "the server has not responded within the keepalive's timeout");
+    }
+    let code = match error.reason() {
+        _ if error.is_go_away() && error.is_remote() => Code::Unavailable,
+        None | Some(Reason::REFUSED_STREAM) => Code::Unavailable,
+        Some(Reason::CANCEL) => Code::Cancelled,
+        Some(Reason::ENHANCE_YOUR_CALM) => Code::ResourceExhausted,
+        Some(Reason::INADEQUATE_SECURITY) => Code::PermissionDenied,
+        Some(_) => Code::Internal,
+    };
+    no_answer(code, error.to_string())
+}
+
+/// Returns what the failure of a stream proves. h2 gives a server's GOAWAY only to the streams above that frame's last ID.
+pub(super) fn fact_of(error: &h2::Error) -> Fact {
+    let proof = if error.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
+    if error.is_remote() && error.reason() == Some(proof) { Fact::Unsent } else { Fact::Lost }
 }

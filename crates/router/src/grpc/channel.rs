@@ -1,4 +1,4 @@
-//! Channel to one server, which dials again when its connection is lost.
+//! The channel for tonic's clients: to the servers of a router, or to one server.
 use std::{
     fmt,
     sync::Arc,
@@ -6,30 +6,30 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
-use http::{Request, Response, uri::Authority};
-use hyper::{
-    body::Incoming,
-    client::conn::http2::{self, SendRequest},
-};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use futures_util::{FutureExt, future::BoxFuture};
+use http::{Request, Response};
+use parking_lot::Mutex;
 use proconsul_mux::Route;
-use tokio::{
-    sync::{Mutex, OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout},
-};
+use tokio::{sync::Semaphore, time::Instant};
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
+    Http2Settings,
     answer::{self, AnswerBody},
-    attempts::{self, Lost, Server, Target},
+    attempts::{self, Server, Target},
+    connections::{Connections, origin_of},
     overload::Overload,
-    replay::Attempt,
+    routed::Routed,
+    span,
+    transport::GrpcRequest,
 };
-use crate::{Backoff, DIAL_TIMEOUT, Dialler, ErrorChain};
+use crate::{
+    Backoff, Cause, DIAL_TIMEOUT, Dialler, Router,
+    pool::{DATACENTER_CALLS_MAX, Unrouted},
+};
 
-/// Silence of a server with calls in progress after which it is pinged; as in Consul's agents. Servers refuse more than one ping in 15 s.
+/// Silence of a server with calls in progress after which it is pinged; as in Consul's agents.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Wait for the answer to a ping; as in Consul's agents.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,10 +37,6 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const CALLS_MAX: usize = 4096;
 /// Pauses between attempts to connect. Calls in between fail at once with the last attempt's error.
 pub const REDIAL: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
-
-/// Size of the largest headers or trailers of a response. A status may repeat its request, and h2 closes the whole connection, with the
-/// calls of others, at a few times this size.
-const HEADER_LIST_BYTES_MAX: u32 = 1 << 20;
 
 /// Settings of a channel.
 #[derive(Clone, Debug)]
@@ -73,38 +69,81 @@ impl Default for GrpcOptions {
 /// A channel to one server, for generated clients: `ResourceServiceClient::new(channel)`. Clones are the same channel:
 /// one connection, made at the first call, and again when it is lost.
 ///
-/// `Transport` leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`AnyServer`](super::AnyServer) to any server of a router,
+/// `Transport` leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`Router::grpc`] to the servers of a router,
 /// and `GrpcPort` of `proconsul-client` to a gRPC port. Errors are a [`Status`]; a server that cannot be reached is `UNAVAILABLE`.
 #[derive(Clone)]
 pub struct GrpcChannel(Arc<Inner>);
 
 struct Inner {
+    /// The server, or the router's datacenter.
     server: Arc<str>,
-    authority: Authority,
-    dialler: Box<dyn Dialler>,
+    servers: Servers,
     options: GrpcOptions,
     permits: Arc<Semaphore>,
-    /// Locked while a connection is made, so that all callers which wait share it.
-    state: Mutex<ConnectionState>,
 }
 
-#[derive(Default)]
-struct ConnectionState {
-    sender: Option<SendRequest<Attempt>>,
-    failures: u32,
-    /// Time until which no other attempt to connect is made, and the error of the last one.
-    failed: Option<(Instant, Status)>,
+enum Servers {
+    One(Arc<Connections>),
+    Routed(Routed),
+}
+
+impl Router {
+    /// Returns a channel to the servers of a datacenter. Its calls are balanced, held and retried one by one, by the same rules as net/rpc
+    /// calls. A request may have the extensions [`Repeatable`](super::Repeatable) and [`BalanceKey`](super::BalanceKey).
+    ///
+    /// ```
+    /// # fn example(router: proconsul_router::Router) {
+    /// let channel = router.grpc("billing", proconsul_router::grpc::Http2Settings::default());
+    /// # }
+    /// ```
+    pub fn grpc(&self, datacenter: &str, settings: Http2Settings) -> GrpcChannel {
+        let calls_max = settings.streams_max.saturating_mul(settings.connections_max).max(DATACENTER_CALLS_MAX);
+        self.channel(datacenter, settings, GrpcOptions { retries: false, calls_max, ..GrpcOptions::default() })
+    }
+
+    /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
+    #[doc(hidden)]
+    pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
+        self.channel(datacenter, Http2Settings::for_consul(), options)
+    }
+
+    fn channel(&self, datacenter: &str, settings: Http2Settings, options: GrpcOptions) -> GrpcChannel {
+        let routed = Routed { router: self.clone(), settings: Arc::new(settings) };
+        GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
+    }
 }
 
 impl GrpcChannel {
     /// A channel to `server` (`host:port`). Nothing is connected yet.
     pub fn new(server: impl Into<Arc<str>>, dialler: impl Dialler, options: GrpcOptions) -> Self {
-        let server = server.into();
-        // A name that is no authority is no address, either: dialling reports it.
-        let authority = server.parse().unwrap_or_else(|_| Authority::from_static("server"));
+        let server: Arc<str> = server.into();
+        // No other server could take a call, so an early suspicion would be of no use.
+        let settings = Http2Settings {
+            first_probe: KEEPALIVE_INTERVAL,
+            keepalive_interval: KEEPALIVE_INTERVAL,
+            keepalive_timeout: KEEPALIVE_TIMEOUT,
+            ..Http2Settings::for_consul()
+        };
+        let target = Arc::new((dialler, Arc::clone(&server)));
+        let connections = Connections {
+            server: Arc::clone(&server),
+            origin: origin_of(&server),
+            settings: Arc::new(settings),
+            open: Box::new(move || {
+                let target = Arc::clone(&target);
+                async move { target.0.dial(&target.1, Route::InternalGrpc).await.map_err(|it| Cause::Dial(it.into())) }
+                    .boxed()
+            }),
+            dial_timeout: options.dial_timeout,
+            redial: Some(options.clone()),
+            state: Mutex::default(),
+        };
+        Self::of(server, Servers::One(Arc::new(connections)), options)
+    }
+
+    fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
         let permits = Arc::new(Semaphore::new(options.calls_max.clamp(1, Semaphore::MAX_PERMITS)));
-        let dialler = Box::new(dialler);
-        Self(Arc::new(Inner { server, authority, dialler, options, permits, state: Mutex::default() }))
+        Self(Arc::new(Inner { server, servers, options, permits }))
     }
 
     /// The server.
@@ -117,81 +156,45 @@ impl GrpcChannel {
     /// # Errors
     /// `UNAVAILABLE`, with the step that failed.
     pub async fn connect(&self) -> Result<(), Status> {
-        self.0.sender().await.map(drop)
+        match &self.0.servers {
+            Servers::One(server) => server.get(&Unrouted(None)).await.map(drop).map_err(failed),
+            Servers::Routed(routed) => Box::pin(routed.connect(&self.0.server)).await,
+        }
     }
 
-    pub(super) fn authority(&self) -> &Authority {
-        &self.0.authority
+    pub(super) fn is_routed(&self) -> bool {
+        matches!(self.0.servers, Servers::Routed(_))
     }
 
-    /// Waits for a permit, which the call must hold while it is in progress.
-    pub(super) async fn permit(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let closed = |_| Status::unavailable("the channel is closed");
-        Arc::clone(&self.0.permits).acquire_owned().await.map_err(closed)
+    /// Waits for a place among the channel's calls, sends a request, and returns the head of its response.
+    pub(super) async fn send(&self, request: &GrpcRequest) -> Result<Response<AnswerBody>, Status> {
+        // The semaphore is never closed.
+        let permit = attempts::until(request.deadline, Arc::clone(&self.0.permits).acquire_owned()).await;
+        let permit = permit.ok_or_else(|| answer::deadline_exceeded(true))?;
+        let mut response = match &self.0.servers {
+            Servers::One(server) => request.attempt(server, &Unrouted(None)).await.map_err(failed)?,
+            Servers::Routed(routed) => routed.send(&self.0.server, request).await?,
+        };
+        response.body_mut().permit = permit.ok();
+        Ok(response)
     }
 
-    /// Sends one attempt of a call, and returns the head of the answer.
-    pub(super) async fn send(&self, request: Request<Attempt>) -> Result<Response<Incoming>, Lost> {
-        // A failure to connect is not retried at once.
-        let mut sender = self.0.sender().await.map_err(Lost::Sent)?;
-        sender.try_send_request(request).await.map_err(|mut refused| {
-            let unseen = refused.take_message().is_some() || answer::is_unseen(refused.error());
-            let status = answer::status(refused.error());
-            if unseen { Lost::Unseen(status) } else { Lost::Sent(status) }
-        })
+    /// Makes a call whose attempts and deadline are all up to the router.
+    async fn call_routed(self, request: Request<Body>, is_forwarded: bool) -> Result<Response<AnswerBody>, Status> {
+        let (mut parts, body) = request.into_parts();
+        let span = span::begin(&mut parts, is_forwarded);
+        let request = GrpcRequest::new(parts, body);
+        let mut result = self.send(&request).await;
+        request.body.settle();
+        span::end(span, &mut result);
+        result
     }
 }
 
-impl Inner {
-    /// Returns the open connection, or a new one.
-    async fn sender(&self) -> Result<SendRequest<Attempt>, Status> {
-        let mut state = self.state.lock().await;
-        if let Some(sender) = state.sender.as_ref().filter(|sender| !sender.is_closed()) {
-            return Ok(sender.clone());
-        }
-        state.sender = None;
-        if let Some((until, status)) = &state.failed
-            && Instant::now() < *until
-        {
-            return Err(status.clone());
-        }
-        match self.dial().await {
-            Ok(sender) => {
-                *state = ConnectionState { sender: Some(sender.clone()), ..ConnectionState::default() };
-                Ok(sender)
-            }
-            Err(status) => {
-                state.failures = state.failures.saturating_add(1);
-                let pause = self.options.redial.pause(state.failures, (self.options.random)());
-                state.failed = Some((Instant::now() + pause, status.clone()));
-                Err(status)
-            }
-        }
-    }
-
-    async fn dial(&self) -> Result<SendRequest<Attempt>, Status> {
-        let limit = self.options.dial_timeout;
-        let connects = async {
-            let dialled = self.dialler.dial(&self.server, Route::InternalGrpc).await;
-            let io = dialled.map_err(|error| answer::unsent(ErrorChain(&error).to_string()))?;
-            let mut builder = http2::Builder::new(TokioExecutor::new());
-            builder
-                .timer(TokioTimer::new())
-                .max_header_list_size(HEADER_LIST_BYTES_MAX)
-                .keep_alive_interval(KEEPALIVE_INTERVAL)
-                .keep_alive_timeout(KEEPALIVE_TIMEOUT);
-            let shaken = builder.handshake(TokioIo::new(io)).await;
-            let (sender, connection) = shaken.map_err(|error| answer::status(&error))?;
-            let server = Arc::clone(&self.server);
-            tokio::spawn(async move {
-                let ended = connection.await;
-                tracing::debug!(%server, ?ended, "the gRPC connection has ended");
-            });
-            Ok(sender)
-        };
-        let late = |_| answer::unsent(format!("connecting to {} was not done within {limit:?}", self.server));
-        timeout(limit, connects).await.map_err(late)?
-    }
+/// Returns the status of a call that had one attempt.
+fn failed(cause: Cause) -> Status {
+    let may_have_run = cause.fact().may_have_run();
+    answer::status_of_cause(cause, may_have_run)
 }
 
 impl Target for GrpcChannel {
@@ -211,7 +214,12 @@ impl Service<Request<Body>> for GrpcChannel {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let channel = self.clone();
-        Box::pin(async move { attempts::call(&channel, &channel.0.options, request).await })
+        match &self.0.servers {
+            Servers::Routed(routed) if !self.0.options.retries => {
+                Box::pin(channel.call_routed(request, routed.router.0.policy.is_consul))
+            }
+            _ => Box::pin(async move { attempts::call(&channel, &channel.0.options, request).await }),
+        }
     }
 }
 

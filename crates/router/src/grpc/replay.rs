@@ -13,6 +13,9 @@ use tonic::{Status, body::Body};
 /// Bytes of a request that are kept for another attempt. A larger request has one attempt. As in Go's library.
 pub const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
+/// The same for a request that is declared repeatable. It is the limit of a net/rpc request.
+pub(super) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
+
 /// A request body that every attempt sends from its beginning.
 pub(super) struct Replay(Arc<Mutex<Source>>);
 
@@ -22,6 +25,8 @@ struct Source {
     /// Pieces that were sent, from the beginning.
     kept: Vec<Bytes>,
     bytes: usize,
+    bytes_max: usize,
+    error: Option<Status>,
     /// There is no other attempt after this one.
     settled: bool,
     /// The attempt that may take from the body.
@@ -37,21 +42,43 @@ pub(super) struct Attempt {
 }
 
 impl Replay {
-    pub(super) fn new(body: Body, again: bool) -> Self {
+    pub(super) fn new(body: Body, bytes_max: usize) -> Self {
         let ended = body.is_end_stream();
-        Self(Arc::new(Mutex::new(Source { body, ended, kept: Vec::new(), bytes: 0, settled: !again, turn: 0 })))
+        Self(Arc::new(Mutex::new(Source {
+            body,
+            ended,
+            kept: Vec::new(),
+            bytes: 0,
+            bytes_max,
+            error: None,
+            settled: false,
+            turn: 0,
+        })))
     }
 
-    /// Starts an attempt from the beginning of the body; attempts before it send no more.
+    /// Starts an attempt from the beginning of the body; attempts before it go on only if the body is complete.
     pub(super) fn attempt(&self) -> Attempt {
         let mut source = self.0.lock();
-        source.turn += 1;
-        Attempt { turn: source.turn, source: Arc::clone(&self.0), at: 0 }
+        source.turn += u32::from(!source.ended);
+        // The upload of the previous attempt outlives it for a moment, and may have dropped the kept beginning.
+        let turn = if source.settled { u32::MAX } else { source.turn };
+        Attempt { turn, source: Arc::clone(&self.0), at: 0 }
     }
 
     /// Returns whether there can be another attempt.
     pub(super) fn is_whole(&self) -> bool {
         !self.0.lock().settled
+    }
+
+    /// Returns whether all of the body is kept, so that attempts can send it side by side.
+    pub(super) fn is_complete(&self) -> bool {
+        let source = self.0.lock();
+        source.ended && !source.settled
+    }
+
+    /// Returns the error with which the body has failed.
+    pub(super) fn error(&self) -> Option<Status> {
+        self.0.lock().error.clone()
     }
 
     /// Rules out another attempt: kept pieces are dropped as soon as they are sent.
@@ -64,7 +91,7 @@ impl Source {
     /// Keeps a piece that is being sent. The attempt has sent all that was kept before.
     fn keep(&mut self, piece: &Bytes) {
         self.bytes = self.bytes.saturating_add(piece.len());
-        self.settled |= self.bytes > REPLAY_BYTES_MAX;
+        self.settled |= self.bytes > self.bytes_max;
         if self.settled {
             self.kept = Vec::new();
         } else {
@@ -86,7 +113,8 @@ impl HttpBody for Attempt {
         let source = Arc::clone(&self.source);
         let mut source = source.lock();
         if source.turn != self.turn {
-            return Poll::Ready(None);
+            // A clean end would let the server take a part of the request for all of it.
+            return Poll::Ready(Some(Err(Status::cancelled("another attempt sends the request"))));
         }
         if let Some(piece) = source.sent(self.at) {
             self.at += 1;
@@ -95,7 +123,10 @@ impl HttpBody for Attempt {
         if source.ended {
             return Poll::Ready(None);
         }
-        let frame = ready!(Pin::new(&mut source.body).poll_frame(cx)?);
+        let frame = ready!(Pin::new(&mut source.body).poll_frame(cx)).transpose().inspect_err(|error| {
+            source.settled = true;
+            source.error = Some(error.clone());
+        })?;
         source.ended = frame.is_none() || source.body.is_end_stream();
         if let Some(piece) = frame.as_ref().and_then(Frame::data_ref) {
             source.keep(piece);
@@ -106,7 +137,7 @@ impl HttpBody for Attempt {
 
     fn is_end_stream(&self) -> bool {
         let source = self.source.lock();
-        source.turn != self.turn || (source.ended && source.sent(self.at).is_none())
+        source.turn == self.turn && source.ended && self.at >= source.kept.len()
     }
 }
 
@@ -131,7 +162,7 @@ mod tests {
     }
 
     fn replay(pieces: &[&'static [u8]]) -> Replay {
-        Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), true)
+        Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), REPLAY_BYTES_MAX)
     }
 
     fn next(attempt: &mut Attempt) -> Option<Bytes> {
@@ -146,7 +177,8 @@ mod tests {
         assert_eq!(next(&mut first).as_deref(), Some(&b"a"[..]));
         assert_eq!(next(&mut first).as_deref(), Some(&b"b"[..]));
         let mut second = replay.attempt();
-        assert_eq!(next(&mut first), None, "the first has had its turn");
+        let superseded = poll_fn(|cx| Pin::new(&mut first).poll_frame(cx)).now_or_never();
+        assert!(matches!(superseded, Some(Some(Err(_)))) && !first.is_end_stream(), "a part never looks complete");
         let all: Vec<Bytes> = std::iter::from_fn(|| next(&mut second)).collect();
         assert_eq!(all, ["a", "b", "c"]);
         assert!(second.is_end_stream());

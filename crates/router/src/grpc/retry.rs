@@ -1,4 +1,4 @@
-//! Retry policy. Pure: the status and the number of attempts go in, a pause or none comes out.
+//! The service config of Consul's agents, for [`GrpcOptions::retries`](super::GrpcOptions::retries). Pure: the status and the number of attempts go in, a pause or none comes out.
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -31,6 +31,12 @@ const REPEATABLE: [&str; 13] = [
     "/partition.PartitionService/Read",
     "/subscribe.StateChangeSubscription/Subscribe",
 ];
+
+/// Returns true for those of Consul's methods that change nothing.
+pub(super) fn only_reads(path: &str) -> bool {
+    let resource_method = path.strip_prefix("/hashicorp.consul.resource.ResourceService/");
+    REPEATABLE.contains(&path) || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
+}
 
 /// Returns whether a method that ended with `code` may be attempted again. A server sends `RESOURCE_EXHAUSTED` before it does anything,
 /// so that a retry is right for every method.

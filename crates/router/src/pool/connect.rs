@@ -4,8 +4,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
+use proconsul_types::Secret;
 
-use crate::{Cause, Io, Peer};
+use crate::{Cause, Io, Peer, RpcSession};
 
 /// Makes connections to servers. [`TcpConnect`](crate::TcpConnect) is the usual one; simulations have their own.
 pub trait Connect: Send + Sync + 'static {
@@ -20,6 +21,18 @@ pub trait Connect: Send + Sync + 'static {
 pub trait Session: Send + Sync + 'static {
     /// Makes a call. Dropping the future cancels it.
     fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>>;
+
+    /// Makes one attempt for a router. Unlike [`call`](Self::call), it keeps waiting when the server is suspected.
+    #[doc(hidden)]
+    fn send<'a>(&'a self, call: Call<'a>, _extras: Option<&'a RequestExtras>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+        self.call(call)
+    }
+
+    /// Returns the yamux session below this one, whose silence a router follows.
+    #[doc(hidden)]
+    fn as_rpc_session(&self) -> Option<&RpcSession> {
+        None
+    }
 
     /// Returns whether further calls need another session: this one has ended, its server is leaving, or has been given up.
     /// Calls in progress may still be answered.
@@ -48,4 +61,11 @@ pub struct Call<'a> {
     pub repeatable: bool,
     /// Address of the program that made the call, if it is forwarded for another. A server of this program logs it.
     pub caller: Option<SocketAddr>,
+}
+
+/// Additions to the header of one request.
+#[derive(Clone, Debug, Default)]
+pub struct RequestExtras {
+    /// A token in place of the session's.
+    pub token: Option<Arc<Secret>>,
 }

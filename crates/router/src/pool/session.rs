@@ -1,11 +1,22 @@
 //! Session with one server: its streams are opened, kept and used again.
-use std::{fmt, io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    fmt,
+    future::pending,
+    io,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::client::{self, Client};
 use proconsul_types::Secret;
-use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, Side};
+use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, PingError, Side, Stream};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},
@@ -14,10 +25,12 @@ use tokio::{
 use super::{
     call_stream::CallStream,
     calls::Calls,
-    connect::{Call, Session},
-    silence::PING_TIMEOUT,
+    connect::{Call, RequestExtras, Session},
 };
-use crate::{Cause, Io};
+use crate::{
+    Cause, Io,
+    liveness::{Liveness, PING_TIMEOUT, Standing, Timing},
+};
 
 /// Number of idle streams that are kept open for the next calls. Consul's servers keep as many, its clients 32.
 pub const IDLE_STREAMS_MAX: usize = 64;
@@ -35,7 +48,7 @@ pub struct RpcSessionOptions {
     pub yamux: Arc<Config>,
     /// See [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
-    /// See [`PING_TIMEOUT`]. It has to exceed the round-trip time. `None`: a server is not given up for its silence, and only
+    /// See [`PING_TIMEOUT`]. `None`: a server is not suspected for its silence, and only
     /// yamux's own keepalive ends the connection.
     pub ping_timeout: Option<Duration>,
 }
@@ -58,7 +71,9 @@ impl RpcSessionOptions {
 /// Session with one server: a yamux connection whose streams carry net/rpc.
 pub struct RpcSession {
     control: Control,
-    calls: Arc<Calls>,
+    calls: Calls,
+    /// A caller outside a router has given the server up.
+    is_given_up: AtomicBool,
     idle_streams_max: usize,
     token: Option<Arc<Secret>>,
     end: watch::Receiver<End>,
@@ -70,11 +85,17 @@ impl RpcSession {
     /// Starts a session on a connection that was dialled for [`Route::RpcMulti`](proconsul_mux::Route::RpcMulti). Must be used
     /// within a tokio runtime.
     pub fn start(io: impl Io + 'static, options: &RpcSessionOptions) -> Self {
+        Self::after_handshake(io, options, Duration::ZERO)
+    }
+
+    fn after_handshake(io: impl Io + 'static, options: &RpcSessionOptions, handshake: Duration) -> Self {
         let (control, _, driver) = Connection::new(io, Side::Client, Arc::clone(&options.yamux));
         let (ended, end) = watch::channel(None);
         let (held, abandoned) = oneshot::channel::<()>();
-        let calls = Arc::new(Calls::default());
-        let (closes, watched, ping_timeout) = (control.clone(), Arc::clone(&calls), options.ping_timeout);
+        let calls = Calls::default();
+        let closes = control.clone();
+        let liveness = Arc::clone(&calls.liveness);
+        let timing = options.ping_timeout.map(|ping_timeout| Timing { ping_timeout, ..Timing::DEFAULT });
         tokio::spawn(async move {
             let mut driver = pin!(driver);
             // The driver comes first: what has arrived is read before the server is judged.
@@ -82,12 +103,20 @@ impl RpcSession {
                 biased;
                 end = &mut driver => end,
                 _ = abandoned => tokio::join!(driver, closes.close()).0,
-                never = watched.watch(&closes, ping_timeout) => match never {},
+                never = watch_silence(&liveness, &closes, timing, handshake) => match never {},
             };
             // Every receiver may have been dropped.
             let _ = ended.send(Some(end.map_err(Arc::new)));
         });
-        Self { control, calls, idle_streams_max: options.idle_streams_max, token: None, end, _held: held }
+        Self {
+            control,
+            calls,
+            is_given_up: AtomicBool::new(false),
+            idle_streams_max: options.idle_streams_max,
+            token: None,
+            end,
+            _held: held,
+        }
     }
 
     /// Puts a token into the header of every request. Consul's methods do not read it: they have their token in the argument.
@@ -107,7 +136,7 @@ impl RpcSession {
     {
         let began = Instant::now();
         let io = dial.await?;
-        Ok(Self::start(io, &options.clone().dialled_in(began.elapsed())))
+        Ok(Self::after_handshake(io, options, began.elapsed()))
     }
 
     /// Makes a call. Dropping the future resets its stream, which tells the server at once.
@@ -117,24 +146,64 @@ impl RpcSession {
     pub async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
         // The future is created where it is awaited. A variable would take its size a second time.
         if !call.repeatable {
-            return self.answer(call).await;
+            return self.send(call, None).await;
         }
         tokio::select! {
             biased;
-            answer = self.answer(call) => answer,
-            silence = self.calls.given_up() => Err(Cause::Frozen(silence)),
+            answer = self.send(call, None) => answer,
+            silence = self.liveness().until(Standing::silence) => {
+                self.is_given_up.store(true, Relaxed);
+                Err(Cause::Frozen(silence))
+            }
         }
     }
 
-    async fn answer(&self, call: Call<'_>) -> Result<Bytes, Cause> {
-        let mut progress = self.calls.begin();
-        let client = match &mut progress.stream {
-            Some(client) => client,
-            none => {
-                let stream = CallStream::new(self.control.open().await.map_err(Cause::Open)?);
-                none.insert(Client::new(stream).reading_with(CallStream::poll_read_all).with_token(self.token.clone()))
+    pub(crate) fn liveness(&self) -> &Arc<Liveness> {
+        &self.calls.liveness
+    }
+
+    /// Takes no more calls if the server is suspected.
+    pub(super) fn give_up_if_suspected(&self) {
+        if self.liveness().standing() != Standing::Responsive {
+            self.is_given_up.store(true, Relaxed);
+        }
+    }
+
+    /// Returns true if the server has sent `GoAway`, and the connection is still open.
+    pub(super) fn is_draining(&self) -> bool {
+        !self.control.takes_streams() && self.end.borrow().is_none()
+    }
+
+    pub(super) async fn open(&self) -> Result<Stream, Cause> {
+        self.control.open().await.map_err(Cause::Open)
+    }
+
+    /// Waits for a pong, which shows that a server reads the connection and speaks yamux.
+    pub(super) async fn greet(&self) -> Result<(), Cause> {
+        // As a call in flight, the greeting also makes the watch measure a slow link.
+        let mut in_flight = self.liveness().begin();
+        loop {
+            match self.control.ping().await {
+                Ok(_) => break,
+                Err(PingError::Timeout(_)) => {}
+                Err(PingError::Over) => {
+                    return Err(self.cause_of(io::Error::from(io::ErrorKind::ConnectionAborted).into()).await);
+                }
             }
+        }
+        in_flight.answered();
+        Ok(())
+    }
+
+    async fn send(&self, call: Call<'_>, extras: Option<&RequestExtras>) -> Result<Bytes, Cause> {
+        let mut progress = self.calls.begin();
+        self.liveness().sending(call.body.len());
+        let idle = match progress.stream.take() {
+            Some(idle) => idle,
+            None => Client::new(CallStream::new(self.open().await?)).reading_with(CallStream::poll_read_all),
         };
+        let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
+        let client = progress.stream.insert(idle.with_token(token.cloned()));
         match client.pass_on(call.method, call.body, call.timeout, call.caller).await {
             Ok(reply) => {
                 progress.keep(self.idle_streams_max);
@@ -182,13 +251,26 @@ impl RpcSession {
 
     /// Returns whether the server was given up for its silence.
     pub fn is_frozen(&self) -> bool {
-        self.calls.is_given_up()
+        self.is_given_up.load(Relaxed) || matches!(self.liveness().standing(), Standing::Silent(_))
     }
 
     /// Closes the session, and waits until it is closed. Calls in progress fail.
     pub async fn close(&self) {
         self.control.close().await;
     }
+}
+
+/// Follows the silence of a session for ever. yamux has its own keepalive, which closes the connection.
+async fn watch_silence(
+    liveness: &Liveness,
+    control: &Control,
+    timing: Option<Timing>,
+    handshake: Duration,
+) -> Infallible {
+    if let Some(timing) = timing {
+        liveness.watch(timing, handshake, || control.last_input(), || async { control.ping().await.is_ok() }).await;
+    }
+    pending().await
 }
 
 /// Makes one call on a separate connection, without yamux, as the route for callers without a certificate has none.
@@ -202,6 +284,14 @@ pub async fn call_alone(io: impl Io, call: Call<'_>) -> Result<Bytes, Cause> {
 impl Session for RpcSession {
     fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         Box::pin(self.call(call))
+    }
+
+    fn send<'a>(&'a self, call: Call<'a>, extras: Option<&'a RequestExtras>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+        Box::pin(self.send(call, extras))
+    }
+
+    fn as_rpc_session(&self) -> Option<&RpcSession> {
+        Some(self)
     }
 
     fn is_over(&self) -> bool {

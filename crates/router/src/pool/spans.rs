@@ -4,7 +4,7 @@ use proconsul_trace::{ErrorType, Span, error_type};
 use crate::{Cause, Peer};
 
 /// Begins the client span of a call to this server, if the current call is recorded.
-pub(super) fn attempt(to: &Peer, method: &str) -> Span {
+pub(crate) fn attempt(to: &Peer, method: &str) -> Span {
     let mut span = Span::client(|| method.to_owned().into());
     if span.is_recording() {
         span.set("rpc.system.name", "netrpc");
@@ -27,6 +27,10 @@ impl ErrorType for Cause {
             Self::Frozen(_) | Self::TimedOut(_) => "timeout",
             Self::Busy(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_) => "busy",
             Self::CutOff => "no_leader",
+            Self::NoRoute(_) => "no_server",
+            Self::Unlisted | Self::Avoided => "cancelled",
+            #[cfg(feature = "grpc")]
+            Self::Grpc(..) => "_OTHER",
             Self::Closed | Self::Encode(_) | Self::Decode(_) | Self::Nonsense(_) => "_OTHER",
         }
     }

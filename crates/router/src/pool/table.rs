@@ -15,11 +15,11 @@ use tokio::{
 };
 
 use super::{PoolOptions, connect::Session};
-use crate::{Cause, Peer};
+use crate::{Cause, Peer, RpcSession};
 
 /// A session of the pool. It closes when the pool and all its calls have dropped it.
-pub(super) struct Pooled {
-    pub(super) session: Arc<dyn Session>,
+pub(crate) struct Pooled {
+    pub(crate) session: Arc<dyn Session>,
     /// A call was made since [`Table::reap`] looked last.
     used: AtomicBool,
     /// Its place among the datacenter's connections.
@@ -41,7 +41,11 @@ impl Pooled {
 pub(super) type Dialled = Result<Arc<Pooled>, Cause>;
 
 /// A dial in progress, for all that wait for it.
-pub(super) type Dial = Shared<oneshot::Receiver<Dialled>>;
+#[derive(Clone)]
+pub(super) struct Dial {
+    pub(super) began: std::time::Instant,
+    pub(super) result: Shared<oneshot::Receiver<Dialled>>,
+}
 
 /// Calls and connections that a datacenter may have at a time.
 #[derive(Clone)]
@@ -54,7 +58,7 @@ pub(super) struct Share {
 pub(super) struct Slot {
     session: Option<Arc<Pooled>>,
     dial: Option<Dial>,
-    /// Its last session was given up for its silence, so the next one has to prove that it answers.
+    /// Its last session was silent or draining, so the next one has to prove that it answers. A proxy accepts connections in any case.
     pub(super) must_answer: bool,
     /// Time when the session was found in use last.
     used_at: Instant,
@@ -82,7 +86,8 @@ impl Slot {
     /// Takes the session out of use. Calls on it go on.
     fn retire(&mut self) -> Option<Arc<Pooled>> {
         let retired = self.session.take()?;
-        self.must_answer |= retired.session.is_frozen();
+        self.must_answer |=
+            retired.session.is_frozen() || retired.session.as_rpc_session().is_some_and(RpcSession::is_draining);
         Some(retired)
     }
 
@@ -120,7 +125,7 @@ impl Table {
     /// Returns the dial of a server that is in progress.
     pub(super) fn dial(&self, of: &Peer) -> Option<Dial> {
         // If a dial is still listed although it has a result, its task has died.
-        self.slots.get(of)?.dial.clone().filter(|dial| dial.peek().is_none())
+        self.slots.get(of)?.dial.clone().filter(|dial| dial.result.peek().is_none())
     }
 
     /// Takes a place among a datacenter's connections, if necessary from an idle session.

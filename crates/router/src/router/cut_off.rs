@@ -1,24 +1,20 @@
 //! Makes leader checks, and moves reads and streams away from a server that is cut off.
-use std::{
-    collections::BTreeMap,
-    future::pending,
-    io,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{collections::BTreeMap, future::pending, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_msgpack::{GoStr, from_slice};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    sync::Notify,
+    sync::{Notify, futures::OwnedNotified},
+    time::sleep,
 };
 
-use super::{Inner, Outgoing, attempts::outcome_of, calling::Attempt, exchange::Limits, now};
-use crate::{Call, Cause, Io, Outcome, Peer, Pick, ServerId, TRIAL_TIME};
+use super::{Inner, exchange::NetRpcCall, now};
+use crate::{
+    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
+    liveness::{Liveness, Standing},
+    server_list::{Choice, Fitness},
+};
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
 /// `{"AllowStale": true}`.
@@ -34,7 +30,9 @@ pub const LEADER_CHECK: Call<'static> = Call {
 pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     match result {
         Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),
-        Err(cause) => matches!(outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false),
+        Err(cause) => {
+            matches!(Policy::CONSUL.outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false)
+        }
     }
 }
 
@@ -43,14 +41,13 @@ pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
 pub(super) struct CutOffs(Mutex<BTreeMap<ServerId, Arc<Notify>>>);
 
 impl CutOffs {
-    /// Waits for the next check that finds this server cut off. Earlier checks do not count, as the server may have recovered since.
-    pub(super) async fn wait(&self, server: ServerId) {
-        let notified = Arc::clone(self.0.lock().entry(server).or_default()).notified_owned();
-        notified.await;
+    /// Waits for the server's removal, or for the next check that finds it cut off. Earlier checks do not count, as it may have recovered.
+    pub(super) fn wait(&self, server: ServerId) -> OwnedNotified {
+        Arc::clone(self.0.lock().entry(server).or_default()).notified_owned()
     }
 
     /// Wakes the waiters of a server, and returns their number.
-    fn signal(&self, server: ServerId) -> usize {
+    pub(super) fn signal(&self, server: ServerId) -> usize {
         let Some(signal) = self.0.lock().remove(&server) else { return 0 };
         let waiters = Arc::strong_count(&signal) - 1;
         signal.notify_waiters();
@@ -65,60 +62,55 @@ impl CutOffs {
 
 /// Asks a server for its leader, and moves its waiters if it is cut off.
 pub(super) async fn check(inner: &Inner, pick: Pick) {
-    let Call { method, body, repeatable, .. } = LEADER_CHECK;
-    let mut attempt = Attempt::new(inner, pick);
-    let result = attempt.run(&Outgoing { method, body, repeatable, ..Outgoing::default() }, Limits::PROBE).await;
-    let is_cut_off = inner.directory.lock().leader_checked(&attempt.pick, has_leader(&result), now());
-    let moved = if is_cut_off { inner.cut_offs.signal(attempt.pick.id) } else { 0 };
+    let result = inner.probe(&pick, &NetRpcCall::probe(LEADER_CHECK)).await;
+    let is_cut_off = inner.directory.lock().leader_checked(&pick, has_leader(&result), now());
+    let moved = if is_cut_off { inner.cut_offs.signal(pick.id) } else { 0 };
     if moved > 0 {
         inner.metrics.moved(moved);
-        let server = &attempt.pick.server;
+        let server = &pick.server;
         tracing::warn!(%server, moved, "a server is cut off from its leader; its reads and streams move to another server");
     }
 }
 
-/// A connection whose reads fail once its server is cut off.
-pub(super) struct UntilCutOff {
-    io: Box<dyn Io>,
-    /// `None`: the server is cut off.
-    cut_off: Option<BoxFuture<'static, ()>>,
+/// A stream's use of a server. Like a blocking query, it keeps that server under leader checks.
+struct InUse<'r>(&'r Inner, Pick);
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        self.0.directory.lock().ended(&self.1, Outcome::Abandoned, now());
+    }
 }
 
-impl UntilCutOff {
-    pub(super) fn new(io: Box<dyn Io>, inner: Arc<Inner>, server: Arc<Peer>) -> Self {
-        let cut_off = async move {
-            let picked = inner.directory.lock().pick_at(&server.datacenter, server.address, now());
-            // A server that has left closes its connections itself.
-            let Ok(mut pick) = picked else { return pending().await };
-            // Like a blocking query, the connection keeps its server in use, and so under checks.
-            inner.directory.lock().waits(&mut pick);
-            let in_use = Attempt::new(&inner, pick);
-            inner.cut_offs.wait(in_use.pick.id).await;
+impl Inner {
+    /// Resolves when a stream that its reader can start again should leave its server: the server is cut off, removed or silent, or it is
+    /// suspected while another server is healthy.
+    pub(crate) async fn until_stream_moves(&self, server: &Peer, liveness: Option<&Liveness>) -> Cause {
+        let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
+        // A server that has left closes its connections itself.
+        let Ok(mut pick) = picked else { return pending().await };
+        self.directory.lock().waits(&mut pick);
+        let in_use = InUse(self, pick);
+        let pick = &in_use.1;
+        let frozen = async {
+            let Some(liveness) = liveness else { return pending().await };
+            loop {
+                let silence = liveness.until(Standing::silence).await;
+                self.suspect(pick);
+                let others = Choice { exclude: &[pick.id], ..Choice::default() };
+                let has_other = self.directory.lock().alternative(&server.datacenter, others, now()) == Fitness::Fresh;
+                if has_other || matches!(liveness.standing(), Standing::Silent(_)) {
+                    return silence;
+                }
+                Box::pin(sleep(TRIAL_PAUSE_MIN)).await;
+            }
         };
-        Self { io, cut_off: Some(cut_off.boxed()) }
-    }
-}
-
-impl AsyncRead for UntilCutOff {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.cut_off.take_if(|cut_off| cut_off.poll_unpin(cx).is_ready());
-        if self.cut_off.is_none() {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, Cause::CutOff)));
+        tokio::select! {
+            biased;
+            () = self.cut_offs.wait(pick.id) => match self.directory.lock().listed(pick) {
+                Some(_) => Cause::CutOff,
+                None => Cause::Unlisted,
+            },
+            silence = frozen => Cause::Frozen(silence),
         }
-        Pin::new(&mut self.io).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for UntilCutOff {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

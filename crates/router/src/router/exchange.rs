@@ -1,15 +1,19 @@
 //! Exchanges: calls and connections, as the retries see them.
 use std::{
     net::SocketAddr,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use proconsul_mux::Route;
+use proconsul_trace::Span;
 
-use super::{RouterOptions, attempts::Rules};
-use crate::{Call, Cause, Opened, Peer, Pool, pool::PING};
+use super::{Attempt, Inner, Persistence, SendOptions};
+use crate::{
+    Call, Cause, Opened, Peer, RpcStream,
+    engine::Rules,
+    pool::{INSECURE_METHODS, PING, spans},
+};
 
 /// Target of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +46,149 @@ pub struct Outgoing<'a> {
     pub caller: Option<SocketAddr>,
 }
 
-/// A call with a choice of its server.
-pub(super) struct Placed<'a> {
-    pub(super) call: Outgoing<'a>,
-    /// It goes to the first server of the list, even if it is repeatable.
+/// Facts of an exchange that decide on its servers and attempts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Plan {
+    pub(super) any_server: bool,
     pub(super) is_sticky: bool,
+    pub(super) key: Option<u64>,
+    pub(super) is_repeatable: bool,
+    pub(super) waits: bool,
+    /// The exchange is a ping or a check of one server.
+    pub(super) is_probe: bool,
+    pub(super) persistence: Persistence,
+    pub(super) timeout: Option<Duration>,
+}
+
+/// A transport's part of a call: it makes one attempt and reports a fact. It decides nothing.
+pub(crate) trait Exchange: Sync {
+    type Output: Send;
+
+    fn plan(&self) -> Plan;
+
+    /// Begins the span of an attempt.
+    fn span(&self, _to: &Peer) -> Span {
+        Span::default()
+    }
+
+    /// Returns false if a part of the request is gone.
+    fn can_send_again(&self) -> bool {
+        true
+    }
+
+    /// Returns true if two attempts can send the request at the same time.
+    fn can_hedge(&self) -> bool {
+        true
+    }
+
+    fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
+}
+
+impl Plan {
+    pub(crate) fn new(call: &Outgoing<'_>, options: &SendOptions<'_>) -> Self {
+        let Outgoing { repeatable, waits, timeout, .. } = *call;
+        let SendOptions { key, is_sticky, persistence, .. } = *options;
+        Self {
+            any_server: repeatable,
+            is_sticky,
+            key,
+            is_repeatable: repeatable,
+            waits,
+            is_probe: false,
+            persistence,
+            timeout,
+        }
+    }
+
+    /// Returns the deadline of an attempt that begins `now`, in a call that has `began` earlier.
+    pub(super) fn deadline(&self, began: Instant, now: Instant) -> Option<Instant> {
+        if self.waits { now } else { began }.checked_add(self.timeout?)
+    }
+
+    pub(super) fn rules(&self, Inner { options, policy, .. }: &Inner) -> Rules {
+        let Self { is_repeatable, waits, persistence, .. } = *self;
+        Rules {
+            is_repeatable,
+            waits,
+            persistence,
+            hold: options.hold,
+            fills_hold: !policy.is_consul,
+            backoff: options.backoff,
+        }
+    }
+}
+
+/// A net/rpc call.
+pub(super) struct NetRpcCall<'a> {
+    pub(super) call: Outgoing<'a>,
+    pub(super) options: SendOptions<'a>,
+}
+
+impl NetRpcCall<'static> {
+    /// Time limit of a probe whose server responds to pings but not to calls. A silent server is given up earlier.
+    const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+    pub(super) fn probe(Call { method, body, .. }: Call<'static>) -> Self {
+        let call =
+            Outgoing { method, body, repeatable: true, timeout: Some(Self::PROBE_TIMEOUT), ..Outgoing::default() };
+        Self { call, options: SendOptions::default() }
+    }
+}
+
+impl Exchange for NetRpcCall<'_> {
+    type Output = Bytes;
+
+    fn plan(&self) -> Plan {
+        Plan::new(&self.call, &self.options)
+    }
+
+    fn span(&self, to: &Peer) -> Span {
+        spans::attempt(to, self.call.method)
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Bytes, Cause> {
+        let call = || {
+            let Outgoing { method, body, repeatable, caller, .. } = self.call;
+            Call { method, body, timeout: attempt.time_left(), repeatable, caller }
+        };
+        let pool = attempt.pool();
+        if INSECURE_METHODS.contains(&self.call.method) {
+            return Box::pin(pool.call_insecure(attempt.server(), call(), attempt)).await;
+        }
+        pool.on_session(
+            attempt.server(),
+            attempt,
+            |it| async move { it.session.send(call(), self.options.extras).await },
+        )
+        .await
+    }
+}
+
+/// Opens a stream on a session, and lets the caller begin a call on it.
+pub(super) struct OpenStream<'a, B> {
+    pub(super) call: NetRpcCall<'a>,
+    pub(super) begin: B,
+}
+
+impl<T: Send, F, B> Exchange for OpenStream<'_, B>
+where
+    B: Fn(RpcStream, Option<Duration>) -> F + Sync,
+    F: Future<Output = Result<T, Cause>> + Send,
+{
+    type Output = T;
+
+    fn plan(&self) -> Plan {
+        self.call.plan()
+    }
+
+    fn span(&self, to: &Peer) -> Span {
+        self.call.span(to)
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<T, Cause> {
+        let begin = |pooled| async move { (self.begin)(RpcStream::open(pooled).await?, attempt.time_left()).await };
+        attempt.pool().on_session(attempt.server(), attempt, begin).await
+    }
 }
 
 /// Opens a connection on a route.
@@ -54,84 +196,7 @@ pub(super) struct OpenRoute {
     pub(super) route: Route,
     /// The server must respond to a ping first. A frozen server would accept the connection.
     pub(super) pings: bool,
-}
-
-/// Reasons for which one attempt is given up.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
-    pub(super) timeout: Option<Duration>,
-    /// Another attempt can follow, so this attempt does not wait long for its connection.
-    pub(super) is_impatient: bool,
-    /// The attempt fails when its server turns out to be cut off.
-    pub(super) is_movable: bool,
-}
-
-impl Limits {
-    /// The limits of a ping or a leader check.
-    pub(super) const PROBE: Self = Self { timeout: Some(crate::TRIAL_TIME), is_impatient: true, is_movable: false };
-}
-
-/// Facts of an exchange that decide on its servers and attempts.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Plan {
-    pub(super) any_server: bool,
-    pub(super) is_repeatable: bool,
-    pub(super) waits: bool,
-    pub(super) timeout: Option<Duration>,
-}
-
-/// Something to do with a server.
-pub(super) trait Exchange: Sync {
-    type Output: Send;
-
-    fn plan(&self) -> Plan;
-
-    /// Does it once.
-    fn run(
-        &self,
-        pool: &Pool,
-        to: &Arc<Peer>,
-        limits: Limits,
-    ) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
-}
-
-impl Plan {
-    /// Returns the time limit of an attempt that begins now; `None`: it has none.
-    pub(super) fn time_left(self, began: Instant, now: Instant) -> Option<Duration> {
-        let spent = if self.waits { Duration::ZERO } else { now.saturating_duration_since(began) };
-        self.timeout.map(|limit| limit.saturating_sub(spent))
-    }
-
-    pub(super) fn rules(self, options: &RouterOptions) -> Rules {
-        let Self { is_repeatable, waits, .. } = self;
-        Rules { is_repeatable, waits, hold: options.hold, backoff: options.backoff }
-    }
-}
-
-impl Exchange for Outgoing<'_> {
-    type Output = Bytes;
-
-    fn plan(&self) -> Plan {
-        let Self { repeatable, waits, timeout, .. } = *self;
-        Plan { any_server: repeatable, is_repeatable: repeatable, waits, timeout }
-    }
-
-    async fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> Result<Bytes, Cause> {
-        let Self { method, body, repeatable, caller, .. } = *self;
-        pool.send(to, Call { method, body, timeout: limits.timeout, repeatable, caller }, limits.is_impatient).await
-    }
-}
-
-impl Exchange for Placed<'_> {
-    type Output = Bytes;
-
-    fn plan(&self) -> Plan {
-        Plan { any_server: self.call.repeatable && !self.is_sticky, ..self.call.plan() }
-    }
-
-    fn run(&self, pool: &Pool, to: &Arc<Peer>, limits: Limits) -> impl Future<Output = Result<Bytes, Cause>> + Send {
-        self.call.run(pool, to, limits)
-    }
+    pub(super) persistence: Persistence,
 }
 
 impl Exchange for OpenRoute {
@@ -139,16 +204,18 @@ impl Exchange for OpenRoute {
 
     fn plan(&self) -> Plan {
         // Connections last, so that they are no load of calls. Only the connecting is repeated.
-        Plan { any_server: true, is_repeatable: true, waits: true, timeout: None }
+        let timeout = Some(NetRpcCall::PROBE_TIMEOUT);
+        let call = Outgoing { repeatable: true, waits: true, timeout, ..Outgoing::default() };
+        Plan::new(&call, &self.persistence.into())
     }
 
-    async fn run(&self, pool: &Pool, to: &Arc<Peer>, _limits: Limits) -> Result<Opened, Cause> {
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Opened, Cause> {
         if self.pings {
-            match pool.call(to, Call { timeout: Limits::PROBE.timeout, ..PING }).await {
+            match NetRpcCall::probe(PING).run(attempt).await {
                 Ok(_) | Err(Cause::Answered(_)) => {}
                 Err(cause) => return Err(cause),
             }
         }
-        pool.open(to, self.route).await
+        attempt.pool().open(attempt.server(), self.route).await
     }
 }

@@ -2,17 +2,11 @@
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Inner, Outgoing, calling::Attempt, cut_off, exchange::Limits, now};
-use crate::{Pick, Rebalance, TRIAL_TIME, pool::REAP_INTERVAL};
-
-/// The call by which a server shows that it answers, with its empty request.
-const PING: Outgoing<'_> = Outgoing {
-    method: "Status.Ping",
-    body: &[0x80],
-    repeatable: true,
-    waits: false,
-    timeout: Some(TRIAL_TIME),
-    caller: None,
+use super::{Inner, cut_off, exchange::NetRpcCall, now};
+use crate::{
+    Cause, Outcome, Pick, Rebalance,
+    engine::NOT_SERVING,
+    pool::{PING, REAP_INTERVAL},
 };
 
 /// Does what is due until dropped.
@@ -28,12 +22,22 @@ pub(super) async fn run(inner: &Inner) {
             _ = ticks.tick() => {
                 inner.pool.reap();
                 inner.cut_offs.prune();
-                let (trials, rebalances) = {
-                    let mut directory = inner.directory.lock();
-                    (directory.trials(now()), directory.rebalances(now()))
-                };
-                jobs.extend(trials.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
-                jobs.extend(rebalances.into_iter().map(|due| rebalance(inner, due).boxed()));
+                inner.redials.prune(now());
+                #[cfg(feature = "grpc")]
+                inner.grpc.reap(inner.options.pool.idle_max, |server| {
+                    inner.directory.lock().server_at(&server.datacenter, server.address).is_some()
+                });
+                let mut directory = inner.directory.lock();
+                let mut pings = directory.trials(now());
+                if !inner.policy.is_consul {
+                    pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
+                    // A ping does not run a handler, so its latency would flatter a slow server.
+                    pings.iter_mut().for_each(|pick| directory.waits(pick));
+                }
+                jobs.extend(pings.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
+                if inner.policy.rebalances {
+                    jobs.extend(directory.rebalances(now()).into_iter().map(|due| rebalance(inner, due).boxed()));
+                }
             }
         }
         // The result of one check can make checks of the other servers due.
@@ -44,9 +48,29 @@ pub(super) async fn run(inner: &Inner) {
 
 /// Pings a server, and returns whether it answers. A server need not ask itself.
 async fn answers(inner: &Inner, pick: Pick) -> bool {
-    let is_own = inner.directory.lock().is_own(&pick.server);
-    let mut attempt = Attempt::new(inner, pick);
-    is_own || attempt.run(&PING, Limits::PROBE).await.is_ok()
+    if inner.directory.lock().is_own(&pick.server) {
+        inner.directory.lock().ended(&pick, Outcome::Abandoned, now());
+        return true;
+    }
+    // The server may speak nothing but gRPC.
+    #[cfg(feature = "grpc")]
+    if !inner.policy.is_consul
+        && !inner.pool.has_session(&pick.server)
+        && let Some(probe) = inner.grpc.probe(&pick.server)
+    {
+        let responds = inner.probe(&pick, &probe).await.is_ok();
+        set_not_serving(inner, &pick, false);
+        return responds;
+    }
+    let result = inner.probe(&pick, &NetRpcCall::probe(PING)).await;
+    set_not_serving(inner, &pick, matches!(&result, Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING));
+    result.is_ok()
+}
+
+fn set_not_serving(inner: &Inner, pick: &Pick, is_not_serving: bool) {
+    if let Some(listed) = inner.directory.lock().listed(pick) {
+        listed.is_not_serving = is_not_serving;
+    }
 }
 
 /// Pings the servers of a list in their new order until one answers. That one comes first.

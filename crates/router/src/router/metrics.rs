@@ -23,6 +23,9 @@ pub(super) struct Metrics {
     others: OnceLock<Arc<Series>>,
     unavailable: Counter,
     moved: Counter,
+    hedged: Counter,
+    suspected: Counter,
+    over_budget: Counter,
 }
 
 /// Series of one server.
@@ -39,6 +42,9 @@ impl Metrics {
             by_server: Mutex::default(),
             others: OnceLock::new(),
             unavailable: metrics::counter!(metric::ROUTER_UNAVAILABLE.name),
+            hedged: metrics::counter!(metric::ROUTER_HEDGED.name),
+            suspected: metrics::counter!(metric::ROUTER_SUSPECTED.name),
+            over_budget: metrics::counter!(metric::ROUTER_OVER_BUDGET.name),
             moved: metrics::counter!(metric::ROUTER_MOVED.name),
         }
     }
@@ -64,6 +70,18 @@ impl Metrics {
     /// Counts the reads and connections that leave a server which is cut off.
     pub(super) fn moved(&self, count: usize) {
         self.moved.increment(count as u64);
+    }
+
+    pub(super) fn hedged(&self) {
+        self.hedged.increment(1);
+    }
+
+    pub(super) fn suspected(&self) {
+        self.suspected.increment(1);
+    }
+
+    pub(super) fn over_budget(&self) {
+        self.over_budget.increment(1);
     }
 
     fn series(&self, server: &Peer) -> Arc<Series> {

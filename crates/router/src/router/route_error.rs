@@ -26,6 +26,41 @@ pub enum RouteError {
     },
 }
 
+/// A call that failed, with the facts about its attempts.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{}", if self.may_have_run() { "the call may have run" } else { "the call has not run" })]
+#[non_exhaustive]
+pub struct SendError {
+    /// Cause of the last failure.
+    #[source]
+    pub cause: Cause,
+    /// Server of the last attempt, if one was found.
+    pub server: Option<Arc<Peer>>,
+    /// Number of attempts.
+    pub attempts: u32,
+    /// Number of those attempts that may have reached a handler.
+    pub attempts_sent: u32,
+    /// The call's time limit has expired. If nothing was sent by then, `cause` may say why.
+    pub is_timeout: bool,
+}
+
+impl SendError {
+    /// Returns false only if each attempt was unsent, or was refused before any handler.
+    pub fn may_have_run(&self) -> bool {
+        self.attempts_sent > 0
+    }
+}
+
+impl From<SendError> for RouteError {
+    fn from(SendError { cause, server, attempts, .. }: SendError) -> Self {
+        match (cause, server) {
+            (Cause::NoRoute(reason), _) => Self::NoRoute(reason),
+            (_, None) => Self::NoRoute(NoRoute::NoServer),
+            (cause, Some(server)) => Self::Call { server, attempts, cause },
+        }
+    }
+}
+
 impl RouteError {
     /// Converts the error of [`Router::open`](super::Router::open) for a [`Dialler`](crate::Dialler). `server` is what was to be reached.
     pub fn into_dial_error(self, server: String) -> DialError {
@@ -58,7 +93,8 @@ fn text_of(server: &Peer, cause: &Cause) -> WireText {
         | Cause::Connection(_)
         | Cause::ClosedByPeer
         | Cause::Frozen(_)
-        | Cause::CutOff => failed("EOF"),
+        | Cause::CutOff
+        | Cause::Unlisted => failed("EOF"),
         Cause::TimedOut(_) => failed("i/o deadline reached"),
         other => failed(&ErrorChain(other).to_string()),
     }

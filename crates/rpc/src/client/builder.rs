@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
 use proconsul_mux::{Route, driver::Tls};
-use proconsul_router::{Directory, Io, Order, Router, RouterOptions, TcpConnect};
+use proconsul_router::{Balance, Directory, Io, Order, Policy, Router, RouterOptions, TcpConnect};
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower_layer::Layer;
@@ -28,6 +28,9 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Length of the longest token. It has to fit into the header of each request.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 
+/// Most connections of a client, for both RPC systems and up to 256 servers.
+const CONNECTIONS_MAX: usize = 2048;
+
 /// The router's name for the servers, unless their certificates have another.
 const DATACENTER: &str = "dc1";
 
@@ -42,6 +45,9 @@ pub struct ClientBuilder {
     token: Option<Arc<Secret>>,
     timeout: Option<Duration>,
     options: RouterOptions,
+    balance: Balance,
+    #[cfg(feature = "grpc")]
+    http2: proconsul_router::grpc::Http2Settings,
     #[cfg(feature = "tls")]
     certificates: Option<crate::Certificates>,
 }
@@ -57,6 +63,9 @@ impl Default for ClientBuilder {
             token: None,
             timeout: Some(CALL_TIMEOUT),
             options: RouterOptions::default(),
+            balance: Balance::default(),
+            #[cfg(feature = "grpc")]
+            http2: Default::default(),
             #[cfg(feature = "tls")]
             certificates: None,
         }
@@ -70,8 +79,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Takes servers from a stream, whose each item replaces the item before it. A server that is no longer listed finishes its calls.
-    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item.
+    /// Takes servers from a stream, whose each item replaces the item before it. A server that is no longer listed finishes its calls,
+    /// and loses its watches. While the list is empty, also at the start, calls are [held](Self::hold).
+    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item, which may be empty.
     pub fn discover(self, lists: impl Stream<Item = Vec<SocketAddr>> + Send + 'static) -> Self {
         Self { lists: Some(lists.boxed()), ..self }
     }
@@ -117,6 +127,17 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the policy that chooses a server for each call of both RPC systems.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Balance, Client};
+    ///
+    /// let builder = Client::builder().servers(["primary:7000", "standby:7000"]).balance(Balance::FirstListed);
+    /// ```
+    pub fn balance(self, balance: Balance) -> Self {
+        Self { balance, ..self }
+    }
+
     /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
     /// attempts of the router behind it.
     pub fn layer<L>(mut self, layer: L) -> Self
@@ -147,12 +168,18 @@ impl ClientBuilder {
         }
         self.join_in_memory();
 
-        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..));
+        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..)).with_balance(self.balance);
+        self.options.pool.connections_max = CONNECTIONS_MAX;
         let router = match self.open {
-            Some(open) => Router::new(directory, Connector { open, token: self.token.clone() }, self.options),
+            Some(open) => Router::with_policy(
+                directory,
+                Connector { open, token: self.token.clone() },
+                self.options,
+                Policy::SERVICE,
+            ),
             None => {
                 let connect = TcpConnect::new(Arc::clone(&datacenter), tls.clone()).with_token(self.token.clone());
-                Router::new(directory, connect, self.options)
+                Router::with_policy(directory, connect, self.options, Policy::SERVICE)
             }
         };
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names);
@@ -160,7 +187,7 @@ impl ClientBuilder {
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: super::channel::Transport::new(&router, &datacenter, self.token.as_deref()),
+            grpc: super::channel::Transport::new(&router, &datacenter, self.token.as_deref(), self.http2),
             router: router.clone(),
             datacenter,
             timeout: self.timeout,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
-use proconsul_router::{CALL_BACKOFF, Outgoing, TimeLimits};
+use proconsul_router::{CALL_BACKOFF, Outgoing, SendOptions, TimeLimits};
 use tokio::time::sleep;
 
 use super::{Client, decode_reply, encode_argument};
@@ -16,8 +16,8 @@ use crate::{
     watched::{Current, JITTER_PART, Query, Version},
 };
 
-/// Pause after a reply without news, so that a server that never waits is not called in a tight loop.
-const PAUSE_WITHOUT_NEWS: Duration = Duration::from_millis(250);
+/// Pause after an unchanged reply, so that a server that never waits is not called in a tight loop.
+const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The current value of a [`Watched`](crate::Watched), and then each change.
 ///
@@ -58,6 +58,8 @@ struct Follower<A> {
 impl<A: Message> Follower<A> {
     async fn next_change<V: Message>(&mut self) -> Result<V, CallError> {
         if self.failures > 0 {
+            // The reader's last item is an error, so even the value from before that error is a change. The index stays as the floor.
+            self.query.digest = 0;
             sleep(CALL_BACKOFF.pause(self.failures, fastrand::u64(..))).await;
         }
         loop {
@@ -74,7 +76,7 @@ impl<A: Message> Follower<A> {
                 self.query.digest = digest;
                 return Ok(value);
             }
-            sleep(PAUSE_WITHOUT_NEWS).await;
+            sleep(UNCHANGED_REPLY_PAUSE).await;
         }
     }
 
@@ -83,7 +85,7 @@ impl<A: Message> Follower<A> {
         let body = encode_argument(&self.query)?;
         let timeout = Some(wait + wait / JITTER_PART + hold);
         let call = Outgoing { method: self.method, body: &body, repeatable: true, waits: true, timeout, caller: None };
-        decode_reply(self.method, &self.client.0.servers.route(call).await?)
+        decode_reply(self.method, &self.client.0.servers.route(call, SendOptions::default()).await?)
     }
 }
 

@@ -1,78 +1,93 @@
 //! The channel for tonic's generated clients.
-use std::{
-    error::Error as _,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use proconsul_router::{
-    CALL_BACKOFF, Router,
-    grpc::{AnyServer, GrpcChannel, GrpcOptions, Repeatable, is_answer, is_unsent},
+    Router,
+    grpc::{BalanceKey, GrpcChannel, Http2Settings, Repeatable, may_have_run, with_outcome},
+    key_of,
 };
 use proconsul_types::Secret;
 use tonic::{Code, Status, body::Body};
 use tower_service::Service;
 
-use super::{Client, Outgoing, outgoing::Request};
+use super::{
+    Client, Outgoing,
+    outgoing::{NotRunPasses, Request},
+};
 use crate::{
     CallError, Response,
     layers::{FOREIGN_RESPONSE, Passes, Reply, Stopped},
-    server::{NOT_RUN_KEY, TOKEN_KEY, status_of},
+    server::{TOKEN_KEY, status_of},
 };
+
+/// Metadata key with which a server says that a status is not the handler's, although the handler has begun.
+const ABORTED_KEY: &str = "proconsul-aborted";
 
 /// A channel for a client that tonic has generated: `GreeterClient::new(client.channel())`. The feature `grpc`.
 ///
-/// It has one connection to one of the client's servers, and connects to another server when that connection is lost. Calls in progress
-/// then fail with `UNAVAILABLE`, unless the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed
-/// call may have run. Calls have no time limit but their own, `Request::set_timeout`.
+/// Its calls are balanced, held and retried one by one, like net/rpc calls. A call whose connection is lost fails with `UNAVAILABLE`, unless
+/// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. Calls have no time
+/// limit but their own, `Request::set_timeout`.
 #[derive(Clone, Debug)]
 pub struct Channel {
     client: Client,
     is_repeatable: bool,
+    key: Option<BalanceKey>,
 }
 
 impl Client {
     /// Returns a channel to the gRPC services on the servers' port.
     pub fn channel(&self) -> Channel {
-        Channel { client: self.clone(), is_repeatable: false }
+        Channel { client: self.clone(), is_repeatable: false, key: None }
     }
 }
 
 impl Channel {
     /// Declares that every call on this channel may run twice. A call whose connection is lost before its response begins then goes to
-    /// another server, if its request is no larger than 256 KiB.
+    /// another server, if its request is no larger than 16 MiB.
     #[must_use]
     pub fn repeatable(self) -> Self {
         Self { is_repeatable: true, ..self }
     }
 
-    async fn send(self, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
-        let Self { client, is_repeatable } = self;
+    /// Sends every call of this channel to the server of a key. A key stays with its server for as long as that server is listed and healthy,
+    /// and all clients with the same list agree on it.
+    ///
+    /// ```
+    /// # fn example(client: proconsul_rpc::Client) {
+    /// let channel = client.channel().with_key("customer-7");
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_key(self, key: impl AsRef<[u8]>) -> Self {
+        Self { key: Some(BalanceKey(key_of(key.as_ref()))), ..self }
+    }
+
+    async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+        let Self { client, is_repeatable, key } = self;
+        if let Some(key) = key {
+            request.extensions_mut().insert(key);
+        }
         let Some(layers) = client.0.layers.clone() else {
             return client.0.servers.grpc.send(request, is_repeatable).await;
         };
         let passes = Passes::default();
-        let call = Outgoing { request: Request::Grpc(Box::new(request)), is_repeatable, passes: passes.clone() };
+        let not_run = NotRunPasses::default();
+        let call = Outgoing {
+            request: Request::Grpc(Box::new(request)),
+            is_repeatable,
+            passes: passes.clone(),
+            not_run: not_run.clone(),
+        };
         match layers.run(call, passes).await {
             Ok(Response(Reply::Grpc(response))) => Ok(*response),
-            Ok(_) => Err(Status::internal(FOREIGN_RESPONSE)),
-            Err(Stopped { error, passes }) => {
-                let mut status = status_of(error);
-                if passes == 0 {
-                    status.set_source(Arc::new(NotSent));
-                }
-                Err(status)
-            }
+            Ok(_) => Err(with_outcome(Status::internal(FOREIGN_RESPONSE), true)),
+            Err(Stopped { error, passes }) => Err(with_outcome(status_of(error), not_run.may_have_run(passes))),
         }
     }
 }
-
-/// The source of a status with which a layer of the client has refused a call.
-#[derive(Debug, thiserror::Error)]
-#[error("a layer has refused the call")]
-struct NotSent;
 
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Body>;
@@ -88,22 +103,19 @@ impl Service<http::Request<Body>> for Channel {
     }
 }
 
-/// Judges the status of a call on a [`Channel`] that is not repeatable. On a repeatable one, an earlier attempt may have run in any case.
+/// Judges the status of a call on a [`Channel`], by the facts that the channel has attached to it.
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
-        let is_refused =
-            status.metadata().contains_key(NOT_RUN_KEY) || status.source().is_some_and(|source| source.is::<NotSent>());
-        if is_refused || is_unsent(&status) {
-            Self::NotRun(status.into())
-        } else if !is_answer(&status) || status.code() == Code::DeadlineExceeded {
-            Self::MayHaveRun(status.into())
-        } else {
-            Self::Failed(status.message().to_owned())
+        let is_aborted = status.metadata().contains_key(ABORTED_KEY) || status.code() == Code::DeadlineExceeded;
+        match may_have_run(&status) {
+            Some(false) => Self::NotRun(status.into()),
+            None if !is_aborted => Self::Failed(status.message().to_owned()),
+            _ => Self::MayHaveRun(status.into()),
         }
     }
 }
 
-/// The connection of all channels of a client.
+/// The connections of all channels of a client.
 pub(super) struct Transport {
     channel: GrpcChannel,
     token: Option<HeaderValue>,
@@ -111,12 +123,10 @@ pub(super) struct Transport {
 
 impl Transport {
     /// `token` has visible ASCII characters only, which the builder has checked.
-    pub(super) fn new(router: &Router, datacenter: &str, token: Option<&Secret>) -> Self {
-        // Consul's retry policy assumes that no handler returns `RESOURCE_EXHAUSTED` after it has done something.
-        let options = GrpcOptions { retries: false, redial: CALL_BACKOFF, ..GrpcOptions::default() };
+    pub(super) fn new(router: &Router, datacenter: &str, token: Option<&Secret>, settings: Http2Settings) -> Self {
         let mut token = token.and_then(|token| HeaderValue::from_str(token.reveal()).ok());
         token.iter_mut().for_each(|token| token.set_sensitive(true));
-        Self { channel: GrpcChannel::new(datacenter, AnyServer::new(router.clone()), options), token }
+        Self { channel: router.grpc(datacenter, settings), token }
     }
 
     pub(super) async fn send(

@@ -3,7 +3,7 @@ use std::{collections::BTreeSet, future::pending, io, net::SocketAddr, sync::Arc
 
 use futures_util::{StreamExt, future::join_all, stream::BoxStream};
 use parking_lot::Mutex;
-use proconsul_router::{Area, DIAL_TIMEOUT, Router, ServerMeta};
+use proconsul_router::{DIAL_TIMEOUT, Router, ServerMeta};
 use tokio::{
     net::lookup_host,
     time::{sleep, timeout},
@@ -33,7 +33,7 @@ impl Discovery {
     /// Finds the first servers.
     ///
     /// # Errors
-    /// A name has no port, or no source has an address. A name that cannot be found now is no error beside others that can.
+    /// A name has no port, or no name has an address and no stream has an item. A name that cannot be found now is no error beside others that can.
     pub(super) async fn start(&self, lists: Option<&mut Lists>) -> Result<(), BuildError> {
         let mut failures = self.look_up().await;
         if let Some(malformed) = failures.iter().position(|(_, error)| error.kind() == io::ErrorKind::InvalidInput) {
@@ -42,7 +42,6 @@ impl Discovery {
             return Ok(());
         } else if let Some(lists) = lists
             && let Ok(Some(list)) = timeout(DIAL_TIMEOUT, lists.next()).await
-            && !list.is_empty()
         {
             self.replace(self.names.len(), list);
             return Ok(());
@@ -91,17 +90,11 @@ impl Discovery {
     /// Replaces the addresses of one source. Servers that stay keep their health and their connections.
     fn replace(&self, source: usize, addresses: Vec<SocketAddr>) {
         let mut found = self.found.lock();
-        let before: BTreeSet<_> = found.iter().flatten().copied().collect();
         found[source] = addresses;
-        let after: BTreeSet<_> = found.iter().flatten().copied().collect();
-        let server = |address: &SocketAddr| ServerMeta::at(&self.datacenter, &address.to_string(), *address);
-        // In a random order, so that the writes of many clients do not all go to the same server.
-        let mut added: Vec<_> = after.difference(&before).map(server).collect();
-        fastrand::shuffle(&mut added);
-        added.into_iter().for_each(|server| self.router.upsert(Area::Lan, server));
-        for gone in before.difference(&after).map(server) {
-            self.router.remove(Area::Lan, &self.datacenter, &gone.name);
-        }
+        let mut seen = BTreeSet::new();
+        let distinct = found.iter().flatten().filter(|address| seen.insert(**address));
+        let servers = distinct.map(|address| ServerMeta::at(&self.datacenter, &address.to_string(), *address));
+        self.router.set_servers(&self.datacenter, servers.collect());
     }
 }
 

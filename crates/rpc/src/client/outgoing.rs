@@ -1,5 +1,11 @@
 //! A call of either RPC system, as the layers of a client see it.
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+};
 
 use bytes::Bytes;
 
@@ -15,6 +21,22 @@ pub struct Outgoing {
     pub(super) request: Request,
     pub(super) is_repeatable: bool,
     pub(super) passes: Passes,
+    pub(super) not_run: NotRunPasses,
+}
+
+/// Counts the passes through the layers that are known not to have run. The error that comes out of the layers proves nothing, because it
+/// may belong to another call that a layer has made.
+#[derive(Clone, Default)]
+pub(super) struct NotRunPasses(Arc<AtomicUsize>);
+
+impl NotRunPasses {
+    fn record(&self, may_have_run: bool) {
+        self.0.fetch_add(usize::from(!may_have_run), SeqCst);
+    }
+
+    pub(super) fn may_have_run(&self, passes: usize) -> bool {
+        self.0.load(SeqCst) < passes
+    }
 }
 
 pub(super) enum Request {
@@ -45,7 +67,12 @@ impl Outgoing {
             #[cfg(feature = "grpc")]
             Request::Grpc(_) => return None,
         };
-        Some(Self { request, is_repeatable: self.is_repeatable, passes: self.passes.clone() })
+        Some(Self {
+            request,
+            is_repeatable: self.is_repeatable,
+            passes: self.passes.clone(),
+            not_run: self.not_run.clone(),
+        })
     }
 
     /// Returns the metadata of a gRPC call, and `None` for net/rpc.
@@ -65,17 +92,24 @@ impl Outgoing {
         is_repeatable: bool,
     ) -> Result<Bytes, CallError> {
         let passes = Passes::default();
-        let call = Self { request: Request::NetRpc(method, body), is_repeatable, passes: passes.clone() };
+        let not_run = NotRunPasses::default();
+        let call = Self {
+            request: Request::NetRpc(method, body),
+            is_repeatable,
+            passes: passes.clone(),
+            not_run: not_run.clone(),
+        };
         let Stopped { error, passes } = match layers.run(call, passes).await {
             Ok(Response(Reply::NetRpc(reply))) => return Ok(reply),
             Ok(_) => return Err(CallError::MayHaveRun(FOREIGN_RESPONSE.into())),
             Err(stopped) => stopped,
         };
         Err(match error.downcast::<CallError>() {
-            Ok(error) if passes > 1 => error.after_another_attempt(),
+            Ok(error) if not_run.may_have_run(passes) => error.after_another_attempt(),
+            Ok(error) if error.may_have_run() => CallError::NotRun(error),
             Ok(error) => *error,
-            Err(error) if passes == 0 => CallError::NotRun(error),
-            Err(error) => CallError::MayHaveRun(error),
+            Err(error) if not_run.may_have_run(passes) => CallError::MayHaveRun(error),
+            Err(error) => CallError::NotRun(error),
         })
     }
 
@@ -84,9 +118,16 @@ impl Outgoing {
         Box::pin(async move {
             self.passes.count()?;
             Ok(Response(match self.request {
-                Request::NetRpc(method, body) => Reply::NetRpc(servers.call(method, &body, self.is_repeatable).await?),
+                Request::NetRpc(method, body) => {
+                    let result = servers.call(method, &body, self.is_repeatable).await;
+                    Reply::NetRpc(result.inspect_err(|error| self.not_run.record(error.may_have_run()))?)
+                }
                 #[cfg(feature = "grpc")]
-                Request::Grpc(request) => Reply::Grpc(Box::new(servers.grpc.send(*request, self.is_repeatable).await?)),
+                Request::Grpc(request) => {
+                    let record =
+                        |status: &_| self.not_run.record(proconsul_router::grpc::may_have_run(status).unwrap_or(true));
+                    Reply::Grpc(Box::new(servers.grpc.send(*request, self.is_repeatable).await.inspect_err(record)?))
+                }
             }))
         })
     }

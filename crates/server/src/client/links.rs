@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_admin::view::{ConnState, ConnView, TlsView};
 use proconsul_mux::{Route, driver::dial::DialError, row_of};
-use proconsul_router::{Call, Cause, Connect, Io, Peer, Session, TcpConnect};
+use proconsul_router::{Call, Cause, Connect, Io, Peer, RequestExtras, RpcSession, Session, TcpConnect};
 use proconsul_tls::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -121,10 +121,18 @@ impl Drop for InFlight<'_> {
 
 impl Session for Counted<Arc<dyn Session>> {
     fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+        self.send(call, None)
+    }
+
+    fn as_rpc_session(&self) -> Option<&RpcSession> {
+        self.inner.as_rpc_session()
+    }
+
+    fn send<'a>(&'a self, call: Call<'a>, extras: Option<&'a RequestExtras>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         let link = &*self.link;
         link.in_flight.fetch_add(1, Relaxed);
         link.bytes_out.fetch_add(call.body.len() as u64, Relaxed);
-        let (in_flight, reply) = (InFlight(link), self.inner.call(call));
+        let (in_flight, reply) = (InFlight(link), self.inner.send(call, extras));
         Box::pin(async move {
             let reply = reply.await;
             drop(in_flight);

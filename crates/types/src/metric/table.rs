@@ -350,8 +350,14 @@ metrics! {
         "duration of an RPC to another server, one sample per attempt; 256 servers get their own label, the rest are `other`";
     ROUTER_FAILED = "router.failed", Counter, Count, ["datacenter", "server"],
         "RPC attempts to another server that got no response, or that it rejected for overload or could not forward";
+    ROUTER_HEDGED = "router.hedged", Counter, Count, [],
+        "further attempts of repeatable calls, started while the server of the first attempt was suspected";
     ROUTER_MOVED = "router.moved", Counter, Count, [],
-        "reads and gRPC connections that left a server because it was cut off from its leader";
+        "reads and gRPC streams that left a server because it was cut off from its leader";
+    ROUTER_OVER_BUDGET = "router.over_budget", Counter, Count, [],
+        "retries that were postponed or dropped because the retry budget was used up";
+    ROUTER_SUSPECTED = "router.suspected", Counter, Count, [],
+        "times that a server was suspected because a pong or a handshake was overdue";
     ROUTER_UNAVAILABLE = "router.unavailable", Counter, Count, [],
         "calls that failed at once because no server of their datacenter is reachable";
     RPC_ACCEPT_CONN = "rpc.accept_conn", Counter, Count, [],

@@ -40,6 +40,7 @@ impl Run {
     }
 
     /// Opens a stream. Its task finishes when the stream fails.
+    #[allow(deprecated, reason = "this network has no HTTP/2, and the adapter moves by the same rule")]
     async fn stream(&self) -> (Arc<str>, JoinHandle<bool>) {
         let opened = self.router.open(Destination::Datacenter("dc1"), Route::InternalGrpc).await.unwrap();
         let mut stream = self.router.until_cut_off(opened);

@@ -1,4 +1,5 @@
-//! gRPC with any server of a datacenter, by the router.
+//! Superseded items. The product does not use them.
+#![allow(deprecated, reason = "adapters use each other")]
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
 
@@ -7,6 +8,7 @@ use crate::{Destination, Dialler, Io, Router};
 /// Dials the server of a datacenter that suits best. For a [`GrpcChannel`](super::GrpcChannel) whose server is the name of the datacenter.
 ///
 /// A connection fails when its server [is cut off](Router::until_cut_off).
+#[deprecated = "use `Router::grpc`, which balances calls one by one"]
 pub struct AnyServer(Router);
 
 impl AnyServer {

@@ -1,0 +1,76 @@
+//! The retry budget: a limit on the repetitions of attempts that may have run, so that retries cannot overload servers.
+use std::time::Instant;
+
+/// Retries that each call earns.
+const RETRIES_PER_CALL: f64 = 0.2;
+/// Retries that a client has without any calls.
+const RETRIES_FLOOR: f64 = 10.0;
+/// Rate at which that floor is refilled.
+const FLOOR_RETRIES_PER_SECOND: f64 = 1.0;
+/// Most retries that can be saved up.
+const RETRIES_MAX: f64 = 100.0;
+
+/// A token bucket for the calls to one list of servers.
+#[derive(Debug)]
+pub struct RetryBudget {
+    retries: f64,
+    refilled: Option<Instant>,
+    /// Time at which the latest retry succeeded. `None`: it failed, or there was none.
+    succeeded: Option<Instant>,
+}
+
+impl Default for RetryBudget {
+    fn default() -> Self {
+        Self { retries: RETRIES_FLOOR, refilled: None, succeeded: None }
+    }
+}
+
+impl RetryBudget {
+    /// Counts a new call.
+    pub fn deposit(&mut self) {
+        self.retries = (self.retries + RETRIES_PER_CALL).min(RETRIES_MAX);
+    }
+
+    /// Takes one retry for a call that began at `began`, and returns false if there is none.
+    ///
+    /// A server that dies takes all its calls with it, which may be more than the budget. The first of their retries show whether the other
+    /// servers can take them, and the rest follow for as long as retries succeed.
+    pub fn withdraw(&mut self, began: Instant, now: Instant) -> bool {
+        let idle = now.saturating_duration_since(self.refilled.replace(now).unwrap_or(now));
+        let refilled = self.retries + idle.as_secs_f64() * FLOOR_RETRIES_PER_SECOND;
+        self.retries = self.retries.max(refilled.min(RETRIES_FLOOR));
+        if self.retries < 1.0 {
+            return self.succeeded.is_some_and(|succeeded| succeeded > began);
+        }
+        self.retries -= 1.0;
+        true
+    }
+
+    /// Learns the result of a retry.
+    pub fn retried(&mut self, has_succeeded: bool, now: Instant) {
+        self.succeeded = has_succeeded.then_some(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn retries_are_a_fifth_of_the_calls_and_a_floor_unless_they_succeed() {
+        let began = Instant::now();
+        let granted = |budget: &mut RetryBudget, now| (0..1000).filter(|_| budget.withdraw(began, now)).count();
+        let mut budget = RetryBudget::default();
+        (0..102).for_each(|_| budget.deposit());
+        assert_eq!(granted(&mut budget, began), 30);
+        let later = began + Duration::from_secs(3600);
+        assert_eq!(granted(&mut budget, later), 10);
+        budget.retried(true, later);
+        assert_eq!(granted(&mut budget, later), 1000);
+        assert!(!budget.withdraw(later, later), "an earlier success says nothing about a new call");
+        budget.retried(false, later);
+        assert_eq!(granted(&mut budget, later), 0);
+    }
+}

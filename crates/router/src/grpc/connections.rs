@@ -1,0 +1,142 @@
+//! The HTTP/2 connections to one server: one is dialled at the first call, and another whenever all are full.
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use http::{
+    Uri,
+    uri::{Authority, PathAndQuery, Scheme},
+};
+use parking_lot::Mutex;
+use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
+use tokio::{sync::oneshot, time::timeout};
+
+use super::{GrpcOptions, Http2Settings, connection::Connection};
+use crate::{Cause, Io, liveness::now, pool::Progress};
+
+pub(super) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
+
+/// The result of a dial, for all calls that wait for it.
+type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
+
+pub(super) struct Connections {
+    /// The server, as errors name it.
+    pub(super) server: Arc<str>,
+    pub(super) origin: (Scheme, Authority),
+    pub(super) settings: Arc<Http2Settings>,
+    pub(super) open: Open,
+    pub(super) dial_timeout: Duration,
+    /// For a channel without a router: its calls fail at once during the pause after a failed dial.
+    pub(super) redial: Option<GrpcOptions>,
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// Each call holds a reference to its connection.
+    ready: Vec<Arc<Connection>>,
+    dial: Option<(Instant, Dial)>,
+    failures: u32,
+    failed: Option<(Instant, Cause)>,
+    /// Time since which the reaper has seen no call.
+    idle_since: Option<Instant>,
+}
+
+impl Connections {
+    /// Returns a connection with room for a call.
+    pub(super) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
+        let mut has_dialled = false;
+        loop {
+            let (began, dial) = {
+                let mut state = self.state.lock();
+                state.idle_since = None;
+                state.ready.retain(|connection| connection.takes_calls());
+                if let Some(connection) = self.choose(&state.ready) {
+                    return Ok(Arc::clone(connection));
+                }
+                if let Some((_, cause)) = state.failed.as_ref().filter(|(until, _)| now() < *until) {
+                    return Err(cause.clone());
+                }
+                if has_dialled && state.ready.is_empty() {
+                    return Err(
+                        self.failure(std::io::Error::other("the server takes no calls on a new connection").into())
+                    );
+                }
+                // A dial that is still listed although it has a result has lost its task.
+                state.dial.take_if(|(_, dial)| dial.peek().is_some());
+                state.dial.get_or_insert_with(|| (now(), self.dial())).clone()
+            };
+            progress.connecting(began)?;
+            dial.await.unwrap_or(Err(Cause::Closed))?;
+            has_dialled = true;
+        }
+    }
+
+    fn choose<'c>(&self, ready: &'c [Arc<Connection>]) -> Option<&'c Arc<Connection>> {
+        let has_room = |connection: &&Arc<Connection>| {
+            let allowed = connection.sender.current_max_send_streams().saturating_sub(connection.shared.health.count());
+            Arc::strong_count(connection) <= allowed.min(self.settings.streams_max).max(1)
+        };
+        if ready.len() >= self.settings.connections_max {
+            // h2 queues a call until the server allows another stream.
+            return ready.iter().min_by_key(|connection| Arc::strong_count(connection));
+        }
+        ready.iter().find(has_room)
+    }
+
+    /// Dials in a separate task, because the call that needs the connection first may leave.
+    fn dial(self: &Arc<Self>) -> Dial {
+        let (tell, told) = oneshot::channel();
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            let began = now();
+            let connect = async { Connection::start((this.open)().await?, &this.server, &this.settings, began).await };
+            let late = |_| Err(this.failure(DialCause::TimedOut(this.dial_timeout)));
+            let result = timeout(this.dial_timeout, connect).await.unwrap_or_else(late);
+            let mut state = this.state.lock();
+            state.dial = None;
+            state.failures = if result.is_ok() { 0 } else { state.failures.saturating_add(1) };
+            if let (Err(cause), Some(GrpcOptions { redial, random, .. })) = (&result, &this.redial) {
+                state.failed = Some((now() + redial.pause(state.failures, random()), cause.clone()));
+            }
+            let _nobody_waits = tell.send(result.map(|connection| state.ready.push(Arc::new(connection))));
+        });
+        told.shared()
+    }
+
+    fn failure(&self, cause: DialCause) -> Cause {
+        Cause::Dial(Arc::new(DialError { server: self.server.to_string(), step: Step::Connect, cause }))
+    }
+
+    /// Drops the connections that take no calls, and all of them after `idle_max` without a call.
+    pub(super) fn reap(&self, idle_max: Duration) {
+        let mut state = self.state.lock();
+        state.ready.retain(|connection| connection.takes_calls());
+        if self.settings.keepalive_while_idle || state.ready.iter().any(|connection| Arc::strong_count(connection) > 1)
+        {
+            state.idle_since = None;
+        } else if now().saturating_duration_since(*state.idle_since.get_or_insert_with(now)) >= idle_max {
+            state.ready.clear();
+        }
+    }
+
+    /// Completes a request's URI for this server. An authority that the caller has set stays.
+    pub(super) fn uri(&self, uri: &Uri) -> Uri {
+        let mut parts = uri.clone().into_parts();
+        parts.scheme = Some(self.origin.0.clone());
+        parts.authority.get_or_insert_with(|| self.origin.1.clone());
+        parts.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
+        // A URI with all three parts is valid.
+        Uri::from_parts(parts).unwrap_or_default()
+    }
+}
+
+/// Returns the default origin of a server. A name that is no authority is no address either, which its dial reports.
+pub(super) fn origin_of(server: &str) -> (Scheme, Authority) {
+    (Scheme::HTTP, server.parse().unwrap_or_else(|_| Authority::from_static("server")))
+}

@@ -1,0 +1,117 @@
+//! Settings of a client's HTTP/2 connections.
+use std::{fmt, sync::Arc, time::Duration};
+
+use http::{
+    HeaderValue,
+    uri::{Authority, Scheme},
+};
+
+use crate::{
+    Peer,
+    liveness::{PING_INTERVAL_MAX, SILENCE, Timing},
+};
+
+/// Largest window that HTTP/2 allows.
+const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
+/// Longest time of the keepalive. It stands for "never", and keeps sums of times from overflowing.
+const KEEPALIVE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Returns `:scheme` and `:authority` of the requests to a server.
+pub type Origin = Arc<dyn Fn(&Peer) -> (Scheme, Authority) + Send + Sync>;
+
+/// Settings of the connections of a channel from [`Router::grpc`](crate::Router::grpc). A value outside of HTTP/2's range is clamped.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Http2Settings {
+    /// Bytes of a response that may arrive before they are read. The default is 1 MiB.
+    pub stream_window_bytes: u32,
+    /// The same for a whole connection. The default, 2 GiB, exceeds the sum of its streams' windows, so an unread stream stops no other.
+    pub connection_window_bytes: u32,
+    /// Calls on one connection, unless the server allows fewer. A further call opens another connection. The default is 2,000.
+    pub streams_max: usize,
+    /// Connections to one server. When all are full, calls wait. The default is 32.
+    pub connections_max: usize,
+    /// Size of the largest frame that the server may send. The default is 16 KiB.
+    pub frame_bytes_max: u32,
+    /// Size of the largest headers or trailers of a response. The default is 1 MiB, because a status may repeat its request.
+    pub header_list_bytes_max: u32,
+    /// Longest silence of a server with calls in flight before it is probed. The default is 8 s. A probe is a SETTINGS frame, which a
+    /// server has to acknowledge, and which gRPC's limit on pings does not count.
+    pub keepalive_interval: Duration,
+    /// Silence after a probe at which the connection is closed. The default is 40 s, and it grows with the measured round trip.
+    pub keepalive_timeout: Duration,
+    /// A connection without calls is probed too, and stays open.
+    pub keepalive_while_idle: bool,
+    /// With several servers, calls avoid those whose `grpc.health.v1` service reports `NOT_SERVING`. This is the default.
+    pub watches_health: bool,
+    /// Text in front of this library's own `user-agent`.
+    pub user_agent: Option<HeaderValue>,
+    /// The default is `http` and the server's address.
+    pub origin: Option<Origin>,
+    /// Silence after a new call before the first probe.
+    pub(super) first_probe: Duration,
+}
+
+impl Default for Http2Settings {
+    fn default() -> Self {
+        Self {
+            stream_window_bytes: 1 << 20,
+            connection_window_bytes: WINDOW_BYTES_MAX,
+            streams_max: 2000,
+            connections_max: 32,
+            frame_bytes_max: 16 << 10,
+            header_list_bytes_max: 1 << 20,
+            keepalive_interval: PING_INTERVAL_MAX,
+            keepalive_timeout: Duration::from_secs(40),
+            keepalive_while_idle: false,
+            watches_health: true,
+            user_agent: None,
+            origin: None,
+            first_probe: SILENCE,
+        }
+    }
+}
+
+impl Http2Settings {
+    /// Returns the settings for Consul's servers: one connection, whose small window limits the memory of forwarded subscriptions.
+    pub(super) fn for_consul() -> Self {
+        Self {
+            stream_window_bytes: 2 << 20,
+            connection_window_bytes: 5 << 20,
+            connections_max: 1,
+            keepalive_interval: Duration::from_secs(5),
+            watches_health: false,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn stream_window(&self) -> u32 {
+        self.stream_window_bytes.clamp(1, WINDOW_BYTES_MAX)
+    }
+
+    pub(super) fn builder(&self) -> h2::client::Builder {
+        let mut builder = h2::client::Builder::new();
+        builder
+            .enable_push(false)
+            .initial_window_size(self.stream_window())
+            .initial_connection_window_size(self.connection_window_bytes.clamp(1, WINDOW_BYTES_MAX))
+            .max_frame_size(self.frame_bytes_max.clamp(1 << 14, (1 << 24) - 1))
+            .max_header_list_size(self.header_list_bytes_max);
+        builder
+    }
+
+    pub(super) fn timing(&self) -> Timing {
+        Timing {
+            first_ping: self.first_probe,
+            interval_max: self.keepalive_interval.clamp(SILENCE, KEEPALIVE_MAX),
+            keepalive_timeout: Some(self.keepalive_timeout.min(KEEPALIVE_MAX)),
+            ..Timing::DEFAULT
+        }
+    }
+}
+
+impl fmt::Debug for Http2Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Http2Settings").field("streams_max", &self.streams_max).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,212 @@
+//! Watches one connection for signs of life while calls wait on it. net/rpc and gRPC share this.
+mod round_trip; // the estimate of the round-trip time
+mod silence; // when a quiet server is pinged, suspected and given up
+
+use std::{
+    future::{pending, poll_fn},
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    task::Poll,
+    time::{Duration, Instant},
+};
+
+use futures_util::{
+    FutureExt,
+    future::{Fuse, FusedFuture},
+};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, futures::Notified};
+
+use self::silence::{Look, Silence};
+pub use self::silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
+pub(crate) use self::silence::{Standing, Timing};
+
+/// Rate of the narrowest link that is expected, in bytes a second. A ping waits behind the uploads in the network's buffers.
+const UPLOAD_RATE_MIN: f64 = 8192.0;
+/// Size from which a request counts as an upload.
+const UPLOAD_BYTES_MIN: usize = 4096;
+/// Longest time that uploads can excuse a silence.
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// The calls of a connection, and what its silence says about the server.
+#[derive(Debug, Default)]
+pub(crate) struct Liveness {
+    state: Mutex<State>,
+    /// The standing is not [`Standing::Responsive`]. Calls read this without the lock.
+    is_suspected: AtomicBool,
+    /// A call has begun that asks for an earlier look at the server's silence.
+    begun: Notify,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    standing: Standing,
+    in_flight: usize,
+    /// The next look at the server's silence is too late for a call that begins now.
+    is_late: bool,
+    /// Number of times that a call has asked for an earlier look.
+    round: u64,
+    /// Calls that began in this round and have had no response.
+    unanswered: usize,
+    /// Time at which a caller last gave up. Calls with short deadlines would otherwise never reveal a frozen server.
+    abandoned: Option<Instant>,
+    /// Time by which even a narrow link has delivered the uploads.
+    uploaded: Option<Instant>,
+}
+
+/// A call or stream on the connection, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    liveness: Arc<Liveness>,
+    /// `None`: the server has responded.
+    round: Option<u64>,
+}
+
+impl Liveness {
+    pub(crate) fn begin(self: &Arc<Self>) -> InFlight {
+        let mut state = self.state.lock();
+        state.in_flight += 1;
+        if std::mem::take(&mut state.is_late) {
+            state.round += 1;
+            state.unanswered = 0;
+            self.begun.notify_one();
+        }
+        state.unanswered += 1;
+        InFlight { liveness: Arc::clone(self), round: Some(state.round) }
+    }
+
+    /// Counts the bytes of a request.
+    pub(crate) fn sending(&self, bytes: usize) {
+        if bytes >= UPLOAD_BYTES_MIN {
+            let now = now();
+            let mut state = self.state.lock();
+            let start = state.uploaded.map_or(now, |earlier| earlier.max(now));
+            let end = start + Duration::from_secs_f64(bytes as f64 / UPLOAD_RATE_MIN);
+            state.uploaded = Some(end.min(now + UPLOAD_TIME_MAX));
+        }
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        if self.is_suspected.load(SeqCst) { self.state.lock().standing } else { Standing::Responsive }
+    }
+
+    /// Resolves at the first change of the standing after this call.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// Waits until `read` finds something in the standing.
+    pub(crate) async fn until<T>(&self, read: impl Fn(Standing) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed();
+            if let Some(found) = read(self.standing()) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// Pings the server when it is quiet although calls wait, and publishes its standing. Returns at the keepalive's timeout.
+    ///
+    /// The connection's task must poll this after each poll of the connection, because new input wakes nothing here. `handshake` is a first
+    /// estimate of the round trip. `ping` resolves to true at the pong.
+    pub(crate) async fn watch<F: Future<Output = bool>>(
+        &self,
+        timing: Timing,
+        handshake: Duration,
+        last_input: impl Fn() -> Instant,
+        ping: impl Fn() -> F,
+    ) {
+        let mut silence = Silence::new(timing, now());
+        silence.round_trip.measured(handshake, now());
+        let mut pong = pin!(Fuse::terminated());
+        loop {
+            let seen = last_input();
+            let (next, is_ping_due) = match self.look(&mut silence, seen) {
+                Look::Rest => (None, false),
+                Look::At(next) => (Some(next), false),
+                Look::Ping(next) => (Some(next), true),
+                Look::Close => return,
+            };
+            if (is_ping_due || silence.round_trip.needs_sample(next.is_some(), now())) && pong.is_terminated() {
+                pong.set(self.time_ping(ping()).fuse());
+            }
+            let input = poll_fn(|_| if last_input() > seen { Poll::Ready(()) } else { Poll::Pending });
+            tokio::select! {
+                biased;
+                sample = &mut pong => match sample {
+                    Some(sample) => silence.round_trip.measured(sample, now()),
+                    None => silence.round_trip.missed(now()),
+                },
+                () = input, if silence.standing != Standing::Responsive => {}
+                () = self.begun.notified() => silence.call_began(now()),
+                () = sleep_until(next) => {}
+            }
+        }
+    }
+
+    async fn time_ping(&self, ping: impl Future<Output = bool>) -> Option<Duration> {
+        let sent = now();
+        let uploaded = self.state.lock().uploaded;
+        ping.await.then(|| {
+            // The server has read all that was sent before the ping.
+            self.state.lock().uploaded.take_if(|latest| Some(*latest) == uploaded);
+            now() - sent
+        })
+    }
+
+    fn look(&self, silence: &mut Silence, last_input: Instant) -> Look {
+        let now = now();
+        let mut state = self.state.lock();
+        if state.unanswered == 0 {
+            silence.new_calls_answered();
+        }
+        let is_owed = state.in_flight > 0 || state.abandoned.is_some_and(|abandoned| last_input < abandoned);
+        state.uploaded.take_if(|_| !is_owed);
+        let look = silence.look(now, last_input, is_owed, state.uploaded);
+        state.is_late = silence.is_late(look, now);
+        if std::mem::replace(&mut state.standing, silence.standing) != silence.standing {
+            self.is_suspected.store(silence.standing != Standing::Responsive, SeqCst);
+            drop(state);
+            self.changed.notify_waiters();
+        }
+        look
+    }
+}
+
+impl InFlight {
+    /// Notes that the server has responded. A stream goes on after that.
+    pub(crate) fn answered(&mut self) {
+        let mut state = self.liveness.state.lock();
+        if self.round.take() == Some(state.round) {
+            state.unanswered -= 1;
+        }
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let mut state = self.liveness.state.lock();
+        state.in_flight -= 1;
+        if self.round.is_some() {
+            state.abandoned = Some(now());
+        }
+    }
+}
+
+/// Returns the time of tokio's clock, which tests can move.
+pub(crate) fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+/// Sleeps until a time, or for ever.
+pub(crate) async fn sleep_until(time: Option<Instant>) {
+    match time {
+        Some(time) => tokio::time::sleep_until(time.into()).await,
+        None => pending().await,
+    }
+}

@@ -1,0 +1,49 @@
+//! What a transport reports while it makes one attempt.
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use crate::{Cause, liveness::Liveness};
+
+/// Follows an attempt. An error ends the attempt before anything is sent. The defaults are for a caller that has only one server.
+pub(crate) trait Progress: Sync {
+    /// The attempt waits for a dial that began at `since`.
+    fn connecting(&self, _since: Instant) -> Result<(), Cause> {
+        Ok(())
+    }
+
+    /// Returns the longest wait for that dial, if it is shorter than the dial's own limit.
+    fn patience(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The request is about to be written.
+    fn sending(&self, _liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
+        Ok(())
+    }
+
+    /// The connection has proved that the request was not read, and the transport tries another connection.
+    fn unsent(&self) {}
+
+    /// Returns true if the caller has other servers, so that the health of this one matters.
+    #[cfg(feature = "grpc")]
+    fn has_choice(&self) -> bool {
+        false
+    }
+
+    /// The server reports `NOT_SERVING`.
+    #[cfg(feature = "grpc")]
+    fn not_serving(&self) -> Result<(), Cause> {
+        Ok(())
+    }
+}
+
+/// The progress of an attempt outside a router, with its patience.
+pub(crate) struct Unrouted(pub(crate) Option<Duration>);
+
+impl Progress for Unrouted {
+    fn patience(&self) -> Option<Duration> {
+        self.0
+    }
+}
