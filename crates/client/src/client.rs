@@ -2,18 +2,17 @@
 use std::{borrow::Cow, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use proconsul_mux::Route;
-use proconsul_router::{Call, call_alone};
+use proconsul_router::{Destination, Outgoing, Persistence, SendError, waits_for_news};
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method};
-use proconsul_types::{Listener, MethodRow, Operation};
+use proconsul_types::MethodRow;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::{
-    CallError, CallOptions, Cause, ConnectError, Dialler, Next, Options, Retries, Transport, Watch, WatchOptions,
-    cluster::{Failed, Found},
+    CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions, changes_nothing,
+    cluster::{Found, HERE},
     gate::Gates,
-    lifetime, retried_as,
+    lifetime,
     servers::Servers,
 };
 
@@ -39,12 +38,6 @@ enum Way {
     Found(Found),
 }
 
-/// Progress of a call: the server of the last attempt, and the number of attempts.
-struct Attempts {
-    peer: Arc<str>,
-    made: u32,
-}
-
 impl Client {
     /// Connects to the first of these servers (`host:port`, Consul's server port, 8300) that can be reached.
     ///
@@ -56,7 +49,7 @@ impl Client {
     ) -> Result<Self, Arc<ConnectError>> {
         let client = Self::lazy(servers, transport, Options::default());
         if let Way::Given(servers) = &client.0.way {
-            servers.connection().await?;
+            servers.connect().await?;
         }
         Ok(client)
     }
@@ -67,9 +60,9 @@ impl Client {
         dialler: impl Dialler,
         options: Options,
     ) -> Self {
-        let names = servers.into_iter().map(|server| Arc::from(server.into())).collect();
+        let names = servers.into_iter().map(Into::into).collect();
         let options = Arc::new(options);
-        let servers = Servers::new(names, Arc::new(dialler), Arc::clone(&options));
+        let servers = Servers::new(names, dialler, &options);
         Self(Arc::new(Inner { way: Way::Given(servers), gates: Gates::new(&options), options }))
     }
 
@@ -138,32 +131,32 @@ impl Client {
             Some(limit) => Some(limit).filter(|limit| !limit.is_zero()),
         };
         let body = &*self.0.options.token.as_ref().map_or(Cow::Borrowed(body), |token| token.add_to(body));
-        let servers = match &self.0.way {
-            Way::Given(servers) => servers,
-            Way::Found(cluster) => return self.call_cluster(cluster, row, body, limit, options).await,
-        };
-        let mut attempts = Attempts { peer: servers.preferred(), made: 0 };
-        let talk = self.attempts(servers, row, body, options, &mut attempts);
-        let ended = match limit {
-            None => talk.await,
-            Some(limit) => timeout(limit, talk).await.unwrap_or(Err(Cause::TimedOut(limit))),
-        };
-        ended.map_err(|cause| CallError { method: row.name, peer: attempts.peer, attempts: attempts.made, cause })
-    }
-
-    async fn call_cluster(
-        &self,
-        cluster: &Found,
-        row: &'static MethodRow,
-        body: &[u8],
-        limit: Option<Duration>,
-        options: CallOptions,
-    ) -> Result<Bytes, CallError> {
-        let refused = |cause| CallError { method: row.name, peer: Arc::clone(cluster.name()), attempts: 0, cause };
+        let unsent = |cause| CallError { attempts: 0, ..self.failed(row, cause) };
+        let began = Instant::now();
         let gate = self.0.gates.of(body);
-        let _place = gate.enter().await.map_err(refused)?;
-        let answer = cluster.call(row, body, limit, options).await;
-        answer.map_err(|Failed { cause, peer, attempts }| CallError { method: row.name, peer, attempts, cause })
+        let longest = limit.unwrap_or(Duration::MAX);
+        let _place = timeout(longest, gate.enter()).await.unwrap_or(Err(Cause::TimedOut(longest))).map_err(unsent)?;
+        let call = Outgoing {
+            method: row.name,
+            body,
+            repeatable: !options.once && changes_nothing(row),
+            waits: waits_for_news(row, body),
+            timeout: limit.map(|limit| limit.saturating_sub(began.elapsed())),
+            caller: None,
+        };
+        let (router, once) = match &self.0.way {
+            Way::Given(servers) => (servers.router(), Persistence::Once),
+            Way::Found(cluster) => (&cluster.router, Persistence::EachServerOnce),
+        };
+        let persistence = if options.once { once } else { Persistence::Hold };
+        // The router gives each attempt of a blocking query its full time, but a limit that the caller has set is for all of them.
+        let overall = if call.waits && options.timeout.is_some() { call.timeout } else { None };
+        let send = || router.send(Destination::Datacenter(HERE), call, persistence.into());
+        let result = match overall {
+            None => send().await,
+            Some(left) => timeout(left, send()).await.map_err(|_| self.failed(row, Cause::TimedOut(longest)))?,
+        };
+        result.map_err(|error| self.0.call_error(row, error, longest))
     }
 
     /// Repeats a blocking query, and yields every reply that differs from the previous reply: see [`Watch`].
@@ -199,7 +192,7 @@ impl Client {
         self.0.gates.close();
         match &self.0.way {
             Way::Given(servers) => servers.close().await,
-            Way::Found(cluster) => cluster.close().await,
+            Way::Found(cluster) => cluster.router.pool().close().await,
         }
     }
 
@@ -207,82 +200,31 @@ impl Client {
     pub(crate) fn failed(&self, row: &'static MethodRow, cause: Cause) -> CallError {
         CallError { method: row.name, peer: self.0.peer(), attempts: 1, cause }
     }
-
-    async fn attempts(
-        &self,
-        servers: &Servers,
-        row: &'static MethodRow,
-        body: &[u8],
-        options: CallOptions,
-        attempts: &mut Attempts,
-    ) -> Result<Bytes, Cause> {
-        let gate = self.0.gates.of(body);
-        let _place = gate.enter().await?;
-        let told = options.timeout.filter(|limit| !limit.is_zero());
-        let mut retries = Retries::new(&self.0.options, servers.count());
-        let began = Instant::now();
-        loop {
-            attempts.made += 1;
-            let left = told.map(|limit| limit.saturating_sub(began.elapsed()));
-            let cause = match attempt(servers, row, body, left, attempts).await {
-                Ok(reply) => return Ok(reply),
-                Err(cause) => cause,
-            };
-            if options.once || gate.is_closed() || cause.is_datacenter_down() {
-                return Err(cause);
-            }
-            if matches!(cause, Cause::CutOff) && !self.0.options.hold.is_zero() {
-                // The next connection goes to a server that has a leader, so the call gets a new hold time.
-                retries = Retries::new(&self.0.options, servers.count());
-                continue;
-            }
-            let Next::Again { after, elsewhere } =
-                retries.failed(cause.advice(retried_as(row)), began.elapsed(), (self.0.options.random)())
-            else {
-                return Err(cause);
-            };
-            tracing::debug!(method = row.name, peer = %attempts.peer, %cause, ?after, "retrying the call");
-            if elsewhere {
-                servers.go_elsewhere(&attempts.peer);
-            }
-            sleep(after).await;
-        }
-    }
 }
 
 impl Inner {
+    fn call_error(&self, row: &'static MethodRow, error: SendError, limit: Duration) -> CallError {
+        let peer = match (error.server, &self.way) {
+            (None, _) => self.peer(),
+            (Some(server), Way::Given(_)) => Arc::clone(&server.name),
+            (Some(server), Way::Found(_)) => server.address.to_string().into(),
+        };
+        let cause = match (error.cause, &self.way) {
+            (Cause::NoRoute(_), _) => Cause::Unreachable(Arc::new(ConnectError { tried: Vec::new() })),
+            (Cause::Dial(last), Way::Given(servers)) => Cause::Unreachable(servers.unreachable(&last)),
+            (Cause::TimedOut(_), _) => Cause::TimedOut(limit),
+            (cause, _) => cause,
+        };
+        CallError { method: row.name, peer, attempts: error.attempts, cause }
+    }
+
     /// The server that the next call goes to, or the name of the cluster, as errors have it.
     fn peer(&self) -> Arc<str> {
         match &self.way {
             Way::Given(servers) => servers.preferred(),
-            Way::Found(cluster) => Arc::clone(cluster.name()),
+            Way::Found(cluster) => Arc::clone(&cluster.name),
         }
     }
-}
-
-async fn attempt(
-    servers: &Servers,
-    row: &'static MethodRow,
-    body: &[u8],
-    timeout: Option<Duration>,
-    attempts: &mut Attempts,
-) -> Result<Bytes, Cause> {
-    attempts.peer = servers.preferred();
-    let repeatable = retried_as(row) == Operation::Read;
-    let call = Call { method: row.name, body, timeout, repeatable, caller: None };
-    if row.listener == Listener::Insecure {
-        let io = servers.alone(Route::RpcInsecure).await?;
-        return call_alone(io, call).await;
-    }
-    let connection = servers.connection().await?;
-    attempts.peer = Arc::clone(&connection.server);
-    let answer = connection.call(call).await;
-    if let Err(cause) = &answer
-        && cause.ends_the_session()
-    {
-        servers.forget(&connection);
-    }
-    answer
 }
 
 impl fmt::Debug for Client {

@@ -4,18 +4,13 @@ mod reach; // sessions over a dialler
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use proconsul_router::{
-    Destination, Directory, NoRoute, Order, Outgoing, Persistence, PoolOptions, RouteError, Router, RouterOptions,
-    ServerView, waits_for_news,
-};
-use proconsul_types::MethodRow;
+use proconsul_router::{Directory, Order, PoolOptions, Router, RouterOptions, ServerView, pool::CONNECT_TIMEOUT};
 
 use self::{
     follow::{Follower, Source},
     reach::ByAddress,
 };
-use crate::{CallOptions, Cause, Client, ConnectError, Dialler, Options, changes_nothing, task::Task};
+use crate::{Client, ConnectError, Dialler, Options, task::Task};
 
 /// Time between two looks for new servers.
 pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
@@ -23,7 +18,7 @@ pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
 pub const CLUSTER_SERVERS_MAX: usize = 256;
 
 /// Name under which the router has the servers: a client knows one datacenter, and servers forward requests for other datacenters.
-const HERE: &str = "cluster";
+pub(crate) const HERE: &str = "cluster";
 
 /// Settings of a cluster.
 #[derive(Clone, Debug)]
@@ -56,9 +51,9 @@ pub struct Cluster {
 /// Servers that were found, and the task that follows them.
 #[derive(Clone)]
 pub(crate) struct Found {
-    router: Router,
+    pub(crate) router: Router,
     /// Name for errors, before a server was chosen.
-    name: Arc<str>,
+    pub(crate) name: Arc<str>,
     _task: Arc<Task>,
 }
 
@@ -103,14 +98,7 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
         let directory = Directory::new(HERE, "", options.order, (options.client.random)()).with_leader_checks();
-        let router_options = RouterOptions {
-            // The client's gates limit the calls.
-            pool: PoolOptions { calls_max: usize::MAX, ..PoolOptions::default() },
-            hold: options.client.hold,
-            backoff: options.client.backoff,
-            seed: (options.client.random)(),
-        };
-        let router = Router::new(directory, ByAddress::new(dialler, &options.client), router_options);
+        let router = Router::new(directory, ByAddress::new(dialler, &options.client), router_options(&options.client));
         let mut follower = Follower::new(router.clone(), source, options.refresh);
         follower.refresh().await?;
         let task = Arc::new(Task(tokio::spawn(follower.run())));
@@ -118,11 +106,11 @@ impl Cluster {
         Ok(Self { client: Client::of(found.clone(), options.client), found })
     }
 
-    /// A channel for generated clients of gRPC on the server port. It leads to the server that suits best, and to another one when its
-    /// connection is lost or that server is cut off from its leader.
+    /// A channel for generated clients of gRPC on the server port. Each call goes to the server that suits best. A stream that only reads
+    /// fails with `UNAVAILABLE` when its server is frozen or cut off from its leader, so that it can start again elsewhere.
     #[cfg(feature = "grpc")]
     pub fn grpc(&self, options: crate::grpc::GrpcOptions) -> crate::grpc::GrpcChannel {
-        crate::grpc::GrpcChannel::new(HERE, crate::grpc::AnyServer::new(self.found.router.clone()), options)
+        self.found.router.consul_grpc(HERE, options)
     }
 
     /// The client, for what takes one: watches, sessions, locks.
@@ -150,43 +138,13 @@ impl fmt::Debug for Cluster {
     }
 }
 
-/// A failed call: its cause, the server of the last attempt, and the number of attempts.
-pub(crate) struct Failed {
-    pub(crate) cause: Cause,
-    pub(crate) peer: Arc<str>,
-    pub(crate) attempts: u32,
-}
-
-impl Found {
-    pub(crate) fn name(&self) -> &Arc<str> {
-        &self.name
-    }
-
-    /// Makes a call with all its attempts.
-    pub(crate) async fn call(
-        &self,
-        row: &'static MethodRow,
-        body: &[u8],
-        timeout: Option<Duration>,
-        options: CallOptions,
-    ) -> Result<Bytes, Failed> {
-        let repeatable = !options.once && changes_nothing(row);
-        let waits = waits_for_news(row, body);
-        let call = Outgoing { method: row.name, body, repeatable, waits, timeout, caller: None };
-        let persistence = if options.once { Persistence::EachServerOnce } else { Persistence::Hold };
-        self.router.call_with(Destination::Datacenter(HERE), call, persistence).await.map_err(|error| match error {
-            RouteError::Call { server, attempts, cause } => {
-                Failed { cause, peer: server.address.to_string().into(), attempts }
-            }
-            RouteError::NoRoute(NoRoute::NoPath | NoRoute::NoServer) => Failed {
-                cause: Cause::Unreachable(Arc::new(ConnectError { tried: Vec::new() })),
-                peer: Arc::clone(&self.name),
-                attempts: 0,
-            },
-        })
-    }
-
-    pub(crate) async fn close(&self) {
-        self.router.pool().close().await;
-    }
+/// Returns the router's part of a client's settings.
+pub(crate) fn router_options(options: &Options) -> RouterOptions {
+    // The client's gates limit the calls.
+    let pool = PoolOptions {
+        calls_max: usize::MAX,
+        connect_timeout: CONNECT_TIMEOUT.max(options.dial_timeout),
+        ..PoolOptions::default()
+    };
+    RouterOptions { pool, hold: options.hold, backoff: options.backoff, seed: (options.random)() }
 }

@@ -1,4 +1,4 @@
-//! Leader checks for a client that was given its servers by name, and so has no router. The rules are the router's [`LeaderStatus`].
+//! Leader checks for views that were given their servers by name, and so have no router. The rules are the router's [`LeaderStatus`].
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};

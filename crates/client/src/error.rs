@@ -37,7 +37,8 @@ impl CallError {
 
     /// Returns whether a server has refused the call for good, so that a retry is of no use.
     pub(crate) fn is_final(&self) -> bool {
-        self.answered().is_some_and(|text| !text.advice().may_retry())
+        self.answered()
+            .is_some_and(|text| !text.advice().may_retry() && !WireText::is_token_limit(text.as_str().as_bytes()))
     }
 
     /// The error with its causes in one line, for logs.

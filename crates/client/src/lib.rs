@@ -8,20 +8,22 @@
 mod ask; // traits that set a request's token, datacenter and query options
 mod client; // the client
 mod cluster; // servers of a cluster, found and followed
-mod cut_off; // leader checks of servers that were given by name
+#[cfg(feature = "views")]
+mod cut_off; // leader checks for the subscriptions of views
 mod dialling; // connections within a time limit
 mod error; // errors of calls, with advice on a retry
 mod gate; // limit on concurrent calls
 #[cfg(feature = "grpc")]
 pub mod grpc;
 mod lease; // facts that expire unless a server confirms them
+mod legacy; // superseded items
 mod lifetime; // default time limit of a call
 mod lock; // locks: keys that one session holds
 mod locked_keys; // number of locks on each key of a session
+mod operations; // which methods may be called twice
 mod options; // settings of a client and of one call
 mod random; // random numbers for the jitter of pauses
-mod retries; // retry policy of a call
-mod servers; // servers of the cluster, and the connection in use
+mod servers; // servers that were given by name
 mod session; // sessions, renewed by a task
 mod shared_token; // token that may change while a program runs
 mod task; // tasks that end with their handle
@@ -34,14 +36,16 @@ pub use ask::{Ask, AskQuery};
 pub use client::Client;
 pub use cluster::{CLUSTER_REFRESH, CLUSTER_SERVERS_MAX, Cluster, ClusterOptions};
 pub use error::CallError;
+#[allow(deprecated, reason = "the names stay for programs that have them")]
+pub use legacy::{Next, Retries};
 pub use lifetime::lifetime;
 pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
+pub use operations::{changes_nothing, retried_as};
 pub use options::{
     CALL_TIMEOUT, CALLS_MAX, CallOptions, DEFAULT_QUERY_TIME, DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX, MAX_QUERY_TIME,
     Options, WAITING_MAX,
 };
 pub use proconsul_router::{Backoff, Cause, ConnectError, Dialler, Io, Order, ServerView, Transport};
-pub use retries::{Next, Retries, changes_nothing, retried_as};
 pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};

@@ -1,216 +1,193 @@
-//! Servers of a cluster, and the connection in use.
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+//! The router of a client that was given its servers by name. It stays with one server until that server fails or is cut off.
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::{Arc, OnceLock},
+    time::Duration,
 };
 
-use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_router::{Call, RpcSession, RpcSessionOptions, pool::PING_TIMEOUT};
-use tokio::sync::SetOnce;
+use proconsul_mux::{
+    Route,
+    driver::dial::{Cause as DialCause, DialError},
+};
+use proconsul_router::{
+    Connect, Directory, Order, Peer, Policy, Router, RpcSession, RpcSessionOptions, ServerMeta, Session,
+    pool::PING_TIMEOUT,
+};
 
-use crate::{Cause, ConnectError, Dialler, Io, Options, cut_off, dialling::dial_within, task::Task};
+use crate::{
+    ConnectError, Dialler, Io, Options,
+    cluster::{HERE, router_options},
+    dialling::dial_within,
+    task::Task,
+};
 
-/// Session with one server.
-pub(crate) struct ServerConnection {
-    /// The server, as the client was given it.
-    pub(crate) server: Arc<str>,
-    session: Arc<RpcSession>,
-    /// A call has begun since the leader checks last looked.
-    was_used: AtomicBool,
-    /// Position of a server that has a leader, once this server is cut off.
-    successor: SetOnce<usize>,
-    /// `None`: there is no other server to move to.
-    _leader_checks: Option<Task>,
-}
-
-impl ServerConnection {
-    /// Makes a call. If the server is cut off, a read fails at once, and a write when the server has rejected it.
-    pub(crate) async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.was_used.store(true, Relaxed);
-        let session = Arc::clone(&self.session);
-        tokio::select! {
-            biased;
-            reply = session.call(call) => match reply {
-                Err(cause) if cause.is_no_leader() && self.successor.initialized() => Err(Cause::CutOff),
-                reply => reply,
-            },
-            _ = self.successor.wait(), if call.repeatable => Err(Cause::CutOff),
-        }
-    }
-}
-
-/// Servers of a cluster, with a connection to one server.
 pub(crate) struct Servers {
-    names: Arc<[Arc<str>]>,
-    dialler: Arc<dyn Dialler>,
-    options: Arc<Options>,
-    session_options: RpcSessionOptions,
-    /// The connection in use.
-    current: Mutex<Option<Arc<ServerConnection>>>,
-    /// Locked while a connection is made, so that all callers which wait share it.
-    dialling: tokio::sync::Mutex<Dialling>,
-    /// Number of times that no server could be reached.
-    failures: AtomicU64,
-    /// The server that is tried first.
-    first: Mutex<usize>,
+    router: Router,
+    connect: ByName,
+    maintenance: OnceLock<Option<Task>>,
 }
 
-#[derive(Default)]
+/// Dials servers by their names. The router knows each by a made-up address, whose port is its position in the list, from 1.
+#[derive(Clone)]
+struct ByName(Arc<Dialling>);
+
 struct Dialling {
-    /// Error of the last attempt, if no server could be reached.
-    failed: Option<Arc<ConnectError>>,
+    servers: Vec<NamedServer>,
+    dialler: Box<dyn Dialler>,
+    dial_timeout: Duration,
+    session: RpcSessionOptions,
+}
+
+struct NamedServer {
+    meta: ServerMeta,
+    /// The session that [`Servers::connect`] has made, until the router asks for it.
+    first_session: Mutex<Option<RpcSession>>,
+    /// Error of the latest dial.
+    error: Mutex<Option<DialError>>,
 }
 
 impl Servers {
-    pub(crate) fn new(names: Arc<[Arc<str>]>, dialler: Arc<dyn Dialler>, options: Arc<Options>) -> Self {
-        let session_options = RpcSessionOptions {
+    pub(crate) fn new(names: Vec<String>, dialler: impl Dialler, options: &Options) -> Self {
+        let session = RpcSessionOptions {
             yamux: Arc::new(options.yamux.clone()),
             idle_streams_max: options.idle_streams_max,
-            // The only server is waited for, however silent it is: nobody else can answer.
+            // Nobody else could take the calls of the only server, so it needs no pings.
             ping_timeout: (names.len() > 1).then_some(PING_TIMEOUT),
         };
-        Self {
-            names,
-            dialler,
-            options,
-            session_options,
-            current: Mutex::default(),
-            dialling: tokio::sync::Mutex::default(),
-            failures: AtomicU64::new(0),
-            first: Mutex::new(0),
-        }
+        let server = |(name, port): (&String, u16)| NamedServer {
+            meta: ServerMeta::at(HERE, name, (Ipv4Addr::UNSPECIFIED, port).into()),
+            first_session: Mutex::default(),
+            error: Mutex::default(),
+        };
+        let servers = names.iter().zip(1..=u16::MAX).map(server).collect();
+        let connect = ByName(Arc::new(Dialling {
+            servers,
+            dialler: Box::new(dialler),
+            dial_timeout: options.dial_timeout,
+            session,
+        }));
+        let mut settings = router_options(options);
+        settings.pool.idle_max = Duration::MAX;
+        let directory = Directory::new(HERE, "", Order::Balanced, settings.seed).sticky().with_leader_checks();
+        let router = Router::with_policy(directory, connect.clone(), settings, Policy::CONSUL_NAMED);
+        let this = Self { router, connect, maintenance: OnceLock::new() };
+        this.begin_at(0);
+        this
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.names.len()
+    /// Returns the router. Its checks start with the first call, because a client may be built outside a runtime.
+    pub(crate) fn router(&self) -> &Router {
+        self.maintenance.get_or_init(|| {
+            let router = self.router.clone();
+            (self.connect.0.servers.len() > 1).then(|| Task(tokio::spawn(async move { router.run().await })))
+        });
+        &self.router
     }
 
-    /// The server that is tried first, as errors name it.
-    pub(crate) fn preferred(&self) -> Arc<str> {
-        let first = *self.first.lock();
-        self.names.get(first).map_or_else(|| "no server".into(), Arc::clone)
+    fn begin_at(&self, position: usize) {
+        let mut servers: Vec<_> = self.connect.0.servers.iter().map(|server| server.meta.clone()).collect();
+        servers.rotate_left(position);
+        self.router.set_servers(HERE, servers);
     }
 
-    /// The connection in use, or a new one to the first server that can be reached.
-    pub(crate) async fn connection(&self) -> Result<Arc<ServerConnection>, Arc<ConnectError>> {
-        if let Some(connection) = self.alive() {
-            return Ok(connection);
-        }
-        let failures = self.failures.load(Relaxed);
-        let mut dialling = self.dialling.lock().await;
-        if let Some(connection) = self.alive() {
-            return Ok(connection);
-        }
-        // Callers that waited for an attempt which failed share its error.
-        if let (Some(failed), true) = (&dialling.failed, self.failures.load(Relaxed) != failures) {
-            return Err(Arc::clone(failed));
-        }
+    /// Connects to the first server that can be reached.
+    pub(crate) async fn connect(&self) -> Result<(), Arc<ConnectError>> {
+        let dialling = &self.connect.0;
         let mut tried = Vec::new();
-        let first = *self.first.lock();
-        for at in (0..self.count()).map(|i| (first + i) % self.count()) {
-            match RpcSession::dial(self.dial(&self.names[at], Route::RpcMulti), &self.session_options).await {
+        for (position, server) in dialling.servers.iter().enumerate() {
+            match RpcSession::dial(dialling.dial(&server.meta.short_name, Route::RpcMulti), &dialling.session).await {
                 Ok(session) => {
-                    let connection = self.with_leader_checks(at, Arc::new(session));
-                    *self.first.lock() = at;
-                    *self.current.lock() = Some(Arc::clone(&connection));
-                    dialling.failed = None;
-                    tracing::debug!(server = %connection.server, "connected");
-                    return Ok(connection);
+                    *server.first_session.lock() = Some(session);
+                    self.begin_at(position);
+                    return Ok(());
                 }
                 Err(error) => tried.push(error),
             }
         }
-        let error = Arc::new(ConnectError { tried });
-        tracing::debug!(%error, "no connection");
-        dialling.failed = Some(Arc::clone(&error));
-        self.failures.fetch_add(1, Relaxed);
-        Err(error)
+        Err(Arc::new(ConnectError { tried }))
     }
 
-    fn with_leader_checks(&self, at: usize, session: Arc<RpcSession>) -> Arc<ServerConnection> {
-        Arc::new_cyclic(|connection| ServerConnection {
-            server: Arc::clone(&self.names[at]),
-            was_used: AtomicBool::new(false),
-            successor: SetOnce::new(),
-            _leader_checks: (self.count() > 1).then(|| self.check_leader(at, Arc::clone(&session), connection.clone())),
-            session,
+    /// The server that is tried first, as errors name it.
+    pub(crate) fn preferred(&self) -> Arc<str> {
+        let first = self.router.view().into_iter().min_by_key(|view| view.is_left_out).and_then(|view| view.address);
+        first.and_then(|address| self.connect.0.at(address)).map_or("no server", |it| &it.meta.short_name).into()
+    }
+
+    /// Returns the error of every server whose latest dial has failed, or else `last`.
+    pub(crate) fn unreachable(&self, last: &DialError) -> Arc<ConnectError> {
+        let take =
+            |server: &NamedServer| server.error.lock().as_mut().map(|error| std::mem::replace(error, copy(error)));
+        let tried: Vec<_> = self.connect.0.servers.iter().filter_map(take).collect();
+        Arc::new(ConnectError { tried: if tried.is_empty() { vec![copy(last)] } else { tried } })
+    }
+
+    /// Sends further calls to another server than this one, or on a new connection. Calls in flight go on.
+    pub(crate) fn go_elsewhere(&self, name: &str) {
+        let servers = &self.connect.0.servers;
+        if let Some(position) = servers.iter().position(|it| it.meta.short_name == name && *self.preferred() == *name) {
+            self.begin_at(position + 1);
+        }
+        let pool = self.router.pool();
+        pool.sessions().iter().filter(|it| *it.server.name == *name).for_each(|session| pool.remove(&session.server));
+    }
+
+    pub(crate) async fn close(&self) {
+        for server in &self.connect.0.servers {
+            let unused = server.first_session.lock().take();
+            if let Some(session) = unused {
+                session.close().await;
+            }
+        }
+        self.router.pool().close().await;
+    }
+}
+
+impl Dialling {
+    fn at(&self, address: SocketAddr) -> Option<&NamedServer> {
+        self.servers.get(usize::from(address.port()).wrapping_sub(1))
+    }
+
+    async fn dial(&self, name: &str, route: Route) -> Result<Box<dyn Io>, DialError> {
+        dial_within(self.dial_timeout, &*self.dialler, name, route).await
+    }
+}
+
+impl Connect for ByName {
+    fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
+        let first = self.0.at(to.address).and_then(|server| server.first_session.lock().take());
+        Box::pin(async move {
+            let session = match first.filter(|session| !session.is_over()) {
+                Some(session) => session,
+                None => RpcSession::dial(self.open(to, Route::RpcMulti), &self.0.session).await?,
+            };
+            Ok(Arc::new(session) as Arc<dyn Session>)
         })
     }
 
-    /// Starts the task that gives a connection its successor.
-    fn check_leader(&self, current: usize, session: Arc<RpcSession>, connection: Weak<ServerConnection>) -> Task {
-        let names = Arc::clone(&self.names);
-        let dialler = Arc::clone(&self.dialler);
-        let dial_timeout = self.options.dial_timeout;
-        Task(tokio::spawn(async move {
-            // The connection and this task hold one reference to the session each, and so does every call in flight.
-            let is_in_use = || {
-                Arc::strong_count(&session) > 2
-                    || connection.upgrade().is_some_and(|it| it.was_used.swap(false, Relaxed))
+    fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
+        Box::pin(async move {
+            let (result, error) = match self.0.dial(&to.name, route).await {
+                Ok(io) => (Ok(io), None),
+                Err(error) => (Err(Arc::new(copy(&error))), Some(error)),
             };
-            let check = async |at: usize| match at == current {
-                true => cut_off::check_on(&session).await,
-                false => cut_off::check_on(&*cut_off::connect(&*dialler, &names[at], dial_timeout).await?).await,
-            };
-            let successor = cut_off::until_cut_off(names.len(), current, is_in_use, check).await;
-            tracing::info!(server = %names[current], successor = %names[successor], "leaving a server that is cut off from its leader");
-            if let Some(connection) = connection.upgrade() {
-                let _only_set_here = connection.successor.set(successor);
+            if let Some(server) = self.0.at(to.address) {
+                *server.error.lock() = error;
             }
-        }))
+            result
+        })
     }
+}
 
-    /// Connects to the server that is tried first, for one call on this route.
-    pub(crate) async fn alone(&self, route: Route) -> Result<Box<dyn Io>, Arc<ConnectError>> {
-        let unreachable = |tried| Arc::new(ConnectError { tried });
-        if self.names.is_empty() {
-            return Err(unreachable(Vec::new()));
-        }
-        self.dial(&self.preferred(), route).await.map_err(|error| unreachable(vec![error]))
-    }
-
-    async fn dial(&self, server: &str, route: Route) -> Result<Box<dyn Io>, DialError> {
-        dial_within(self.options.dial_timeout, &*self.dialler, server, route).await
-    }
-
-    fn alive(&self) -> Option<Arc<ServerConnection>> {
-        let connection = self.current.lock().clone()?;
-        if let Some(successor) = connection.successor.get() {
-            *self.first.lock() = *successor;
-            self.forget(&connection);
-            return None;
-        }
-        (!connection.session.is_over()).then_some(connection)
-    }
-
-    /// Takes this connection out of use, if it is the current connection; calls on it go on.
-    pub(crate) fn forget(&self, connection: &Arc<ServerConnection>) {
-        let mut current = self.current.lock();
-        if current.as_ref().is_some_and(|used| Arc::ptr_eq(used, connection)) {
-            *current = None;
-        }
-    }
-
-    /// Uses another server than this one from now on, if this one is used; calls on it go on.
-    pub(crate) fn go_elsewhere(&self, server: &str) {
-        let mut first = self.first.lock();
-        if self.names.get(*first).is_some_and(|name| **name == *server) {
-            *first = (*first + 1) % self.count();
-        }
-        drop(first);
-        let mut current = self.current.lock();
-        if current.as_ref().is_some_and(|connection| *connection.server == *server) {
-            *current = None;
-        }
-    }
-
-    /// Closes the connection in use.
-    pub(crate) async fn close(&self) {
-        let connection = self.current.lock().take();
-        if let Some(connection) = connection {
-            connection.session.close().await;
-        }
-    }
+/// Copies an error with its kind and text. A [`ConnectError`] owns its errors, and several calls may fail by one dial.
+fn copy(error: &DialError) -> DialError {
+    let cause = match (&error.cause, error.tls()) {
+        (DialCause::Io(cause), Some(tls)) => io::Error::new(cause.kind(), tls.clone()).into(),
+        (DialCause::Io(cause), None) => io::Error::new(cause.kind(), cause.to_string()).into(),
+        (DialCause::TimedOut(limit), _) => DialCause::TimedOut(*limit),
+        (other, _) => io::Error::other(other.to_string()).into(),
+    };
+    DialError { server: error.server.clone(), step: error.step, cause }
 }

@@ -24,7 +24,6 @@ mod snapshot; // saving and restoring snapshots
 mod tests;
 mod tokens; // token resolution
 mod upstream; // the source of cached replies
-mod watched; // connections that end when their server freezes
 
 pub use cache::{
     ENTRY_IDLE_TTL, FOLLOWED_BYTES_MAX, FOLLOWED_MAX, LAST_REPLIES_BYTES_MAX, LAST_REPLIES_MAX, VIEW_QUERY_BYTES_MAX,

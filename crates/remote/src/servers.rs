@@ -17,10 +17,9 @@ use proconsul_client::changes_nothing;
 use proconsul_mux::Route;
 use proconsul_router::{
     Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
-    PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TRIAL_TIME, TimeLimits,
-    pool::{CLIENT_IDLE_MAX, SILENCE},
+    Policy, PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TimeLimits,
+    pool::{CLIENT_IDLE_MAX, CONNECT_TIMEOUT, SILENCE},
 };
-use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};
 use tokio::{
     sync::watch,
@@ -46,7 +45,7 @@ const PING: Outgoing<'_> = Outgoing {
     body: &[0x80],
     repeatable: true,
     waits: false,
-    timeout: Some(TRIAL_TIME),
+    timeout: Some(CONNECT_TIMEOUT),
     caller: None,
 };
 
@@ -103,7 +102,12 @@ impl Servers {
             seed: random.u64(..),
         };
         Self {
-            router: Router::new(directory.sticky().with_leader_checks(), connect, options),
+            router: Router::with_policy(
+                directory.sticky().with_leader_checks(),
+                connect,
+                options,
+                Policy::CONSUL_AGENT,
+            ),
             datacenter: datacenter.into(),
             limits: Mutex::new(Limits { times: settings.time_limits, bucket: settings.rpc_rate.bucket() }),
             random: Mutex::new(random),
@@ -142,38 +146,32 @@ impl Servers {
         Ok(limits.times)
     }
 
-    /// Makes a call. With [`Persistence::Hold`], the servers are tried in rounds for as long as [`is_worth_a_round`] says.
+    /// Makes a call.
     pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, Failure> {
         let Request { method, body, waits, persistence, deadline } = request;
-        let (times, began) = (self.admit()?, Instant::now());
-        let (limit, repeatable) = (times.of(method, body), changes_nothing(method));
-        let holds = persistence == Persistence::Hold;
-        let round = if holds { Persistence::EachServerOnce } else { persistence };
-        // The hold time of a blocking query counts from its first failure.
-        let (mut held_since, mut rounds) = ((!waits).then_some(began), 0);
-        let error = loop {
-            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            let timeout = limit.into_iter().chain(left).min();
-            let call = Outgoing { method: method.name, body, repeatable, waits, timeout, caller: None };
-            let error = match self.router.call_with(self.any(), call, round).await {
-                Ok(reply) => {
-                    self.set_outage(false);
-                    return Ok(detached(reply));
-                }
-                Err(error) => error,
-            };
-            rounds += 1;
-            let pause = CALL_BACKOFF.pause(rounds, self.random());
-            let held = held_since.get_or_insert_with(Instant::now).elapsed();
-            let goes_on = matches!(&error, RouteError::Call { cause, .. } if is_worth_a_round(cause, repeatable));
-            if !holds || !goes_on || held + pause >= times.hold {
-                break error;
+        let limit = self.admit()?.of(method, body);
+        let began = Instant::now();
+        let timeout = limit.into_iter().chain(deadline.map(|deadline| deadline.saturating_duration_since(began))).min();
+        let call =
+            Outgoing { method: method.name, body, repeatable: changes_nothing(method), waits, timeout, caller: None };
+        let error = match self.router.send(self.any(), call, persistence.into()).await {
+            Ok(reply) => {
+                self.set_outage(false);
+                return Ok(detached(reply));
             }
-            Span::child("pause before retry").instrument(sleep(pause)).await;
+            Err(error) => RouteError::from(error),
         };
         self.failed.increment(1);
         match &error {
-            RouteError::Call { cause: Cause::Answered(_), .. } => self.set_outage(false),
+            RouteError::Call { cause: Cause::Answered(text), .. } => {
+                self.set_outage(false);
+                // A token that is over its own limit must not use up the agent's rate for other tokens.
+                if WireText::is_token_limit(text.as_str().as_bytes())
+                    && let Some(bucket) = &mut self.limits.lock().bucket
+                {
+                    bucket.give_back();
+                }
+            }
             // Connections that are refused cost a caller nothing, so they need no shortcut.
             RouteError::Call { cause: Cause::Frozen(_) | Cause::Dial(_), .. }
                 if persistence == Persistence::EachServerOnce && began.elapsed() >= SILENCE =>
@@ -186,12 +184,10 @@ impl Servers {
         Err(Failure::of(&error))
     }
 
-    /// Pings one server, or the servers in turn until one responds. That server is then the first of the router's list.
-    pub(crate) async fn ping(&self, to: Destination<'_>) -> Result<(), RouteError> {
-        match self.router.call_with(to, PING, Persistence::EachServerOnce).await {
-            Ok(_) | Err(RouteError::Call { cause: Cause::Answered(_), .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
+    /// Pings the servers in turn, and returns true if one responds. That server is then the first of the router's list.
+    async fn ping(&self) -> bool {
+        let result = self.router.send(self.any(), PING, Persistence::EachServerOnce.into()).await;
+        result.err().is_none_or(|error| matches!(error.cause, Cause::Answered(_)))
     }
 
     /// Connects on a route of the port to a server that has just responded to a ping. A frozen server would accept the connection.
@@ -217,7 +213,7 @@ impl Servers {
             while self.is_outage() {
                 failures = failures.saturating_add(1);
                 sleep(self.pause_after(failures, TRIAL_PAUSE_MAX)).await;
-                if self.ping(self.any()).await.is_ok() {
+                if self.ping().await {
                     self.set_outage(false);
                 }
             }
@@ -266,20 +262,6 @@ impl Upstream for Servers {
     }
 }
 
-/// True if a call that every server has failed is made again after a pause.
-///
-/// A refused connection or certificate is reported at once, as Consul's agent does. A write is sent again only if it was never sent, if a
-/// server's rate limiter rejected it unread, or if it found no leader.
-fn is_worth_a_round(cause: &Cause, is_repeatable: bool) -> bool {
-    match cause {
-        _ if cause.is_refused() || cause.is_datacenter_down() => false,
-        Cause::Answered(text) if *text == WireText::RATE_LIMITED => true,
-        // No other server of this datacenter would do better.
-        Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER => false,
-        _ => (is_repeatable || cause.is_unsent() || cause.is_no_leader()) && cause.advice(Operation::Read).may_retry(),
-    }
-}
-
 impl Failure {
     pub(crate) fn transient(text: WireText) -> Self {
         Self { error: CallError::Failed(String::from(text).into()), is_transient: true }
@@ -301,6 +283,7 @@ impl Failure {
     pub(crate) fn of_forwarded(error: CallError) -> Self {
         let text = error.to_string();
         let is_transient = NOT_FORWARDED.iter().any(|phrase| text.contains(phrase))
+            || WireText::is_token_limit(text.as_bytes())
             || Cause::Answered(WireText::other(text)).advice(Operation::Read).may_retry();
         // An ACL error quotes names that a user chose, which may contain any phrase.
         Self { is_transient: is_transient && !error.kind().is_acl_error(), error }

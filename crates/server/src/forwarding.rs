@@ -27,14 +27,18 @@ use proconsul_client::{Cause, Options, changes_nothing, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
-use proconsul_router::{Destination, waits_for_news};
+use proconsul_router::{
+    Destination, NoRoute, Persistence, Policy,
+    engine::{Attempts, Next, Remaining, RetryBudget, Rules, Verdict},
+    waits_for_news,
+};
 use proconsul_services::{
     Failure, ForwardTarget, Leadership,
     acl::Resolver,
     call::{Attempt, Forwarding, Methods},
 };
 use proconsul_trace::Span;
-use proconsul_types::{Advice, CallInfo, Operation, WireText};
+use proconsul_types::{CallInfo, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
@@ -49,11 +53,8 @@ pub(crate) use self::{
 /// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
-/// Time that a former leader has to respond to a write, once the hold time is over.
+/// Time that a former leader has to respond to a read, and to a write once the hold time is over.
 const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
-
-/// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
-const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
 
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
@@ -73,21 +74,18 @@ pub(crate) enum SendError {
 }
 
 impl SendError {
-    /// Decides whether the call is sent again. A write is sent again only if it surely changed nothing.
-    fn advice(&self, is_read: bool) -> Advice {
-        let text = match self {
-            Self::UnknownDatacenter => return Advice::Report,
-            Self::NotSent(_) => return Advice::TryLater,
-            Self::Failed(fault) => fault.text.to_string(),
+    fn verdict(&self) -> Verdict {
+        let cause = match self {
+            Self::NotSent(_) => return Verdict::UNSENT,
+            Self::UnknownDatacenter => Cause::NoRoute(NoRoute::NoPath),
+            Self::Failed(fault) => Cause::Answered(WireText::other(fault.text.to_string())),
         };
-        if NOT_LEADING.iter().any(|end| text.ends_with(end)) {
-            return Advice::TryLater;
-        }
-        let cause = Cause::Answered(WireText::other(text));
-        if cause.is_datacenter_down() {
-            return Advice::Report;
-        }
-        cause.advice(if is_read { Operation::Read } else { Operation::Write })
+        Policy::CONSUL_LEADER.judge(&cause)
+    }
+
+    /// The error of a broken connection.
+    fn lost() -> Self {
+        Self::Failed(WireText::error_making_call(&WireText::other("EOF")).into())
     }
 }
 
@@ -130,6 +128,7 @@ pub(crate) struct Forwarder {
     pub(crate) datacenter: GoStr,
     /// Time limits of calls, and the time for which one waits for a leader. A reload changes them.
     pub(crate) options: parking_lot::RwLock<Options>,
+    pub(crate) retry_budget: parking_lot::Mutex<RetryBudget>,
 }
 
 /// The innermost net/rpc service: it tries a call on this server, and forwards it if it must be.
@@ -186,57 +185,85 @@ impl Forwarder {
 
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
     async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
-        let options = self.options.read().clone();
-        let mut held_until = None;
-        let mut failures = 0;
-        let datacenter = self.datacenter.to_str_lossy();
+        let Options { hold, backoff, random, .. } = *self.options.read();
+        let now = || Instant::now().into_std();
+        let began = now();
+        let rules = Rules {
+            is_repeatable: call.is_read(),
+            waits: call.waits,
+            persistence: Persistence::Hold,
+            hold,
+            fills_hold: true,
+            backoff,
+        };
+        let mut attempts = Attempts::new(rules, began);
+        self.retry_budget.lock().deposit();
+        let mut is_retry = false;
         loop {
             let leader = self.leader();
-            let began = Instant::now();
-            let (advice, failure) = match &leader {
+            let (verdict, failure) = match &leader {
                 _ if self.leadership.leads() => {
                     match methods.attempt(Call { info: call.info, body: &call.body }).outcome().await {
-                        Err(Failure::Forward(ForwardTarget::Leader)) => (Advice::TryLater, Failure::NOT_LEADER),
+                        Err(Failure::Forward(ForwardTarget::Leader)) => (Verdict::UNSENT, Failure::NOT_LEADER),
                         handled => return handled,
                     }
                 }
                 Ok(address) => {
-                    let to = Destination::Server { datacenter: &datacenter, address: *address };
-                    let sent = tokio::select! {
-                        biased;
-                        sent = self.servers.send(to, call) => sent,
-                        lost = self.write_lost(&leader, options.hold), if !call.is_read() => Err(lost),
-                    };
+                    let sent = self.send_until_deposed(*address, call, hold).await;
+                    if is_retry {
+                        self.retry_budget.lock().retried(sent.is_ok(), now());
+                    }
                     match sent {
                         Ok(body) => return Ok(reply(body)),
-                        Err(error) => (error.advice(call.is_read()), error.into()),
+                        Err(error) => (error.verdict(), error.into()),
                     }
                 }
-                Err(unknown) => (Advice::TryLater, unknown.clone()),
+                Err(unknown) => (Verdict::UNSENT, unknown.clone()),
             };
-            let now = Instant::now();
-            // A blocking query that has waited at a leader since its last failure gets a new hold time.
-            held_until.take_if(|_| call.waits && now > began + options.hold * 2);
-            let left = held_until.get_or_insert(now + options.hold).saturating_duration_since(now);
-            if advice == Advice::Report || left.is_zero() {
-                return Err(failure);
+            is_retry = true;
+            let mut next = attempts.failed(verdict, Remaining::Tried, now(), random());
+            loop {
+                let Next::TryLater(after) = next else { return Err(failure) };
+                tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
+                let pause = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
+                let has_changed = pause.instrument(timeout(after, self.leader_differs_from(&leader))).await.is_ok();
+                // The budget protects a leader that fails calls. Its successor has not seen this call.
+                if attempts.is_within_budget(|| has_changed || self.retry_budget.lock().withdraw(began, now())) {
+                    break;
+                }
+                next = attempts.pause(now(), random());
             }
-            // The last pause is cut short, so that an election which ends late in the hold time still serves the call.
-            failures += 1;
-            let after = options.backoff.pause(failures, (options.random)()).min(left);
-            tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
-            let pause = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
-            let _unchanged = pause.instrument(timeout(after, self.leader_differs_from(&leader))).await;
         }
     }
 
-    /// Resolves when a write should stop waiting for a leader that has been deposed since. A lost machine closes no connection, so the
-    /// write would otherwise wait for yamux's keepalive. It may have been applied, and gets the error of a broken connection.
-    async fn write_lost(&self, leader: &Result<SocketAddr, Failure>, hold: Duration) -> SendError {
-        sleep(hold).await;
-        Box::pin(self.leader_differs_from(leader)).await;
-        sleep(FORMER_LEADER_GRACE).await;
-        SendError::Failed(WireText::error_making_call(&WireText::other("EOF")).into())
+    /// Makes one attempt, which stops waiting once its leader has been deposed, because a lost machine closes no connection. A read leaves
+    /// as soon as there is a successor. A write may have been applied, so it first waits for the hold time.
+    async fn send_until_deposed(
+        &self,
+        address: SocketAddr,
+        call: &ForwardedCall,
+        hold: Duration,
+    ) -> Result<Bytes, SendError> {
+        let deposed = async {
+            if call.is_read() {
+                sleep(FORMER_LEADER_GRACE).await;
+                let mut known = Ok(address);
+                while known.as_ref().ok().is_none_or(|leader| *leader == address) {
+                    Box::pin(self.leader_differs_from(&known)).await;
+                    known = self.leader();
+                }
+            } else {
+                sleep(hold).await;
+                Box::pin(self.leader_differs_from(&Ok(address))).await;
+                sleep(FORMER_LEADER_GRACE).await;
+            }
+        };
+        let datacenter = self.datacenter.to_str_lossy();
+        tokio::select! {
+            biased;
+            sent = self.servers.send(Destination::Server { datacenter: &datacenter, address }, call) => sent,
+            () = deposed => Err(SendError::lost()),
+        }
     }
 
     /// Waits until [`leader`](Self::leader) has another result than `known`.

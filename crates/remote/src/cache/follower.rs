@@ -141,7 +141,7 @@ impl<'a> Follower<'a> {
         }
         let max_query_time = wait.into();
         let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
-        let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::Once };
+        let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::UntilFailure };
         let reply = self.state.flights.call(self.key, &options, persistence).await?;
         // The reply is a slice of the connection's buffer, which the cache must not keep alive.
         self.publish(Bytes::copy_from_slice(&reply), index_of(&reply), 0).await

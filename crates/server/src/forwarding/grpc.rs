@@ -1,18 +1,15 @@
 //! gRPC calls for other datacenters: one channel for each, on the server port.
-use std::{collections::HashMap, convert::Infallible, time::Duration};
+use std::{collections::HashMap, convert::Infallible};
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use parking_lot::Mutex;
-use proconsul_client::grpc::{AnyServer, GrpcChannel, GrpcOptions};
+use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
 use proconsul_grpc::{OtherDatacenters, UnknownDatacenter};
-use proconsul_router::{Backoff, Router};
+use proconsul_router::Router;
 use proconsul_types::WireText;
 use tonic::{Status, body::Body};
 use tower_service::Service;
-
-/// Pauses between attempts to connect. They stay short, because the router fails at once while a datacenter is down.
-const REDIAL: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(1) };
 
 /// Channels to the datacenters that the router knows.
 pub(crate) struct GrpcDatacenters {
@@ -35,8 +32,8 @@ impl GrpcDatacenters {
         }
         let new = || {
             // The caller decides on retries: its stream begins anew.
-            let options = GrpcOptions { retries: false, redial: REDIAL, ..GrpcOptions::default() };
-            GrpcChannel::new(datacenter, AnyServer::new(self.router.clone()), options)
+            let options = GrpcOptions { retries: false, ..GrpcOptions::default() };
+            self.router.consul_grpc(datacenter, options)
         };
         Some(channels.entry(datacenter.into()).or_insert_with(new).clone())
     }

@@ -92,6 +92,7 @@ fn server_with(
     let methods = Arc::new(methods);
     let others = Arc::new(Script::default());
     let forwarder = Forwarder {
+        retry_budget: Mutex::default(),
         raft: None,
         acl: None,
         servers: Arc::clone(&others) as _,

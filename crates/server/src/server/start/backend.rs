@@ -55,6 +55,7 @@ impl Backend {
                 acl: services.features.acl.enabled.then(|| Arc::clone(&services.acl)),
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(config).into(),
+                retry_budget: Default::default(),
             })
         });
         let entry = ServerBackend::connect(&methods, forwarder.clone().map(|it| it as Arc<dyn Forwarding>).as_ref());

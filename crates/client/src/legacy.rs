@@ -1,27 +1,14 @@
-//! Retry policy of a call.
+//! Superseded items. The product does not use them.
+#![allow(deprecated, reason = "they use each other")]
 use std::time::Duration;
 
-use proconsul_types::{Advice, MethodRow, Operation};
+use proconsul_types::Advice;
 
 use crate::{Backoff, Options};
 
-/// Operation that a call counts as when a retry is decided: a read only if it cannot have changed anything. A method that the rate
-/// limiter counts among the reads but that writes to the log is a write here.
-pub fn retried_as(row: &MethodRow) -> Operation {
-    match row.operation {
-        Operation::Read if row.changes_nothing() => Operation::Read,
-        Operation::Exempt => Operation::Exempt,
-        _ => Operation::Write,
-    }
-}
-
-/// Returns [`MethodRow::changes_nothing`].
-pub fn changes_nothing(row: &MethodRow) -> bool {
-    row.changes_nothing()
-}
-
 /// Decision after an attempt that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "`Client` and `proconsul_router::Router` retry by themselves"]
 pub enum Next {
     /// Make the call again.
     Again {
@@ -36,6 +23,7 @@ pub enum Next {
 
 /// Retry state of one call. Pure: the caller passes the time and the random numbers.
 #[derive(Clone, Debug)]
+#[deprecated = "`Client` and `proconsul_router::Router` retry by themselves"]
 pub struct Retries {
     backoff: Backoff,
     hold: Duration,
@@ -81,8 +69,6 @@ impl Retries {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_structs::METHODS;
-
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
@@ -131,22 +117,5 @@ mod tests {
         assert_eq!(attempts, 7, "after 50 ms, 100 ms, … 1.6 s, and 2 s");
         let mut never = Retries::new(&Options { hold: Duration::ZERO, ..Options::default() }, 3);
         assert_eq!(never.failed(Advice::AskAnother, Duration::ZERO, 0), Next::GiveUp);
-    }
-
-    #[test]
-    fn no_method_that_writes_is_retried_as_a_read() {
-        let row = |name: &str| METHODS.iter().find(|row| row.name == name).expect("a row");
-        for row in METHODS.iter().filter(|row| retried_as(row) == Operation::Read) {
-            assert!(row.raft.is_empty() && row.operation == Operation::Read, "{}", row.name);
-        }
-        assert_eq!(retried_as(row("KVS.Get")), Operation::Read);
-        assert_eq!(retried_as(row("KVS.Apply")), Operation::Write);
-        assert_eq!(retried_as(row("ACL.BootstrapTokens")), Operation::Write, "it has the options of a query");
-        assert_eq!(retried_as(row("Status.Ping")), Operation::Exempt);
-        for (name, expected) in
-            [("KVS.Get", true), ("Status.Leader", true), ("KVS.Apply", false), ("ACL.BootstrapTokens", false)]
-        {
-            assert_eq!(changes_nothing(row(name)), expected, "{name}");
-        }
     }
 }

@@ -1,0 +1,41 @@
+//! Which methods may be called twice.
+use proconsul_types::{MethodRow, Operation};
+
+/// Operation that a call counts as when a retry is decided: a read only if it cannot have changed anything. A method that the rate
+/// limiter counts among the reads but that writes to the log is a write here.
+pub fn retried_as(row: &MethodRow) -> Operation {
+    match row.operation {
+        Operation::Read if row.changes_nothing() => Operation::Read,
+        Operation::Exempt => Operation::Exempt,
+        _ => Operation::Write,
+    }
+}
+
+/// Returns [`MethodRow::changes_nothing`].
+pub fn changes_nothing(row: &MethodRow) -> bool {
+    row.changes_nothing()
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_structs::METHODS;
+
+    use super::*;
+
+    #[test]
+    fn no_method_that_writes_is_retried_as_a_read() {
+        let row = |name: &str| METHODS.iter().find(|row| row.name == name).expect("a row");
+        for row in METHODS.iter().filter(|row| retried_as(row) == Operation::Read) {
+            assert!(row.raft.is_empty() && row.operation == Operation::Read, "{}", row.name);
+        }
+        assert_eq!(retried_as(row("KVS.Get")), Operation::Read);
+        assert_eq!(retried_as(row("KVS.Apply")), Operation::Write);
+        assert_eq!(retried_as(row("ACL.BootstrapTokens")), Operation::Write, "it has the options of a query");
+        assert_eq!(retried_as(row("Status.Ping")), Operation::Exempt);
+        for (name, expected) in
+            [("KVS.Get", true), ("Status.Leader", true), ("KVS.Apply", false), ("ACL.BootstrapTokens", false)]
+        {
+            assert_eq!(changes_nothing(row(name)), expected, "{name}");
+        }
+    }
+}
