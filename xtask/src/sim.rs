@@ -5,15 +5,16 @@ use crate::run::{command, succeed};
 
 /// Help text of `cargo xtask sim`.
 const USAGE: &str = "\
-cargo xtask sim [router|raft] [--seeds N] [--from N]
+cargo xtask sim [router|rpc|raft] [--seeds N] [--from N]
 
   router      calls go to 25 servers in 5 datacenters while these stop, freeze, or cannot be reached
+  rpc         clients and servers of both RPC systems meet slow links, freezes, cuts, restarts and changing lists
   raft        3 or 5 servers replicate writes through crashes, bad disks, partitions and changes of servers
   --seeds N   number of runs (default 10000)
   --from N    seed of the first run (default 0)
 
-Without a name both run. A run that breaks a promise prints its seed and what happened in it; for raft, SIM_LOG=debug adds the
-servers' logs. `cargo test` makes 1000 runs of each.";
+Without a name all run. A run that breaks a promise prints its seed and what happened in it; for raft, SIM_LOG=debug adds the
+servers' logs. `cargo test` makes a few hundred to 1000 runs of each.";
 
 /// Number of runs without `--seeds`.
 const SEEDS_DEFAULT: u64 = 10_000;
@@ -21,8 +22,9 @@ const SEEDS_DEFAULT: u64 = 10_000;
 const SEEDS_AT_ONCE: u64 = 10_000;
 
 /// Name, test binary, test and cargo profile of each simulation.
-const SIMULATIONS: [(&str, &str, &str, &str); 2] = [
+const SIMULATIONS: [(&str, &str, &str, &str); 3] = [
     ("router", "it", "simulation::calls_survive_faults", "test"),
+    ("rpc", "it", "simulation::calls_keep_their_invariants", "test"),
     ("raft", "simulation", "clusters_survive_faults", "sim"),
 ];
 

@@ -5,6 +5,7 @@ mod builders; // mistakes that the builders reject
 mod calls; // net/rpc calls, and what their errors say
 mod coding; // large and slow messages
 mod compile_errors; // mistakes in a service's declaration
+mod engine; // balancing, suspicion and retries, over simulated links
 mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test
 mod go; // a Go client and a Go server

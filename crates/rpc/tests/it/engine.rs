@@ -1,0 +1,8 @@
+//! The engine of a client: real clients and servers of both RPC systems, joined by simulated links on a virtual clock.
+mod balance; // policies, lists and health
+mod link; // a network that delays, throttles, freezes and cuts
+mod outcomes; // what errors say about a call
+mod simulation; // seeded runs, and their invariants
+mod slow; // slow and frozen servers
+mod watches; // blocking queries
+mod world; // the servers, and the record of their handlers

@@ -1,0 +1,121 @@
+//! The choice of a server for each call: policies, changing lists, and health.
+use std::collections::BTreeSet;
+
+use proconsul_rpc::{Balance, Client};
+use tokio::time::sleep;
+use tonic_health::ServingStatus;
+
+use super::world::*;
+
+/// Returns how many of 30 calls each server has got.
+async fn shares(client: &Client, system: System, job: Job) -> [usize; 3] {
+    let mut shares = [0; 3];
+    for _ in 0..30 {
+        shares[job.clone().send(client, system).await.unwrap()] += 1;
+    }
+    shares
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_policy_spreads_the_calls_of_both_systems() {
+    for system in SYSTEMS {
+        let world = World::new(3).await;
+        world.list(&[1, 0, 2]);
+        let of =
+            async |balance, job| shares(&world.builder().balance(balance).build().await.unwrap(), system, job).await;
+        assert_eq!(of(Balance::RoundRobin, Job::write(0)).await, [10, 10, 10]);
+        assert_eq!(of(Balance::FirstListed, Job::read(0)).await, [0, 30, 0]);
+        assert!(of(Balance::default(), Job::write(0)).await.contains(&30));
+        assert!(!of(Balance::default(), Job::read(0)).await.contains(&0));
+        world.machines[2].link.send_modify(|link| link.round_trip = MS * 100);
+        assert!(matches!(of(Balance::LatencyAndLoad, Job::write(0)).await, [1..30, 1..30, 0 | 1]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_moves_only_when_its_server_leaves() {
+    let world = World::new(3).await;
+    let servers = async || {
+        let client = world.client().await;
+        let send = |key: u8| Job::write(0).send_on(client.channel().with_key([key]), None);
+        futures_util::future::try_join_all((0..30).map(send)).await.unwrap()
+    };
+    let before = servers().await;
+    assert_eq!(BTreeSet::from_iter(&before).len(), 3);
+    world.list(&[1, 0]);
+    assert!(before.iter().zip(servers().await).all(|(before, after)| *before == after || *before == 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_stay_with_a_healthy_server_through_hours_timeouts_and_new_lists() {
+    let world = World::new(3).await;
+    let client = world.client().await;
+    let first = Job::write(0).send(&client, System::NetRpc).await.unwrap();
+    for system in SYSTEMS.repeat(10) {
+        assert!(Job::write(100_000).send(&client, System::NetRpc).await.is_err());
+        world.list(&[2, 1, 0]);
+        sleep(SECOND * 300).await;
+        assert_eq!(Job::write(0).send(&client, system).await.unwrap(), first);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_writes_of_many_clients_are_spread_over_listed_servers() {
+    fastrand::seed(1);
+    let world = World::new(3).await;
+    let mut used = BTreeSet::new();
+    for _ in 0..30 {
+        let client = world.connecting().servers((0..3).map(address)).build().await.unwrap();
+        used.insert(Job::write(0).send(&client, System::NetRpc).await.unwrap());
+    }
+    assert_eq!(used.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_or_stopping_server_behind_a_proxy_finishes_its_calls_and_gets_no_new_one() {
+    for (system, stops) in SYSTEMS.into_iter().flat_map(|system| [(system, true), (system, false)]) {
+        let world = World::new(2).await;
+        world.set_links(|link| link.has_proxy = true);
+        let client = world.builder().balance(Balance::FirstListed).build().await.unwrap();
+        let leave = async || {
+            if stops {
+                world.machines[0].stop()
+            } else {
+                world.list(&[1])
+            }
+            sleep(MS).await;
+            assert_eq!(Job::write(0).send(&client, system).await.unwrap(), 1);
+        };
+        assert_eq!(meanwhile(Job::write(2000).send(&client, system), SECOND, leave).await.unwrap(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_list_holds_calls_also_at_the_start() {
+    for system in SYSTEMS {
+        let world = World::new(1).await;
+        world.list(&[]);
+        let client = world.client().await;
+        let (result, time) =
+            timed(meanwhile(Job::write(0).send(&client, system), SECOND * 4, async || world.list(&[0]))).await;
+        assert!(result.is_ok() && time < MS * 4010, "{result:?} after {time:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_is_not_serving_is_avoided_while_another_one_serves() {
+    for (system, service) in [(System::Grpc, ""), (System::Grpc, "hashicorp.consul.dns.DNSService")] {
+        let world = World::new(3).await;
+        let client = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
+        let report = async |number: usize, status| {
+            let health = world.machines[number].state.lock().server.as_ref().unwrap().health().clone();
+            health.set_service_status(service, status).await;
+            shares(&client, system, Job::write(50)).await;
+            shares(&client, system, Job::write(0)).await
+        };
+        assert_eq!(report(0, ServingStatus::NotServing).await, [0, 15, 15]);
+        assert_eq!(report(1, ServingStatus::NotServing).await, [0, 0, 30]);
+        report(2, ServingStatus::NotServing).await;
+        assert_eq!(report(0, ServingStatus::Serving).await, [30, 0, 0]);
+    }
+}

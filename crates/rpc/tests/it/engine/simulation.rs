@@ -1,0 +1,341 @@
+//! Seeded runs of calls and a watch through random faults. `cargo xtask sim rpc` runs more of them.
+use std::{env, sync::Arc, time::Duration};
+
+use fastrand::Rng;
+use parking_lot::Mutex;
+use proconsul_rpc::{Balance, CallError, Client};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::world::*;
+
+/// Runs of `cargo test`.
+const SEEDS: u64 = 400;
+/// Time in which calls begin and faults happen.
+const FAULTS_MILLIS: u32 = 3000;
+/// Time that a caller waits, unless it is an impatient one.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Invariant {
+    NotRunMeansNoHandlerRan,
+    WriteRunsAtMostOnce,
+    SlowServerGetsOneRun,
+    RepeatableCallFindsHealthyServer,
+    GoneServerGetsNoCall,
+    RetriesStayWithinBudget,
+    WatchEndsOnCurrentValue,
+    HandlersGoWithTheirCaller,
+}
+
+/// Deliberate bugs of a client, put around the engine. Each has to break one invariant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    TrustsErrorTexts,
+    RepeatsWrites,
+    FixedTimeout,
+    NoFailover,
+    IgnoresLists,
+    RetriesWithoutBudget,
+    WatchStopsAtError,
+    DetachesCalls,
+}
+
+/// The faults of a run, which decide what can be expected of its calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Weather {
+    /// Anything happens to any server.
+    Chaos,
+    /// The only server is slow, and pauses.
+    Slow,
+    /// Server 0 stays listed and healthy, however distant.
+    OneHealthy,
+    /// Every handler loses its connection.
+    AllFail,
+}
+
+#[derive(Debug)]
+struct Call {
+    id: usize,
+    is_repeatable: bool,
+    began: Instant,
+    /// The caller waits for the result.
+    is_patient: bool,
+    /// `None`: the caller has gone.
+    result: Option<Result<usize, CallError>>,
+}
+
+type Violation = (Invariant, String);
+
+struct Simulation {
+    world: World,
+    weather: Weather,
+    bug: Option<Bug>,
+    random: Rng,
+    log: Vec<String>,
+    index: u64,
+}
+
+fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
+    // The client takes its own seeds from this thread's generator.
+    fastrand::seed(seed);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(async {
+        let mut random = Rng::with_seed(seed);
+        let (weather, servers) = match seed % 100 {
+            0 => (Weather::AllFail, random.u8(1..=2)),
+            number if number % 4 == 1 => (Weather::Slow, 1),
+            number if number % 4 == 2 => (Weather::OneHealthy, random.u8(2..=3)),
+            _ => (Weather::Chaos, random.u8(1..=3)),
+        };
+        let mut simulation =
+            Simulation { world: World::new(servers).await, weather, bug, random, log: Vec::new(), index: 0 };
+        let result = simulation.run().await;
+        result.map_err(|(invariant, seen)| (invariant, format!("{seen}\n{weather:?}\n{}", simulation.log.join("\n"))))
+    })
+}
+
+impl Simulation {
+    async fn run(&mut self) -> Result<(), Violation> {
+        let began = Instant::now();
+        if self.weather == Weather::AllFail {
+            self.world.machines.iter().for_each(|machine| machine.state.lock().crashes = true);
+        } else {
+            (0..self.world.machines.len()).for_each(|number| self.change_link(number));
+        }
+        let client = self.client().await;
+        let systems = self.random.choice([&SYSTEMS[..1], &SYSTEMS[1..], &SYSTEMS[..]]).unwrap();
+        let watched = (systems[0] == System::NetRpc && self.random.u8(..3) == 0).then(|| self.watch(&client));
+        let count = if self.weather == Weather::AllFail { 10 } else { self.random.usize(1..=4) };
+        let tasks: Vec<_> =
+            (0..count).map(|id| tokio::spawn(self.call(id, client.clone(), systems[id % systems.len()]))).collect();
+        let faults = if self.weather == Weather::AllFail { 0 } else { self.random.u32(1..=4) };
+        for _ in 0..faults {
+            sleep(MS * self.random.u32(..FAULTS_MILLIS / faults)).await;
+            self.log.push(format!("at {:?}:", began.elapsed()));
+            self.fault().await;
+            self.change_value();
+        }
+        if self.weather != Weather::OneHealthy {
+            sleep(MS * self.random.u32(..if self.weather == Weather::Slow { 1500 } else { 9000 })).await;
+            self.log.push(format!("thaw at {:?}", began.elapsed()));
+            self.world.set_links(|link| link.is_frozen = false);
+        }
+        let mut calls = Vec::new();
+        for task in tasks {
+            calls.push(task.await.unwrap());
+        }
+        let duration = began.elapsed();
+
+        // Requests that a frozen link has held arrive now, and count as runs.
+        self.world.set_links(|link| link.is_frozen = false);
+        sleep(SECOND * 3).await;
+        let are_gone = eventually(|| self.world.running() == 0).await;
+        require(are_gone, Invariant::HandlersGoWithTheirCaller, &calls)?;
+        calls.iter().try_for_each(|call| self.check(call))?;
+        // A fifth of the calls, the floor of 10, and its refill of one a second.
+        let budget = count / 5 + 10 + duration.as_secs() as usize;
+        require(
+            self.world.runs().len() <= count + budget,
+            Invariant::RetriesStayWithinBudget,
+            &self.world.runs().len(),
+        )?;
+        match watched {
+            Some(items) => self.check_watch(&items).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn client(&mut self) -> Client {
+        let policies = [Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
+        let balance = self.random.choice(policies).unwrap();
+        self.log.push(format!("{balance:?}"));
+        let builder = match self.bug {
+            Some(Bug::FixedTimeout) => self.world.builder().timeout(MS * 750),
+            Some(Bug::NoFailover) => self.world.builder().hold(Duration::ZERO),
+            Some(Bug::IgnoresLists) => self.world.connecting().servers((0..self.world.machines.len()).map(address)),
+            _ => self.world.builder(),
+        };
+        builder.balance(balance).build().await.unwrap()
+    }
+
+    fn call(&mut self, id: usize, client: Client, system: System) -> impl Future<Output = Call> + use<> {
+        let Self { random, bug, weather, .. } = self;
+        let bug = *bug;
+        let is_patient = random.u8(..6) > 0;
+        let is_repeatable = *weather == Weather::AllFail || random.bool();
+        let delay = MS * random.u32(..FAULTS_MILLIS);
+        let patience = if is_patient { PATIENCE } else { MS * random.u32(..3000) };
+        let job = Job {
+            id,
+            is_repeatable: is_repeatable || bug == Some(Bug::RepeatsWrites),
+            millis: if is_patient { random.choice([1, 300, 2000]).unwrap() } else { 3_600_000 },
+            error: PASSED_ON.get(random.usize(..PASSED_ON.len() * 4)).map(|text| (*text).to_owned()),
+            padding: "x".repeat(if random.u8(..12) == 0 { 30_000 } else { 0 }),
+        };
+        self.log.push(format!("call {id} at {delay:?}: {system:?}, {} ms, {} bytes", job.millis, job.padding.len()));
+        let send = async move {
+            if bug == Some(Bug::RetriesWithoutBudget) {
+                for _ in 0..8 {
+                    drop(timeout(MS * 100, job.clone().send(&client, system)).await);
+                }
+            }
+            job.send(&client, system).await.map_err(|error| match error {
+                CallError::Failed(text) if bug == Some(Bug::TrustsErrorTexts) && text.contains("refused") => {
+                    CallError::NotRun(text.into())
+                }
+                error => error,
+            })
+        };
+        let send = Box::pin(send);
+        async move {
+            sleep(delay).await;
+            let began = Instant::now();
+            let result = match bug {
+                Some(Bug::DetachesCalls) => timeout(patience, tokio::spawn(send)).await.map(Result::unwrap),
+                _ => timeout(patience, send).await,
+            };
+            Call { id, is_repeatable, began, is_patient, result: result.ok() }
+        }
+    }
+
+    /// Starts a watch, and returns its items so far. `None` stands for an error.
+    fn watch(&self, client: &Client) -> Arc<Mutex<Vec<Option<u64>>>> {
+        let items = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&items);
+        let mut changes = watch_value(client);
+        let stops = self.bug == Some(Bug::WatchStopsAtError);
+        tokio::spawn(async move {
+            while !(stops && seen.lock().contains(&None)) {
+                let item = changes.changed().await.ok();
+                seen.lock().push(item);
+            }
+        });
+        items
+    }
+
+    fn change_link(&mut self, number: usize) {
+        let longest = self.random.choice([1, 1, 50, 1000, 5000]).unwrap();
+        self.world.machines[number].link.send_modify(|link| {
+            link.round_trip = MS * self.random.u32(longest / 2..=longest);
+            link.bytes_per_second = (self.random.u8(..5) == 0).then(|| self.random.u32(16_000..100_000));
+            link.has_proxy = self.random.u8(..3) == 0;
+            self.log.push(format!("server {number}: {link:?}"));
+        });
+    }
+
+    /// Gives the watched value its next index, on some of the replicas.
+    fn change_value(&mut self) {
+        self.index += 1;
+        for machine in self.world.machines.iter().filter(|_| self.random.bool()) {
+            machine.value.set_at(self.index, self.index);
+        }
+    }
+
+    async fn fault(&mut self) {
+        const FAULTS: [&str; 8] = ["link", "freeze", "cut", "kill", "stop", "restart", "list", "refuse"];
+        let (first, kinds) = match self.weather {
+            Weather::Slow => (0, 2),
+            Weather::OneHealthy => (1, 7),
+            Weather::Chaos | Weather::AllFail => (0, 8),
+        };
+        let servers = self.world.machines.len();
+        let number = self.random.usize(first..servers);
+        let machine = Arc::clone(&self.world.machines[number]);
+        let fault = FAULTS[self.random.usize(..kinds)];
+        self.log.push(format!("server {number}: {fault}"));
+        match fault {
+            "link" => self.change_link(number),
+            "freeze" => machine.freeze(true),
+            "cut" => machine.cut(),
+            "kill" => machine.kill(),
+            "stop" => machine.stop(),
+            "restart" => machine.start().await,
+            "refuse" => machine.state.lock().refuses = true,
+            _ => {
+                let listed: Vec<_> = (0..servers).filter(|number| *number < first || self.random.bool()).collect();
+                self.log.push(format!("{listed:?}"));
+                self.world.list(&listed);
+            }
+        }
+    }
+
+    fn check(&self, call: &Call) -> Result<(), Violation> {
+        let runs: Vec<_> = self.world.runs().into_iter().filter(|run| run.job == call.id).collect();
+        let require = |holds, invariant| require(holds, invariant, &(call, &runs));
+        require(
+            runs.is_empty() || !matches!(call.result, Some(Err(CallError::NotRun(_)))),
+            Invariant::NotRunMeansNoHandlerRan,
+        )?;
+        require(runs.len() <= 1 || call.is_repeatable, Invariant::WriteRunsAtMostOnce)?;
+        require(
+            runs.iter().all(|run| run.gone_since.is_none_or(|gone| call.began <= gone)),
+            Invariant::GoneServerGetsNoCall,
+        )?;
+        let is_answered = matches!(call.result, Some(Ok(_) | Err(CallError::Failed(_))));
+        match self.weather {
+            Weather::Slow if call.is_patient => {
+                require(is_answered && runs.len() == 1, Invariant::SlowServerGetsOneRun)
+            }
+            Weather::OneHealthy if call.is_patient && call.is_repeatable => {
+                require(is_answered, Invariant::RepeatableCallFindsHealthyServer)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends all faults, and lets the replicas catch up.
+    async fn check_watch(&self, items: &Mutex<Vec<Option<u64>>>) -> Result<(), Violation> {
+        for machine in &self.world.machines {
+            machine.value.set_at(self.index, self.index);
+            machine.state.lock().refuses = false;
+            if machine.state.lock().server.is_none() {
+                machine.start().await;
+            }
+        }
+        self.world.list(&Vec::from_iter(0..self.world.machines.len()));
+        let is_current = eventually(|| items.lock().last() == Some(&Some(self.index))).await;
+        let items = items.lock();
+        require(is_current && items.iter().flatten().is_sorted(), Invariant::WatchEndsOnCurrentValue, &*items)
+    }
+}
+
+/// Returns true if the condition holds within 40 s, which is less than any handler's deadline.
+async fn eventually(holds: impl Fn() -> bool) -> bool {
+    let wait = async {
+        while !holds() {
+            sleep(SECOND).await;
+        }
+    };
+    timeout(SECOND * 40, wait).await.is_ok()
+}
+
+fn require(holds: bool, invariant: Invariant, seen: &dyn std::fmt::Debug) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err((invariant, format!("{seen:?}"))) }
+}
+
+#[test]
+fn calls_keep_their_invariants() {
+    let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
+    let from = number("SIM_FROM").unwrap_or(0);
+    let seeds = from..from + number("SIM_SEEDS").unwrap_or(SEEDS);
+    let report =
+        |seed| run(seed, None).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
+    let violations: String = seeds.filter_map(report).take(5).collect();
+    assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
+}
+
+#[test]
+fn each_check_finds_its_deliberate_bug() {
+    for (bug, invariant) in [
+        (Bug::TrustsErrorTexts, Invariant::NotRunMeansNoHandlerRan),
+        (Bug::RepeatsWrites, Invariant::WriteRunsAtMostOnce),
+        (Bug::FixedTimeout, Invariant::SlowServerGetsOneRun),
+        (Bug::NoFailover, Invariant::RepeatableCallFindsHealthyServer),
+        (Bug::IgnoresLists, Invariant::GoneServerGetsNoCall),
+        (Bug::RetriesWithoutBudget, Invariant::RetriesStayWithinBudget),
+        (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue),
+        (Bug::DetachesCalls, Invariant::HandlersGoWithTheirCaller),
+    ] {
+        assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
+    }
+}

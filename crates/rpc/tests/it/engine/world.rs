@@ -1,0 +1,280 @@
+//! Servers behind links, with one service of each RPC system whose handlers record their runs.
+use std::{future::ready, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::stream;
+use parking_lot::Mutex;
+use proconsul_proto_public::pbdns::{
+    QueryRequest, QueryResponse,
+    dns_service_client::DnsServiceClient,
+    dns_service_server::{DnsService, DnsServiceServer},
+};
+use proconsul_rpc::{
+    CallError, Changes, Channel, Client, ClientBuilder, Denied, Incoming, Method, Route, Server, Watched,
+};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::DuplexStream,
+    sync::watch,
+    time::{Instant, sleep},
+};
+use tonic::{Request, Response, Status};
+use tower::filter::FilterLayer;
+
+use super::link::{Link, relay};
+
+pub(crate) const MS: Duration = Duration::from_millis(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SYSTEMS: [System; 2] = [System::NetRpc, System::Grpc];
+
+/// Errors that a handler may have got from its own calls, and that once meant something to a client.
+pub(crate) const PASSED_ON: [&str; 4] = [
+    "rpc: refused: unknown token",
+    "No cluster leader",
+    "reading the manifest: EOF",
+    "rate limit exceeded, try again later or against a different server",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum System {
+    NetRpc,
+    Grpc,
+}
+
+/// A request. Its reply is the number of the server.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) id: usize,
+    pub(crate) is_repeatable: bool,
+    pub(crate) millis: u32,
+    pub(crate) error: Option<String>,
+    pub(crate) padding: String,
+}
+
+impl Job {
+    pub(crate) fn read(millis: u32) -> Self {
+        Self { is_repeatable: true, ..Self::write(millis) }
+    }
+
+    pub(crate) fn write(millis: u32) -> Self {
+        Self { millis, ..Self::default() }
+    }
+
+    pub(crate) async fn send(self, client: &Client, system: System) -> Result<usize, CallError> {
+        match (system, self.is_repeatable) {
+            (System::NetRpc, true) => client.call_repeatable("Jobs.Run", &self).await,
+            (System::NetRpc, false) => client.call("Jobs.Run", &self).await,
+            (System::Grpc, true) => self.send_on(client.channel().repeatable(), None).await,
+            (System::Grpc, false) => self.send_on(client.channel(), None).await,
+        }
+    }
+
+    pub(crate) async fn send_on(self, channel: Channel, limit: Option<Duration>) -> Result<usize, CallError> {
+        let mut request =
+            Request::new(QueryRequest { msg: proconsul_msgpack::to_vec(&self).unwrap().into(), protocol: 0 });
+        limit.inspect(|limit| request.set_timeout(*limit));
+        Ok(DnsServiceClient::new(channel).query(request).await?.get_ref().msg[0].into())
+    }
+}
+
+/// One run of a handler.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Run {
+    pub(crate) job: usize,
+    /// Time since which its server was unlisted or stopping.
+    pub(crate) gone_since: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(crate) struct Machine {
+    number: u8,
+    pub(crate) link: watch::Sender<Link>,
+    pub(crate) value: Watched<u64>,
+    pub(crate) state: Mutex<State>,
+    /// Each running handler holds a clone.
+    running: Arc<()>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) server: Option<Server>,
+    pub(crate) runs: Vec<Run>,
+    pub(crate) dials: usize,
+    /// A layer refuses every call.
+    pub(crate) refuses: bool,
+    /// Every handler takes the connections down with it.
+    pub(crate) crashes: bool,
+    unlisted_since: Option<Instant>,
+    stopped_since: Option<Instant>,
+}
+
+impl Machine {
+    /// Starts the server, and kills the one before it.
+    pub(crate) async fn start(self: &Arc<Self>) {
+        let [runs, watches, admits] = [(); 3].map(|()| Arc::clone(self));
+        let admit =
+            move |call: Incoming| if admits.state.lock().refuses { Err(Denied::new("not now")) } else { Ok(call) };
+        let server = Server::builder()
+            .service(Method::once("Jobs.Run", move |_, job| {
+                let machine = Arc::clone(&runs);
+                async move { Ok(machine.run(job).await?) }
+            }))
+            .service(Method::watch("Jobs.Value", move |_, _: u8| ready(Ok(watches.value.clone()))))
+            .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
+            .layer(FilterLayer::new(admit));
+        let server = server.in_memory().await.unwrap();
+        self.kill();
+        let mut state = self.state.lock();
+        state.server = Some(server);
+        state.stopped_since = None;
+    }
+
+    pub(crate) fn kill(&self) {
+        self.cut();
+        self.state.lock().server = None;
+    }
+
+    pub(crate) fn stop(&self) {
+        let mut state = self.state.lock();
+        if let Some(server) = state.server.take() {
+            // The client needs time to hear of it, and the server takes calls for that long.
+            state.stopped_since = Some(Instant::now() + SECOND);
+            tokio::spawn(server.stop(SECOND * 10));
+        }
+    }
+
+    pub(crate) fn cut(&self) {
+        self.link.send_modify(|link| link.cuts += 1);
+    }
+
+    pub(crate) fn freeze(&self, is_frozen: bool) {
+        self.link.send_modify(|link| link.is_frozen = is_frozen);
+    }
+
+    async fn run(&self, job: Job) -> Result<u8, String> {
+        let _running = Arc::clone(&self.running);
+        {
+            let mut state = self.state.lock();
+            let gone_since = state.unlisted_since.into_iter().chain(state.stopped_since).min();
+            state.runs.push(Run { job: job.id, gone_since });
+            if state.crashes {
+                self.cut();
+            }
+        }
+        sleep(MS * job.millis).await;
+        job.error.map_or(Ok(self.number), Err)
+    }
+
+    async fn dial(self: Arc<Self>, route: Route) -> io::Result<DuplexStream> {
+        self.state.lock().dials += 1;
+        let link = *self.link.borrow();
+        if !link.has_proxy {
+            sleep(link.round_trip).await;
+        }
+        match &self.state.lock().server {
+            Some(server) => Ok(relay(self.link.subscribe(), server.connect_in_memory(route)?)),
+            None if link.has_proxy => Ok(relay(self.link.subscribe(), tokio::io::duplex(1).0)),
+            None => Err(io::ErrorKind::ConnectionRefused.into()),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl DnsService for Machine {
+    async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
+        let result = self.run(proconsul_msgpack::from_slice(&request.get_ref().msg).unwrap()).await;
+        result.map(|number| Response::new(QueryResponse { msg: Bytes::from(vec![number]) })).map_err(|text| {
+            let mut status = Status::unavailable(text);
+            status.metadata_mut().insert("proconsul-not-run", 1.into());
+            status
+        })
+    }
+}
+
+pub(crate) struct World {
+    pub(crate) machines: Vec<Arc<Machine>>,
+    list: watch::Sender<Vec<SocketAddr>>,
+}
+
+impl World {
+    pub(crate) async fn new(servers: u8) -> Self {
+        let machines = (0..servers).map(|number| Arc::new(Machine { number, ..Machine::default() })).collect();
+        let world = Self { machines, list: watch::Sender::default() };
+        for machine in &world.machines {
+            machine.start().await;
+        }
+        world.list(&Vec::from_iter(0..servers.into()));
+        world
+    }
+
+    /// Replaces the list that clients discover.
+    pub(crate) fn list(&self, listed: &[usize]) {
+        for (number, machine) in self.machines.iter().enumerate() {
+            let since = &mut machine.state.lock().unlisted_since;
+            *since = since.or(Some(Instant::now())).filter(|_| !listed.contains(&number));
+        }
+        self.list.send_replace(listed.iter().map(|number| address(*number)).collect());
+    }
+
+    /// Returns a builder that can reach the servers, but does not know them.
+    pub(crate) fn connecting(&self) -> ClientBuilder {
+        let machines = self.machines.clone();
+        Client::builder()
+            .connect_with(move |address, route| Arc::clone(&machines[usize::from(address.port() - 1)]).dial(route))
+    }
+
+    pub(crate) fn builder(&self) -> ClientBuilder {
+        let mut lists = self.list.subscribe();
+        lists.mark_changed();
+        self.connecting().discover(stream::unfold(lists, |mut lists| async {
+            lists.changed().await.ok()?;
+            let list = lists.borrow_and_update().clone();
+            Some((list, lists))
+        }))
+    }
+
+    pub(crate) async fn client(&self) -> Client {
+        self.builder().build().await.unwrap()
+    }
+
+    pub(crate) fn set_links(&self, change: impl Fn(&mut Link)) {
+        self.machines.iter().for_each(|machine| machine.link.send_modify(&change));
+    }
+
+    pub(crate) fn runs(&self) -> Vec<Run> {
+        self.machines.iter().flat_map(|machine| machine.state.lock().runs.clone()).collect()
+    }
+
+    pub(crate) fn running(&self) -> usize {
+        self.machines.iter().map(|machine| Arc::strong_count(&machine.running) - 1).sum()
+    }
+}
+
+/// A server's handlers hold its machine, which holds the server.
+impl Drop for World {
+    fn drop(&mut self) {
+        self.machines.iter().for_each(|machine| machine.kill());
+    }
+}
+
+pub(crate) fn address(number: usize) -> SocketAddr {
+    ([127, 0, 0, 1], number as u16 + 1).into()
+}
+
+pub(crate) fn watch_value(client: &Client) -> Changes<u64> {
+    client.watch("Jobs.Value", 0_u8)
+}
+
+pub(crate) async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {
+    let began = Instant::now();
+    (future.await, began.elapsed())
+}
+
+/// Runs a future, and makes a change after `delay`.
+pub(crate) async fn meanwhile<T>(future: impl Future<Output = T>, delay: Duration, change: impl AsyncFnOnce()) -> T {
+    let change = async {
+        sleep(delay).await;
+        change().await;
+    };
+    tokio::join!(Box::pin(future), change).0
+}
