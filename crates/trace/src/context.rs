@@ -1,11 +1,13 @@
 //! The trace that the current thread works for.
 use std::{
+    any::Any,
     cell::RefCell,
     marker::PhantomData,
+    panic::AssertUnwindSafe,
     sync::{Arc, atomic::AtomicU32},
 };
 
-use crate::{Hops, TraceParent};
+use crate::{Bridge, Hops, TraceParent};
 
 thread_local! {
     static CURRENT: RefCell<Option<Context>> = const { RefCell::new(None) };
@@ -15,6 +17,7 @@ thread_local! {
 #[derive(Clone, Debug)]
 pub struct Context {
     pub(crate) parent: TraceParent,
+    pub(crate) state: Option<Arc<str>>,
     pub(crate) hops: Option<Arc<Hops>>,
     /// Number of spans that the call may still record in this process. `None`: this process only passes the trace on.
     pub(crate) spans_left: Option<Arc<AtomicU32>>,
@@ -23,7 +26,19 @@ pub struct Context {
 impl Context {
     /// Creates the context of a caller. With `wants_hops`, the spans of its call are collected for the response.
     pub fn remote(parent: TraceParent, wants_hops: bool) -> Self {
-        Self { parent, hops: wants_hops.then(Arc::default), spans_left: None }
+        Self { parent, state: None, hops: wants_hops.then(Arc::default), spans_left: None }
+    }
+
+    /// Adds the values of the caller's `tracestate` headers, up to [`STATE_BYTES_MAX`](crate::STATE_BYTES_MAX).
+    #[must_use]
+    pub fn with_state(self, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
+        let list = crate::state::join(values);
+        Self { state: (!list.is_empty()).then(|| list.into()), ..self }
+    }
+
+    /// Returns the `tracestate` for the next process, in printable ASCII.
+    pub fn state(&self) -> Option<&str> {
+        self.state.as_deref()
     }
 
     /// Begins a trace at a client that wants the [`Hops`] of its calls.
@@ -34,13 +49,22 @@ impl Context {
     /// Returns the context that this thread has entered last.
     #[inline]
     pub fn current() -> Option<Self> {
-        CURRENT.with_borrow(Clone::clone)
+        let own = CURRENT.with_borrow(Clone::clone);
+        match Bridge::installed() {
+            Some(bridge) => bridge.innermost(own),
+            None => own,
+        }
     }
 
     /// Returns the current context if its spans are recorded.
     #[inline]
     pub fn recording() -> Option<Self> {
-        CURRENT.with_borrow(|current| current.as_ref().filter(|context| context.spans_left.is_some()).cloned())
+        let records = |context: &Self| context.spans_left.is_some();
+        if CURRENT.with_borrow(|own| own.as_ref().is_some_and(records)) {
+            Self::current().filter(records)
+        } else {
+            None
+        }
     }
 
     /// Returns the collector of the current call, if its caller wants the hops.
@@ -61,7 +85,8 @@ impl Context {
 
     /// Makes this the current context until the guard is dropped.
     pub fn enter(self) -> Entered {
-        Entered { outer: CURRENT.replace(Some(self)), _thread: PhantomData }
+        let _bridged = Bridge::installed().map(|bridge| AssertUnwindSafe((bridge.enter)(&self)));
+        Entered { outer: CURRENT.replace(Some(self)), _bridged, _thread: PhantomData }
     }
 }
 
@@ -70,6 +95,7 @@ impl Context {
 #[must_use]
 pub struct Entered {
     outer: Option<Context>,
+    _bridged: Option<AssertUnwindSafe<Box<dyn Any>>>,
     _thread: PhantomData<*const ()>,
 }
 

@@ -14,18 +14,23 @@
 //!
 //! Outside a recorded call a span is a null pointer, and making one reads a thread-local. Not here: the export, which is in
 //! `proconsul-otlp`, and the place of the context in each protocol.
+mod bridge; // the current span of another tracing library
 mod context; // the trace that the current thread works for
 mod hops; // spans that return to the caller with the response
 mod parent; // the `traceparent` header
 mod record; // finished spans
 mod span; // spans in progress
+mod state; // the `tracestate` header
 mod tracer; // sampling, and the destination of spans
 
+#[doc(hidden)]
+pub use bridge::Bridge;
 pub use context::{Context, Entered};
 pub use hops::{HOPS_BYTES_MAX, HOPS_KEY, Hops};
 pub use parent::TraceParent;
 pub use record::{Kind, Record, Value, error_type};
 pub use span::{Fallible, Instrumented, SPANS_PER_CALL_MAX, Span};
+pub use state::{STATE_BYTES_MAX, STATE_KEY};
 pub use tracer::{Sampler, Sink, TRACES_PER_SECOND_DEFAULT, Tracer};
 
 /// A request that may be part of its caller's trace.

@@ -15,6 +15,8 @@ pub struct TraceParent {
     pub span_id: u64,
     /// The sender records the trace, and asks the receiver to do so too.
     pub is_sampled: bool,
+    /// The process that began the trace has declared its ID to be random, which samplers may rely on.
+    pub is_random: bool,
 }
 
 impl TraceParent {
@@ -33,9 +35,18 @@ impl TraceParent {
         if version == 0xff || !has_valid_end || [known[2], known[35], known[52]] != *b"---" {
             return None;
         }
-        let trace_id = from_hex(&known[3..35]).filter(|id| *id != 0)?;
-        let span_id = from_hex(&known[36..52]).filter(|id| *id != 0)? as u64;
-        Some(Self { trace_id, span_id, is_sampled: from_hex(&known[53..])? & 1 == 1 })
+        Self::new(from_hex(&known[3..35])?, from_hex(&known[36..52])? as u64, from_hex(&known[53..])? as u8)
+    }
+
+    /// Takes the header's fields. Unknown flags are ignored. Returns `None` if an ID is zero.
+    pub fn new(trace_id: u128, span_id: u64, flags: u8) -> Option<Self> {
+        let parent = Self { trace_id, span_id, is_sampled: flags & 1 != 0, is_random: flags & 2 != 0 };
+        (trace_id != 0 && span_id != 0).then_some(parent)
+    }
+
+    /// Returns the header's field `trace-flags`.
+    pub fn flags(self) -> u8 {
+        u8::from(self.is_sampled) | u8::from(self.is_random) << 1
     }
 
     /// Returns the header's value, in ASCII.
@@ -44,7 +55,7 @@ impl TraceParent {
         to_hex(0, &mut text[..2]);
         to_hex(self.trace_id, &mut text[3..35]);
         to_hex(self.span_id.into(), &mut text[36..52]);
-        to_hex(self.is_sampled.into(), &mut text[53..]);
+        to_hex(self.flags().into(), &mut text[53..]);
         text
     }
 
@@ -54,6 +65,7 @@ impl TraceParent {
             trace_id: u128::from(random_id()) << 64 | u128::from(random_id()),
             span_id: random_id(),
             is_sampled: false,
+            is_random: false,
         }
     }
 
@@ -106,11 +118,11 @@ mod tests {
 
     #[test]
     fn only_a_well_formed_header_is_a_parent() {
-        let parent = |is_sampled| Some(TraceParent { trace_id: 0xa1, span_id: 0xb2, is_sampled });
+        let parent = |is_sampled| Some(TraceParent { trace_id: 0xa1, span_id: 0xb2, is_sampled, is_random: false });
         for (text, expected) in [
             (VALID.to_owned(), parent(true)),
             (VALID.replace("b2-01", "b2-00"), parent(false)),
-            (VALID.replace("b2-01", "b2-03"), parent(true)),
+            (VALID.replace("b2-01", "b2-07"), parent(true).map(|parent| TraceParent { is_random: true, ..parent })),
             (VALID.replacen("00", "01", 1) + "-later", parent(true)),
             (VALID.replacen("00", "01", 1) + "later", None),
             (VALID.to_owned() + "-later", None),
@@ -129,8 +141,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_written_header_is_read_back(trace_id in 1_u128.., span_id in 1_u64.., is_sampled: bool) {
-            let parent = TraceParent { trace_id, span_id, is_sampled };
+        fn a_written_header_is_read_back(trace_id in 1_u128.., span_id in 1_u64.., is_sampled: bool, is_random: bool) {
+            let parent = TraceParent { trace_id, span_id, is_sampled, is_random };
             prop_assert_eq!(TraceParent::parse(&parent.to_bytes()), Some(parent));
         }
     }

@@ -176,7 +176,7 @@ impl Context {
         if !self.spans_left.as_ref().is_some_and(take_one) {
             // The next process would record spans below a parent that nobody has.
             let parent = TraceParent { is_sampled: false, ..self.parent };
-            return Span::carrying(Self::remote(parent, false));
+            return Span::carrying(Self { state: self.state, ..Self::remote(parent, false) });
         }
         let parent_id = self.parent.span_id;
         self.begin(name, kind, parent_id, false)

@@ -108,7 +108,12 @@ mod tests {
     #[test]
     fn a_ratio_chooses_its_part_of_the_ids_unless_the_caller_has_decided() {
         let traces = |is_sampled| {
-            (0..1000).map(move |n| TraceParent { trace_id: n * (1 << 64) / 1000 + 9, span_id: 1, is_sampled })
+            (0..1000).map(move |n| TraceParent {
+                trace_id: n * (1 << 64) / 1000 + 9,
+                span_id: 1,
+                is_sampled,
+                is_random: false,
+            })
         };
         for (sampler, is_remote, is_sampled, expected) in [
             (Sampler::ratio(1.0), true, false, 1000),

@@ -1,10 +1,13 @@
-//! The W3C header `traceparent`.
-use proconsul_trace::TraceParent;
+//! The W3C headers `traceparent` and `tracestate`.
+use proconsul_trace::{Context, STATE_BYTES_MAX, TraceParent};
 
-/// Input: the header's value.
+/// Input: the value of either header.
 ///
 /// A header is either ignored or has IDs that are not zero. A valid header is unchanged by encoding and parsing it again.
 pub fn traceparent(data: &[u8]) {
+    let context = Context::collecting_hops().with_state([data]);
+    assert!(context.state().is_none_or(|state| state.len() <= STATE_BYTES_MAX && state.is_ascii()));
+    assert_eq!(context.clone().with_state(context.state()).state(), context.state());
     let Some(parent) = TraceParent::parse(data) else { return };
     assert!(parent.trace_id != 0 && parent.span_id != 0);
     assert_eq!(TraceParent::parse(parent.to_string().as_bytes()), Some(parent));
