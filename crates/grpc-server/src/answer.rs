@@ -2,9 +2,12 @@
 use std::{pin::Pin, task::Context, time::Instant};
 
 use http::{HeaderMap, Response};
+use proconsul_trace::Span;
 use proconsul_types::{Outcome, Rejected};
 use tokio::time::{Sleep, sleep_until};
 use tonic::{Code, Status, body::Body};
+
+use crate::Mark;
 
 /// Answer of a service that did not refuse the call: complete, or a stream of messages.
 pub struct Answer {
@@ -13,20 +16,21 @@ pub struct Answer {
     pub(crate) streams: bool,
     /// Latest end of the stream. Later, the client gets `DEADLINE_EXCEEDED`.
     pub(crate) deadline: Option<Instant>,
+    trace: Span,
     finish: Vec<Finish>,
 }
 
 type Finish = Box<dyn FnOnce(bool) + Send>;
 
 impl Answer {
-    pub(crate) fn new(response: Response<Body>, streams: bool, deadline: Option<Instant>) -> Self {
-        Self { response, streams, deadline, finish: Vec::new() }
+    pub(crate) fn new(response: Response<Body>, streams: bool, deadline: Option<Instant>, trace: Span) -> Self {
+        Self { response, streams, deadline, trace, finish: Vec::new() }
     }
 
     /// Returns the response that goes to the client and, for a stream of messages, what belongs to the stream's end.
     pub(crate) fn into_parts(self) -> (Response<Body>, Option<StreamEnd>) {
-        let Self { response, streams, deadline, finish } = self;
-        let end = || StreamEnd { finish, deadline: deadline.map(|at| Box::pin(sleep_until(at.into()))) };
+        let Self { response, streams, deadline, trace, finish } = self;
+        let end = || StreamEnd { finish, deadline, timer: None, trace };
         (response, streams.then(end))
     }
 }
@@ -49,22 +53,37 @@ impl Outcome for Answer {
 /// Deadline of a stream of messages, and the callbacks for its end.
 pub(crate) struct StreamEnd {
     finish: Vec<Finish>,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Instant>,
+    /// Only a stream that has to wait gets a timer.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// The trace in which the stream makes its messages.
+    pub(crate) trace: Span,
 }
 
 impl StreamEnd {
+    /// Returns the status of a stream whose deadline has passed.
+    pub(crate) fn expired(&self) -> Option<Status> {
+        self.deadline
+            .filter(|deadline| *deadline <= tokio::time::Instant::now().into_std())
+            .map(|_| deadline_exceeded())
+    }
+
     /// Returns the status of a stream that ends before its last message: at its deadline, or because the server stops.
     pub(crate) fn poll_early(&mut self, is_stopping: bool, cx: &mut Context<'_>) -> Option<Status> {
-        if self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready()) {
+        if let Some(deadline) = self.deadline
+            && self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline.into()))).as_mut().poll(cx).is_ready()
+        {
             return Some(deadline_exceeded());
         }
         is_stopping.then(|| Status::unavailable("the server stops"))
     }
 
-    /// Shortens the status in the stream's trailers, and runs the callbacks.
-    pub(crate) fn finish(self, trailers: &mut HeaderMap) {
-        crate::long_status::shorten(trailers);
-        let ok = trailers.get(Status::GRPC_STATUS).is_some_and(|status| status == "0");
+    /// Shortens the status in the stream's trailers, and runs the callbacks. gRPC-Web and plain HTTP end without trailers.
+    pub(crate) fn finish(self, trailers: Option<&mut HeaderMap>) {
+        let ok = trailers.is_none_or(|trailers| {
+            crate::long_status::shorten(trailers);
+            trailers.get(Status::GRPC_STATUS).is_some_and(|status| status == "0")
+        });
         self.finish.into_iter().for_each(|finish| finish(ok));
     }
 }
@@ -86,7 +105,7 @@ impl Refusal {
 
 impl From<Rejected> for Refusal {
     fn from(rejected: Rejected) -> Self {
-        Self::new(&status_of(rejected))
+        Self(Box::new(Mark::Aborted.on(status_of(rejected).into_http())))
     }
 }
 

@@ -1,10 +1,22 @@
 //! Calls, as the layers see them, and the services that answer them.
-use std::{convert::Infallible, net::SocketAddr};
+use std::{
+    any::Any,
+    convert::Infallible,
+    future::poll_fn,
+    net::SocketAddr,
+    task::{Context, Waker},
+};
 
+use bytes::Bytes;
 use http::{Request, Response};
 use proconsul_types::{Call, CallInfo, GrpcRow};
-use tonic::{body::Body, codegen::BoxFuture};
+use tonic::{
+    body::Body,
+    codegen::{BoxFuture, StdError},
+};
 use tower_service::Service;
+
+use crate::settings::Rules;
 
 /// Caller and deadline of a call. Every request has it as an extension.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +33,7 @@ pub struct GrpcCall {
     pub(crate) row: &'static GrpcRow,
     pub(crate) request: Request<Body>,
     pub(crate) handler: std::sync::Arc<dyn Handler>,
+    pub(crate) rules: Rules,
     /// The trace that the call continues.
     pub(crate) trace: Option<proconsul_trace::Context>,
 }
@@ -31,25 +44,40 @@ impl Call for GrpcCall {
     }
 }
 
-/// Service that answers calls. The servers that `tonic` generates implement it.
+/// Service that answers calls. The servers that `tonic` generates implement it, also inside interceptors and tower layers.
 pub trait Handler: Send + Sync {
     /// Answers one call.
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>;
 }
 
-impl<S> Handler for S
+impl<S, B> Handler for S
 where
-    S: Service<
-            Request<Body>,
-            Response = Response<Body>,
-            Error = Infallible,
-            Future = BoxFuture<Response<Body>, Infallible>,
-        > + Clone
-        + Send
-        + Sync,
+    S: Service<Request<Body>, Response = Response<B>, Error = Infallible> + Clone + Send + Sync + 'static,
+    S::Future: Send + 'static,
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
 {
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
         let mut service = self.clone();
-        Service::call(&mut service, request)
+        if service.poll_ready(&mut Context::from_waker(Waker::noop())).is_ready() {
+            return boxed(Service::call(&mut service, request));
+        }
+        Box::pin(async move {
+            poll_fn(|cx| service.poll_ready(cx)).await?;
+            boxed(Service::call(&mut service, request)).await
+        })
+    }
+}
+
+/// Erases the types of a response's future and body. The future of a generated server has those types already, and gets no second box.
+fn boxed<F, B>(mut future: F) -> BoxFuture<Response<Body>, Infallible>
+where
+    F: Future<Output = Result<Response<B>, Infallible>> + Send + 'static,
+    B: http_body::Body<Data = Bytes, Error: Into<StdError>> + Send + 'static,
+{
+    match <dyn Any>::downcast_mut::<BoxFuture<Response<Body>, Infallible>>(&mut future) {
+        // The placeholder has no size, so it allocates nothing.
+        Some(erased) => std::mem::replace(erased, Box::pin(std::future::pending())),
+        None => Box::pin(async { Ok(future.await?.map(Body::new)) }),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each time the task is polled is a turn, and a turn consists of rounds. A round reads once, advances every call that can go on, and
 //! writes once. The buffers belong to the thread, so an idle connection holds none.
+mod age; // limit on the age of a connection
 mod calls; // calls of one connection
 mod request_body; // bodies of requests
 mod response; // sending of a response
@@ -30,6 +31,7 @@ use crate::{
     Connection, ConnectionError, Surface,
     http2::{BACKLOG_BYTES_STOP_SERVING, Session},
 };
+use age::AgeLimit;
 use calls::Calls;
 pub(crate) use {request_body::BodyReader, wakeups::Wakeups};
 
@@ -69,6 +71,7 @@ pub(crate) struct Driver {
     unprocessed: Vec<u8>,
     needs_flush: bool,
     timer: Timer,
+    age: Option<Box<AgeLimit>>,
     closing: Option<Box<Closing>>,
 }
 
@@ -82,11 +85,12 @@ struct Closing {
 
 impl Driver {
     pub(crate) fn new(connection: Arc<Connection>, surface: Arc<Surface>) -> Self {
-        let session = Session::new(surface.streams_max(), surface.keepalive_timeout(), Instant::now().into_std());
+        let session = Session::with_settings(Arc::clone(&surface.settings), Instant::now().into_std());
         let wakeups = Arc::default();
         connection.notify_of_stops(&wakeups);
         Self {
             session,
+            age: AgeLimit::new(&surface.settings),
             calls: Calls::new(connection, surface, wakeups),
             account: Account::default(),
             unprocessed: Vec::new(),
@@ -161,7 +165,7 @@ impl Driver {
     ) -> Poll<Result<(), ConnectionError>> {
         let (mut is_readable, mut steps) = (true, 0);
         for _ in 0..ROUNDS_MAX {
-            self.check_stop(begun)?;
+            self.check_stop(begun, cx)?;
             if is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING {
                 match self.poll_receive(io, input, cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
@@ -197,8 +201,9 @@ impl Driver {
         Poll::Pending
     }
 
-    fn check_stop(&mut self, begun: &dyn Fn() -> bool) -> Result<(), ConnectionError> {
-        match self.calls.connection().requested_stop() {
+    fn check_stop(&mut self, begun: &dyn Fn() -> bool, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
+        let by_age = self.age.as_mut().map_or(Stop::No, |age| age.poll(cx));
+        match std::cmp::max_by_key(by_age, self.calls.connection().requested_stop(), |stop| *stop as u8) {
             Stop::No => {}
             Stop::Drain if begun() => {
                 self.session.shut_down();

@@ -9,11 +9,13 @@ pub mod go_status; // statuses with grpc-go's texts
 #[doc(hidden)]
 pub mod http2; // HTTP/2 as a pure core
 mod long_status; // shortens a status that repeats a large request
+mod mark; // metadata that says who has made a status
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
 #[cfg(feature = "reflection")]
 mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers
+mod settings; // settings of connections
 mod surface; // services behind one kind of connection
 mod timeout; // the header `grpc-timeout`
 mod traced; // the trace of a call
@@ -31,10 +33,13 @@ pub use http2::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL,
     PENDING_RESETS_MAX,
 };
+#[doc(hidden)]
+pub use mark::{Mark, NOT_RUN_KEY};
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
+pub use settings::GrpcServerSettings;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,
 };

@@ -16,6 +16,7 @@ use proconsul_types::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use crate::{
+    Surface,
     driver::BodyReader,
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
@@ -27,6 +28,8 @@ pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
 #[derive(Debug)]
 struct MessageBuffer {
     max: usize,
+    /// A longer message is rejected here, and not by the decoder.
+    enforces_max: bool,
     pieces: VecDeque<Bytes>,
     /// Length of all pieces.
     len: usize,
@@ -39,7 +42,7 @@ struct MessageBuffer {
 
 impl MessageBuffer {
     fn new(max: usize) -> Self {
-        Self { max, pieces: VecDeque::new(), len: 0, released: 0, unbuffered: 0, ended: false }
+        Self { max, enforces_max: false, pieces: VecDeque::new(), len: 0, released: 0, unbuffered: 0, ended: false }
     }
 
     /// Appends received bytes.
@@ -80,7 +83,9 @@ impl MessageBuffer {
             let Some(declared) = self.declared() else { return };
             let whole = GRPC_PREFIX_BYTES + declared;
             let here = self.buffered();
-            if here >= whole {
+            if self.enforces_max && declared > self.max {
+                return;
+            } else if here >= whole {
                 self.released += whole;
             } else if declared <= PASSED_ON_BYTES_MAX || declared > self.max {
                 self.released += here;
@@ -88,6 +93,17 @@ impl MessageBuffer {
             } else {
                 return;
             }
+        }
+    }
+
+    /// Rejects the next message if it exceeds a limit that is enforced here.
+    fn check_size(&self) -> Result<(), Status> {
+        match self.declared().filter(|declared| self.enforces_max && *declared > self.max) {
+            Some(declared) => Err(Status::resource_exhausted(format!(
+                "the request message has {declared} bytes, and the server's `max_request_message_size` is {}",
+                self.max
+            ))),
+            None => Ok(()),
         }
     }
 
@@ -124,8 +140,10 @@ pub(crate) struct BufferedBody {
 }
 
 impl BufferedBody {
-    pub(crate) fn wrap(inner: BodyReader, max: usize, unfinished: &Arc<UnfinishedMessages>) -> Body {
-        Body::new(Self { inner, buffer: MessageBuffer::new(max), unfinished: UnfinishedMessage::new(unfinished) })
+    pub(crate) fn wrap(inner: BodyReader, surface: &Surface, unfinished: &Arc<UnfinishedMessages>) -> Body {
+        let enforces_max = surface.settings.message_bytes_max.is_some();
+        let buffer = MessageBuffer { enforces_max, ..MessageBuffer::new(surface.message_bytes_max()) };
+        Body::new(Self { inner, buffer, unfinished: UnfinishedMessage::new(unfinished) })
     }
 }
 
@@ -144,6 +162,7 @@ impl http_body::Body for BufferedBody {
             if self.buffer.ended {
                 return Poll::Ready(None);
             }
+            self.buffer.check_size()?;
             self.unfinished.check()?;
             match std::task::ready!(self.inner.poll_bytes(cx)) {
                 None => self.buffer.end(),

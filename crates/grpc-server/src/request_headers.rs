@@ -5,7 +5,7 @@ use http::{Method, StatusCode, header, request::Parts};
 use proconsul_types::GoQuoted;
 use tonic::{Code, Status, body::Body};
 
-use crate::timeout;
+use crate::{settings::Rules, timeout};
 
 /// Response to a request whose headers make no gRPC call.
 #[derive(Debug)]
@@ -26,11 +26,11 @@ impl InvalidHeaders {
 ///
 /// # Errors
 /// They make no gRPC call.
-pub(crate) fn read(parts: &Parts) -> Result<Option<Duration>, Box<InvalidHeaders>> {
+pub(crate) fn read(parts: &Parts, rules: Rules) -> Result<Option<Duration>, Box<InvalidHeaders>> {
     let refuse = |http, code, text: String| Err(Box::new(InvalidHeaders { http, status: Status::new(code, text) }));
     let content_type = parts.headers.get(header::CONTENT_TYPE).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let content_type = content_type.unwrap_or_default();
-    if !is_grpc(&content_type) {
+    if !(is_grpc(&content_type) || rules == Rules::Application && is_grpc_web(&content_type)) {
         let text = format!("invalid gRPC request content-type {}", GoQuoted(&content_type));
         return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, text);
     }
@@ -47,6 +47,16 @@ pub(crate) fn read(parts: &Parts) -> Result<Option<Duration>, Box<InvalidHeaders
         return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Internal, text);
     }
     Ok(timeout)
+}
+
+/// Returns true if the content type is that of gRPC or gRPC-Web.
+pub(crate) fn is_for_grpc(parts: &Parts) -> bool {
+    let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    content_type.is_some_and(|content_type| is_grpc(content_type) || is_grpc_web(content_type))
+}
+
+fn is_grpc_web(content_type: &str) -> bool {
+    content_type.starts_with("application/grpc-web")
 }
 
 /// Accepts `application/grpc`, alone or with a subtype. Every subtype means protobuf, as in grpc-go.
@@ -74,7 +84,8 @@ mod tests {
             request = request.header(*name, *value);
         }
         let (parts, ()) = request.body(()).expect("a request").into_parts();
-        read(&parts).map_err(|error| (error.http.as_u16(), error.status.code(), error.status.message().to_owned()))
+        read(&parts, Rules::Consul)
+            .map_err(|error| (error.http.as_u16(), error.status.code(), error.status.message().to_owned()))
     }
 
     #[test]

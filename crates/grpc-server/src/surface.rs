@@ -22,10 +22,12 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    Answer, EXTERNAL_KEEPALIVE_TIMEOUT, GrpcCall, Handler, KEEPALIVE_TIMEOUT, MethodFilter, Peer, Refusal,
+    Answer, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, Mark, MethodFilter, Peer, Refusal,
     go_status::{in_gos_words, malformed_method, unknown_method, unknown_service},
     long_status, request_headers,
+    settings::Rules,
     traced::{self, ReturnHops},
+    whole_service,
 };
 
 /// Largest message of a client on the internal surface, in bytes: grpc-go's default.
@@ -47,6 +49,9 @@ pub struct Surface {
     /// Methods by path. The path of a [`whole_service`](crate::whole_service) is its name.
     methods: HashMap<&'static str, Method>,
     services: HashSet<&'static str>,
+    /// Serves the requests that are not gRPC.
+    plain_http: Option<Method>,
+    pub(crate) settings: Arc<GrpcServerSettings>,
     stack: Layers,
     pub(crate) counts: Counts,
 }
@@ -90,7 +95,7 @@ impl Surface {
     /// are counted against `limits`.
     #[cfg(feature = "consul-methods")]
     pub fn new(listener: GrpcListener, slow: Arc<SlowCalls>, limits: Arc<RequestLimits>) -> Self {
-        Self::with_methods(proconsul_proto::methods::all().chain(&crate::BUILTIN_METHODS), listener, slow, limits)
+        Self::with_methods(proconsul_proto::methods::all().chain(&BUILTIN_METHODS), listener, slow, limits)
     }
 
     /// Surface without services, for methods of the table `rows`; else as `new`, which the feature `consul-methods` adds.
@@ -105,6 +110,8 @@ impl Surface {
             listener,
             methods: HashMap::new(),
             services: HashSet::new(),
+            plain_http: None,
+            settings: Arc::new(GrpcServerSettings::of_consul(listener)),
             stack: ReturnHops(TraceLayer::new(RpcType::Grpc).layer(stack(
                 Dispatch,
                 rows.len(),
@@ -124,6 +131,29 @@ impl Surface {
         Self::with_methods(rows, listener, Arc::default(), Arc::new(limits))
     }
 
+    /// Creates a surface with the services of a program other than Consul, which need no method table. It differs from Consul's:
+    ///
+    /// - Statuses keep tonic's texts, and those that no handler has made carry a [`Mark`].
+    /// - Streams go on after a graceful stop has begun, except those of health and reflection. They stay in their call's trace.
+    /// - Unread requests never close the connection's window.
+    /// - gRPC-Web reaches the services, and `plain_http` gets the requests that are not gRPC.
+    #[doc(hidden)]
+    pub fn for_application(
+        listener: GrpcListener,
+        services: Vec<(&'static str, Arc<dyn Handler>)>,
+        plain_http: Option<Arc<dyn Handler>>,
+        settings: GrpcServerSettings,
+    ) -> Self {
+        let http_row = whole_service("http");
+        let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
+        let surface = Self {
+            plain_http: plain_http.map(|handler| Method { row: http_row, index: 0, is_implemented: true, handler }),
+            settings: Arc::new(settings.on(listener)),
+            ..Self::without_rate_limits([http_row].into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
+        };
+        services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
+    }
+
     /// Returns the listener whose connections it serves.
     pub fn listener(&self) -> GrpcListener {
         self.listener
@@ -131,26 +161,20 @@ impl Surface {
 
     /// Returns the largest message that a client may send, in bytes.
     pub fn message_bytes_max(&self) -> usize {
-        match self.listener {
+        self.settings.message_bytes_max.unwrap_or(match self.listener {
             GrpcListener::External => EXTERNAL_MESSAGE_BYTES_MAX,
             GrpcListener::Internal | GrpcListener::RaftForwarding => INTERNAL_MESSAGE_BYTES_MAX,
-        }
+        })
     }
 
     /// Returns the number of concurrent calls that one connection may have.
     pub fn streams_max(&self) -> u32 {
-        match self.listener {
-            GrpcListener::External => EXTERNAL_STREAMS_MAX,
-            GrpcListener::Internal | GrpcListener::RaftForwarding => INTERNAL_STREAMS_MAX,
-        }
+        self.settings.streams_max()
     }
 
     /// Returns the time within which a client has to answer a keepalive ping.
     pub fn keepalive_timeout(&self) -> Duration {
-        match self.listener {
-            GrpcListener::External => EXTERNAL_KEEPALIVE_TIMEOUT,
-            GrpcListener::Internal | GrpcListener::RaftForwarding => KEEPALIVE_TIMEOUT,
-        }
+        self.settings.keepalive_timeout
     }
 
     /// Registers a service with its methods of the method table.
@@ -230,6 +254,39 @@ impl Surface {
         whole.map(|(_, method)| method).ok_or_else(|| unknown_method(service, name))
     }
 
+    /// Returns true for a request that goes to the service for plain HTTP.
+    pub(crate) fn is_plain_http(&self, head: &Parts) -> bool {
+        self.plain_http.is_some() && !request_headers::is_for_grpc(head) && !self.is_preflight(head)
+    }
+
+    /// Returns true for a browser's CORS preflight of a gRPC-Web call, to which a layer of the service responds.
+    fn is_preflight(&self, head: &Parts) -> bool {
+        head.method == http::Method::OPTIONS
+            && self.settings.rules == Rules::Application
+            && self.find(head.uri.path()).is_ok()
+    }
+
+    /// Returns true if the streams of a method end as soon as a graceful stop begins.
+    pub(crate) fn ends_at_a_stop(&self, row: &GrpcRow) -> bool {
+        self.settings.rules == Rules::Consul || is_builtin(row.row.service())
+    }
+
+    /// Finds the method of a request, and reads its timeout. The error is the response.
+    fn route(
+        &self,
+        head: &Parts,
+        filter: &dyn MethodFilter,
+    ) -> Result<(&Method, Option<Duration>), Box<Response<Body>>> {
+        if let Some(method) = self.plain_http.as_ref().filter(|_| self.is_plain_http(head)) {
+            return Ok((method, None));
+        }
+        let refused = |response| Box::new(Mark::NotRun.on(response));
+        let timeout = if self.is_preflight(head) { Ok(None) } else { request_headers::read(head, self.settings.rules) };
+        let timeout = timeout.map_err(|invalid| refused(invalid.into_response()))?;
+        let method = self.find(head.uri.path()).and_then(|method| filter.check(method.row).map(|()| method));
+        Ok((method.map_err(|status| refused(status.into_http()))?, timeout))
+    }
+
     /// Serves a unary call of this process without a connection. It passes the same checks and layers as a call on a port.
     #[doc(hidden)]
     pub async fn call_locally(
@@ -262,22 +319,31 @@ impl Surface {
     ) -> Result<GrpcCall, Box<Response<Body>>> {
         self.counts.requests.increment(1);
         let received = Instant::now().into_std();
-        let timeout = request_headers::read(&parts).map_err(|invalid| Box::new(invalid.into_response()))?;
-        let method = self.find(parts.uri.path()).and_then(|method| filter.check(method.row).map(|()| method));
-        let method = method.map_err(|status| Box::new(status.into_http()))?;
+        let (method, timeout) = self.route(&parts, filter)?;
         let deadline = timeout.and_then(|timeout| received.checked_add(timeout));
         let mut request = Request::from_parts(parts, body);
         request.extensions_mut().insert(Peer { address: peer, deadline });
         filter.annotate(request.extensions_mut());
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };
         let trace = traced::caller(request.headers());
-        Ok(GrpcCall { info, row: method.row, request, handler: Arc::clone(&method.handler), trace })
+        Ok(GrpcCall {
+            info,
+            row: method.row,
+            request,
+            handler: Arc::clone(&method.handler),
+            rules: self.settings.rules,
+            trace,
+        })
     }
 
     /// Returns the layers through which calls are answered. A connection keeps its clone, so that no call pays for cloning them.
     pub(crate) fn layers(&self) -> Layers {
         self.stack.clone()
     }
+}
+
+fn is_builtin(service: &str) -> bool {
+    BUILTIN_METHODS.iter().any(|row| row.row.service() == service)
 }
 
 impl fmt::Debug for Surface {
@@ -302,7 +368,7 @@ impl Service<GrpcCall> for Dispatch {
     }
 
     fn call(&mut self, call: GrpcCall) -> Dispatched {
-        let GrpcCall { info, row, request, handler, .. } = call;
+        let GrpcCall { info, row, request, handler, rules, .. } = call;
         Box::pin(async move {
             // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
             // large message, or before a scan.
@@ -313,11 +379,16 @@ impl Service<GrpcCall> for Dispatch {
             };
             long_status::shorten(response.headers_mut());
             match Status::from_header_map(response.headers()) {
-                Some(status) if status.code() != tonic::Code::Ok => Err(match in_gos_words(&status, row) {
-                    Some(status) => Refusal::new(&status),
-                    None => Refusal(Box::new(response)),
-                }),
-                _ => Ok(Answer::new(response, row.server_streaming, info.deadline)),
+                Some(status) if status.code() != tonic::Code::Ok => {
+                    Err(match in_gos_words(&status, row).filter(|_| rules == Rules::Consul) {
+                        Some(status) => Refusal::new(&status),
+                        None => Refusal(Box::new(response)),
+                    })
+                }
+                _ => {
+                    let trace = if rules == Rules::Application { Span::current() } else { Span::default() };
+                    Ok(Answer::new(response, row.server_streaming, info.deadline, trace))
+                }
             }
         })
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderValue};
-use proconsul_trace::{Carrier, ErrorType, HOPS_KEY, Hops, TraceParent};
+use proconsul_trace::{Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
 use tonic::{Code, Status};
 use tower_service::Service;
 
@@ -21,7 +21,9 @@ pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
     let mut values = headers.get_all(TraceParent::KEY).into_iter();
     match (values.next(), values.next()) {
         (Some(only), None) => {
-            Some(proconsul_trace::Context::remote(TraceParent::parse(only.as_bytes())?, headers.contains_key(HOPS_KEY)))
+            let context =
+                proconsul_trace::Context::remote(TraceParent::parse(only.as_bytes())?, headers.contains_key(HOPS_KEY));
+            Some(context.with_state(headers.get_all(STATE_KEY)))
         }
         _ => proconsul_trace::Context::current(),
     }

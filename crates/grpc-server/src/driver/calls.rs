@@ -22,9 +22,10 @@ use super::{
     wakeups::{CallWaker, Wakeups},
 };
 use crate::{
-    Connection, GrpcCall, Surface,
+    Connection, GrpcCall, Mark, Surface,
     http2::{ErrorCode, Event, NewRequest, Session},
     message_buffer::BufferedBody,
+    settings::Rules,
     surface::Layers,
 };
 
@@ -64,6 +65,7 @@ struct Call {
     listed: Option<usize>,
     /// The call is a stream of messages, and its response has begun.
     streams: bool,
+    understands_marks: bool,
 }
 
 enum Stage {
@@ -131,7 +133,7 @@ impl Calls {
         }
     }
 
-    /// Makes all streams of messages end with `UNAVAILABLE`, including later ones.
+    /// Makes the streams that [end at a stop](Surface::ends_at_a_stop) end with `UNAVAILABLE`, including later ones.
     pub(super) fn stop_streams(&mut self) {
         if !std::mem::replace(&mut self.shared.is_stopping, true) {
             self.pending.values().for_each(|call| call.waker.wake_by_ref());
@@ -169,19 +171,24 @@ impl Calls {
         let NewRequest { stream, head, body, is_complete } = request;
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
-        let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX {
+        let understands_marks = session.rules() == Rules::Application && Mark::is_understood(&head.headers);
+        let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
             session.release(stream, body.len());
             (None, Body::new(WholeBody(body.into())))
         } else {
             let (writer, reader) = request_body::pipe(stream, body, is_complete, wakeups);
-            let body = BufferedBody::wrap(reader, surface.message_bytes_max(), &connection.unfinished);
+            let body = if surface.is_plain_http(&head) {
+                Body::new(reader)
+            } else {
+                BufferedBody::wrap(reader, surface, &connection.unfinished)
+            };
             ((!is_complete).then_some(writer), body)
         };
         let call = match surface.begin(head, body, connection.peer, &*connection.filter) {
             Ok(call) => call,
             Err(response) => {
                 connection.count_refusal();
-                session.send_head(stream, response.status(), response.headers(), true);
+                ResponseBody::begin(*response, None, understands_marks, stream, session);
                 return None;
             }
         };
@@ -191,7 +198,18 @@ impl Calls {
             surface.counts.streams.increment(1);
             surface.counts.streams_now.increment(1.0);
         }
-        Some(Call { stream, row, received, stage, request: writer, wake, waker, listed: None, streams: false })
+        Some(Call {
+            stream,
+            row,
+            received,
+            stage,
+            request: writer,
+            wake,
+            waker,
+            listed: None,
+            streams: false,
+            understands_marks,
+        })
     }
 
     fn resume(&mut self, stream: u32, was_runnable: bool, session: &mut Session) {
@@ -239,9 +257,10 @@ impl Call {
 
     fn advance(&mut self, shared: &Shared, session: &mut Session) -> Progress {
         let mut cx = Context::from_waker(&self.waker);
+        let must_end = shared.is_stopping && shared.surface.ends_at_a_stop(self.row);
         loop {
             let (response, end) = match &mut self.stage {
-                Stage::Responding(body) => return body.step(self.stream, session, shared.is_stopping, &mut cx),
+                Stage::Responding(body) => return body.step(self.stream, session, must_end, &mut cx),
                 Stage::Handling(future) => match Pin::new(future).poll(&mut cx) {
                     Poll::Pending => return Progress::Waits,
                     Poll::Ready(Ok(answer)) => answer.into_parts(),
@@ -255,7 +274,7 @@ impl Call {
             if let Some(key) = self.listed.filter(|_| self.streams) {
                 shared.connection.mark_streaming(key);
             }
-            match ResponseBody::begin(response, end, self.stream, session) {
+            match ResponseBody::begin(response, end, self.understands_marks, self.stream, session) {
                 Some(body) => self.stage = Stage::Responding(body),
                 None => return Progress::Done,
             }

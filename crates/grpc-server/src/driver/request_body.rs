@@ -118,6 +118,15 @@ impl BodyReader {
     }
 }
 
+impl http_body::Body for BodyReader {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.poll_bytes(cx).map_ok(Frame::data)
+    }
+}
+
 impl Drop for BodyReader {
     fn drop(&mut self) {
         let mut pipe = self.pipe.lock();

@@ -7,11 +7,13 @@ use std::{
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, Response};
 use http_body::Body as _;
-use tonic::body::Body;
+use tonic::{Status, body::Body};
 
 use crate::{
+    Mark,
     answer::StreamEnd,
     http2::{ErrorCode, Session},
+    settings::Rules,
 };
 
 /// Bytes that a response takes from its body before the connection's other calls have their turn.
@@ -42,14 +44,22 @@ pub(super) struct ResponseBody {
 impl ResponseBody {
     /// Sends the head of a response. `None`: that was all of the response.
     pub(super) fn begin(
-        response: Response<Body>,
+        mut response: Response<Body>,
         end: Option<StreamEnd>,
+        understands_marks: bool,
         stream: u32,
         session: &mut Session,
     ) -> Option<Self> {
+        if session.rules() == Rules::Application {
+            Mark::write(response.extensions().get().copied().filter(|_| understands_marks), response.headers_mut());
+        }
         let ends_stream = response.body().is_end_stream();
         session.send_head(stream, response.status(), response.headers(), ends_stream);
-        (!ends_stream).then(|| Self { body: response.into_body(), unsent: Bytes::new(), end })
+        if ends_stream {
+            end.into_iter().for_each(|end| end.finish(None));
+            return None;
+        }
+        Some(Self { body: response.into_body(), unsent: Bytes::new(), end })
     }
 
     /// Sends what the body has ready. With `is_stopping`, a stream of messages ends when it has nothing ready.
@@ -60,48 +70,74 @@ impl ResponseBody {
         is_stopping: bool,
         cx: &mut Context<'_>,
     ) -> Progress {
+        if let Some(status) = self.end.as_ref().and_then(StreamEnd::expired) {
+            return self.abort(&status, stream, session);
+        }
+        let _entered = self.end.as_ref().and_then(|end| end.trace.enter());
         let mut taken = 0;
         loop {
             if !self.unsent.is_empty() {
                 let sent = session.send_data(stream, &self.unsent);
                 if sent < self.unsent.len() {
                     self.unsent.advance(sent);
-                    return Progress::Waits;
+                    return self.wait(stream, session, false, cx);
                 }
                 self.unsent = Bytes::new();
             }
             if taken >= STEP_BYTES {
                 return Progress::Yields;
             }
-            let trailers = match Pin::new(&mut self.body).poll_frame(cx) {
+            match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) => {
                         taken += data.len().max(PIECE_BYTES_MIN);
                         self.unsent = data;
-                        continue;
                     }
-                    Err(frame) => Ok(frame.into_trailers().ok()),
+                    Err(frame) => return self.finish(frame.into_trailers().ok(), None, stream, session),
                 },
-                Poll::Ready(Some(Err(status))) => Err(status),
-                Poll::Ready(None) => Ok(None),
-                Poll::Pending => match self.end.as_mut().and_then(|end| end.poll_early(is_stopping, cx)) {
-                    Some(status) => {
-                        let mut trailers = HeaderMap::new();
-                        status.add_header(&mut trailers).map(|()| Some(trailers))
-                    }
-                    None => return Progress::Waits,
-                },
-            };
-            match trailers {
-                Ok(mut trailers) => {
-                    if let (Some(end), Some(trailers)) = (self.end.take(), &mut trailers) {
-                        end.finish(trailers);
-                    }
-                    session.send_end(stream, trailers.as_ref());
-                }
-                Err(_) => session.send_reset(stream, ErrorCode::Internal),
+                Poll::Ready(Some(Err(_))) => return reset(stream, session),
+                Poll::Ready(None) => return self.finish(None, None, stream, session),
+                Poll::Pending => return self.wait(stream, session, is_stopping, cx),
             }
-            return Progress::Done;
         }
     }
+
+    /// Waits for the body or for the client's windows, unless the stream has to end.
+    fn wait(&mut self, stream: u32, session: &mut Session, is_stopping: bool, cx: &mut Context<'_>) -> Progress {
+        match self.end.as_mut().and_then(|end| end.poll_early(is_stopping, cx)) {
+            Some(status) => self.abort(&status, stream, session),
+            None => Progress::Waits,
+        }
+    }
+
+    /// Ends the stream before its last message. Trailers need no window, so this works for a client that does not read.
+    fn abort(&mut self, status: &Status, stream: u32, session: &mut Session) -> Progress {
+        let mut trailers = HeaderMap::new();
+        match status.add_header(&mut trailers) {
+            Ok(()) => self.finish(Some(trailers), Some(Mark::Aborted), stream, session),
+            Err(_) => reset(stream, session),
+        }
+    }
+
+    fn finish(
+        &mut self,
+        mut trailers: Option<HeaderMap>,
+        mark: Option<Mark>,
+        stream: u32,
+        session: &mut Session,
+    ) -> Progress {
+        if let Some(trailers) = trailers.as_mut().filter(|_| session.rules() == Rules::Application) {
+            Mark::write(mark, trailers);
+        }
+        if let Some(end) = self.end.take() {
+            end.finish(trailers.as_mut());
+        }
+        session.send_end(stream, trailers.as_ref());
+        Progress::Done
+    }
+}
+
+fn reset(stream: u32, session: &mut Session) -> Progress {
+    session.send_reset(stream, ErrorCode::Internal);
+    Progress::Done
 }

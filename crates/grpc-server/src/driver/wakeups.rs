@@ -13,9 +13,9 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Request bytes that handlers may have read before the task is woken to reopen the windows. It is far less than a window, so no client
+/// Request bytes that handlers may have read before the task is woken to reopen the windows. It is far less than any window, so no client
 /// waits for the bytes below it.
-const UNREPORTED_BYTES_MAX: usize = 64 * 1024;
+const UNREPORTED_BYTES_MAX: usize = 16 * 1024;
 
 /// Work that others have for one connection's task.
 #[derive(Debug, Default)]

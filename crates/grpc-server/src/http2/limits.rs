@@ -18,10 +18,16 @@ pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Decoded header bytes after which `Session::receive` returns, so that other connections get their turn.
 pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
-/// Receive window of the connection and of each stream.
-pub(super) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
+/// Size of every window before any setting or update.
+pub(crate) const INITIAL_WINDOW_BYTES: u32 = 65_535;
+/// Largest receive window that can be set.
+pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
+/// Default receive window of the connection and of each stream.
+pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
+/// The same for an application, whose layers may queue many calls. Beyond it calls are reset, and the window stays open.
+pub(super) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 
 /// Unwritten output from which on no data is sent and no call begins. Calls that have begun still run up to their next data: a handler
 /// that is not polled would keep the locks that it shares with other connections, and miss its deadline.
@@ -29,6 +35,8 @@ pub(crate) const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
 
 /// Frames a second that advance no call: settings, priorities, empty and unknown frames, and frames that cause a stream error.
 pub(super) const WASTED_FRAMES_MAX: usize = 10_000;
+/// Wasted frames that a ping counts as, unless it follows a frame of a response.
+pub(super) const WASTED_FRAMES_PER_PING: usize = 10;
 /// Streams that are remembered after the server has reset them, so that frames that were under way are ignored.
 pub(super) const REMEMBERED_RESETS_MAX: usize = 256;
 

@@ -30,6 +30,7 @@ pub struct KeepaliveTimeout;
 /// State of a connection's pings, in both directions.
 #[derive(Debug)]
 pub(super) struct Liveness {
+    interval: Duration,
     timeout: Duration,
     /// Time of the next keepalive ping or, after that ping, of the timeout.
     due: Instant,
@@ -42,14 +43,14 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    pub(super) fn new(timeout: Duration, now: Instant) -> Self {
-        let due = now + KEEPALIVE_INTERVAL;
-        Self { timeout, due, is_pinged: false, strikes: Pings::default(), held_until: None, sample_bytes: 0 }
+    pub(super) fn new(interval: Duration, timeout: Duration, now: Instant) -> Self {
+        let due = now + interval;
+        Self { interval, timeout, due, is_pinged: false, strikes: Pings::default(), held_until: None, sample_bytes: 0 }
     }
 
     /// Notes bytes of the client. Any bytes show that it is alive, as in grpc-go.
     pub(super) fn received(&mut self, now: Instant) {
-        (self.due, self.is_pinged) = (now + KEEPALIVE_INTERVAL, false);
+        (self.due, self.is_pinged) = (now + self.interval, false);
     }
 
     /// Notes a frame of a call, with `data_bytes` of data, that has been appended to `output`.
@@ -61,11 +62,16 @@ impl Liveness {
         }
     }
 
+    /// Returns true if a frame of a call was sent since the client's last ping.
+    pub(super) fn has_sent_since_ping(&self) -> bool {
+        self.strikes.is_reset()
+    }
+
     /// Handles a ping of the client.
     pub(super) fn ping(
         &mut self,
         payload: [u8; 8],
-        has_calls: bool,
+        least_interval: Duration,
         now: Instant,
         output: &mut Vec<u8>,
     ) -> Result<(), Violation> {
@@ -80,7 +86,7 @@ impl Liveness {
         } else {
             frame::put(output, kind::PING, flag::ACK, 0, &payload);
         }
-        if self.strikes.record(now, has_calls) { Err(Violation::TOO_MANY_PINGS) } else { Ok(()) }
+        if self.strikes.record(now, least_interval) { Err(Violation::TOO_MANY_PINGS) } else { Ok(()) }
     }
 
     pub(super) fn poll_timeout(&self) -> Instant {

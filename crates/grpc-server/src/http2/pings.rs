@@ -27,14 +27,18 @@ impl Pings {
         self.is_reset = true;
     }
 
-    /// Counts a ping that comes `now`. Returns true when it is one too many.
-    pub(crate) fn record(&mut self, now: Instant, has_calls: bool) -> bool {
+    /// Returns true if a frame of a call was sent since the last ping.
+    pub(crate) fn is_reset(&self) -> bool {
+        self.is_reset
+    }
+
+    /// Counts a ping that comes `now`, and should be `least` after the last one. Returns true when it is one too many.
+    pub(crate) fn record(&mut self, now: Instant, least: Duration) -> bool {
         let last = self.last.replace(now);
         if std::mem::take(&mut self.is_reset) {
             self.strikes = 0;
             return false;
         }
-        let least = if has_calls { CLIENT_PING_MIN } else { CLIENT_PING_MIN_AT_REST };
         if last.is_some_and(|last| now.saturating_duration_since(last) < least) {
             self.strikes = self.strikes.saturating_add(1);
         }
@@ -54,25 +58,25 @@ mod tests {
     #[test]
     fn the_third_ping_too_soon_is_too_many() {
         let mut pings = Pings::default();
-        assert!(!pings.record(at(0), true), "the first is never too soon");
-        assert!(!pings.record(at(14), true));
-        assert!(!pings.record(at(28), true));
-        assert!(pings.record(at(42), true));
+        assert!(!pings.record(at(0), CLIENT_PING_MIN), "the first is never too soon");
+        assert!(!pings.record(at(14), CLIENT_PING_MIN));
+        assert!(!pings.record(at(28), CLIENT_PING_MIN));
+        assert!(pings.record(at(42), CLIENT_PING_MIN));
     }
 
     #[test]
     fn pings_at_consuls_interval_are_never_too_many() {
         let mut pings = Pings::default();
-        assert!((0..1000).all(|n| !pings.record(at(15 * n), true)));
+        assert!((0..1000).all(|n| !pings.record(at(15 * n), CLIENT_PING_MIN)));
     }
 
     #[test]
     fn a_connection_at_rest_is_not_to_be_pinged() {
         let mut pings = Pings::default();
-        assert!((0..3).all(|n| !pings.record(at(30 * n), false)));
-        assert!(pings.record(at(90), false));
+        assert!((0..3).all(|n| !pings.record(at(30 * n), CLIENT_PING_MIN_AT_REST)));
+        assert!(pings.record(at(90), CLIENT_PING_MIN_AT_REST));
         let mut pings = Pings::default();
-        assert!((0..10).all(|n| !pings.record(at(7200 * n), false)));
+        assert!((0..10).all(|n| !pings.record(at(7200 * n), CLIENT_PING_MIN_AT_REST)));
     }
 
     #[test]
@@ -80,9 +84,9 @@ mod tests {
         let mut pings = Pings::default();
         for n in 0..1000 {
             pings.reset();
-            assert!(!pings.record(at(n / 10), true));
+            assert!(!pings.record(at(n / 10), CLIENT_PING_MIN));
         }
-        assert!((0..2).all(|_| !pings.record(at(100), true)));
-        assert!(pings.record(at(100), true));
+        assert!((0..2).all(|_| !pings.record(at(100), CLIENT_PING_MIN)));
+        assert!(pings.record(at(100), CLIENT_PING_MIN));
     }
 }

@@ -1,27 +1,27 @@
 //! State of one connection: its streams, its windows, and its shutdown.
+mod flow; // flow control of the client's data
 mod receive; // frames of the client
 mod send; // responses
 
 use std::{
     collections::VecDeque,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use foldhash::HashMap;
 use http::request::Parts;
+use proconsul_types::GrpcListener;
 
+use self::flow::ReceiveWindow;
 use super::{
     frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
     hpack,
-    limits::{
-        BACKLOG_BYTES_STOP_SERVING, FloodMeter, HEADER_LIST_BYTES_MAX, RECEIVE_WINDOW_BYTES, REMEMBERED_RESETS_MAX,
-        UNREAD_BYTES_MAX,
-    },
+    limits::{BACKLOG_BYTES_STOP_SERVING, FloodMeter, INITIAL_WINDOW_BYTES, REMEMBERED_RESETS_MAX},
     liveness::{KeepaliveTimeout, Liveness},
 };
+use crate::{GrpcServerSettings, settings::Rules};
 
-/// Size of every window before any setting or update.
-const INITIAL_WINDOW_BYTES: u32 = 65_535;
 /// Payload of the ping that follows the first `GOAWAY` of a graceful shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 
@@ -32,6 +32,7 @@ const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 /// ignore a stream that is closed.
 #[derive(Debug)]
 pub struct Session {
+    settings: Arc<GrpcServerSettings>,
     output: Vec<u8>,
     /// Part of the preface that is still to come.
     preface: &'static [u8],
@@ -43,7 +44,6 @@ pub struct Session {
     server_table: ServerTable,
     /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions.
     streams: HashMap<u32, Stream>,
-    streams_max: usize,
     /// Highest stream identifier of the client.
     last_stream: u32,
     /// Streams whose requests have not been taken, oldest first.
@@ -56,6 +56,8 @@ pub struct Session {
     /// The client's `SETTINGS_INITIAL_WINDOW_SIZE`.
     initial_send_window: u32,
     receive_window: ReceiveWindow,
+    /// Number of times that handlers have read request bytes.
+    reads: u64,
     /// Sum of [`Stream::large_header_bytes`].
     large_header_bytes: usize,
     /// Header bytes that the current call of `receive` has decoded.
@@ -95,6 +97,8 @@ struct Stream {
     send_window: i64,
     sender: Sender,
     receive_window: ReceiveWindow,
+    /// Value of [`Session::reads`] after the last read of this request, or zero.
+    last_read: u64,
     /// False once the client has ended its side.
     is_receiving: bool,
     /// Bytes still to come by the request's `content-length`.
@@ -141,46 +145,30 @@ enum Shutdown {
     },
 }
 
-/// Flow control of the client's data, for one stream or for the connection.
-#[derive(Debug)]
-struct ReceiveWindow {
-    /// Bytes that the client may still send.
-    available: u32,
-    /// Bytes received and not yet released.
-    unread: u32,
-}
-
-impl ReceiveWindow {
-    const FULL: Self = Self { available: RECEIVE_WINDOW_BYTES, unread: 0 };
-
-    /// Reopens the window as far as `unread_max` allows, if that at least doubles it. Small calls rarely cause an update.
-    fn reopen(&mut self, stream: u32, unread_max: u32, output: &mut Vec<u8>) {
-        let target = unread_max.saturating_sub(self.unread).min(RECEIVE_WINDOW_BYTES);
-        let increment = target.saturating_sub(self.available);
-        if increment >= self.available.max(1) {
-            self.available = target;
-            frame::put(output, kind::WINDOW_UPDATE, 0, stream, &increment.to_be_bytes());
-        }
-    }
-}
-
 impl Session {
-    /// Begins a connection with at most `streams_max` concurrent streams. The server's settings are in the output at once.
+    /// Begins a connection by Consul's rules, with at most `streams_max` concurrent streams.
     pub fn new(streams_max: u32, keepalive_timeout: Duration, now: Instant) -> Self {
+        let mut settings = GrpcServerSettings::of_consul(GrpcListener::Internal).max_concurrent_streams(streams_max);
+        settings.keepalive_timeout = keepalive_timeout;
+        Self::with_settings(Arc::new(settings), now)
+    }
+
+    /// Begins a connection. The server's settings are in the output at once.
+    pub fn with_settings(settings: Arc<GrpcServerSettings>, now: Instant) -> Self {
         let mut output = Vec::new();
-        let settings = [
-            (setting::MAX_CONCURRENT_STREAMS, streams_max),
-            (setting::INITIAL_WINDOW_SIZE, RECEIVE_WINDOW_BYTES),
+        let announced = [
+            (setting::MAX_CONCURRENT_STREAMS, settings.streams_max()),
+            (setting::INITIAL_WINDOW_SIZE, flow::first_window(&settings)),
             (setting::MAX_FRAME_SIZE, frame::PAYLOAD_BYTES_MAX as u32),
-            (setting::MAX_HEADER_LIST_SIZE, HEADER_LIST_BYTES_MAX),
+            (setting::MAX_HEADER_LIST_SIZE, settings.header_bytes_max),
         ];
-        frame::put_settings(&mut output, &settings);
+        frame::put_settings(&mut output, &announced);
         frame::put(
             &mut output,
             kind::WINDOW_UPDATE,
             0,
             0,
-            &(RECEIVE_WINDOW_BYTES - INITIAL_WINDOW_BYTES).to_be_bytes(),
+            &(settings.connection_window - INITIAL_WINDOW_BYTES).to_be_bytes(),
         );
         Self {
             output,
@@ -191,21 +179,26 @@ impl Session {
             decoder: hpack::Decoder::default(),
             server_table: ServerTable::Initial,
             streams: HashMap::default(),
-            streams_max: streams_max as usize,
             last_stream: 0,
             new_requests: VecDeque::new(),
             senders: VecDeque::new(),
             recent_resets: VecDeque::new(),
             send_window: INITIAL_WINDOW_BYTES,
             initial_send_window: INITIAL_WINDOW_BYTES,
-            receive_window: ReceiveWindow::FULL,
+            receive_window: ReceiveWindow::new(settings.connection_window),
+            reads: 0,
             large_header_bytes: 0,
             decoded_bytes: 0,
             flood: FloodMeter::new(now),
-            liveness: Liveness::new(keepalive_timeout, now),
+            liveness: Liveness::new(settings.keepalive_interval, settings.keepalive_timeout, now),
             shutdown: Shutdown::No,
             client_goes_away: false,
+            settings,
         }
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        self.settings.rules
     }
 
     /// Returns the bytes for the client. The caller removes what it has written, and may replace an empty buffer with its own.
@@ -232,17 +225,6 @@ impl Session {
     /// Returns false if there is no reason to call [`next_request`](Self::next_request) or [`next_sender`](Self::next_sender).
     pub fn has_work(&self) -> bool {
         !self.is_congested() && (!self.new_requests.is_empty() || (self.send_window > 0 && !self.senders.is_empty()))
-    }
-
-    /// Notes that bytes of a request's body have been read, so that the client may send more.
-    pub fn release(&mut self, id: u32, bytes: usize) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        let bytes = bytes.min(stream.receive_window.unread as usize) as u32;
-        stream.receive_window.unread -= bytes;
-        if stream.is_receiving {
-            stream.receive_window.reopen(id, RECEIVE_WINDOW_BYTES, &mut self.output);
-        }
-        self.release_connection(bytes);
     }
 
     /// Begins a graceful shutdown. Open streams go on, and so do streams that the client opens before it learns of the shutdown.
@@ -307,11 +289,6 @@ impl Session {
             }
         }
         Some(stream)
-    }
-
-    fn release_connection(&mut self, bytes: u32) {
-        self.receive_window.unread -= bytes;
-        self.receive_window.reopen(0, UNREAD_BYTES_MAX, &mut self.output);
     }
 }
 

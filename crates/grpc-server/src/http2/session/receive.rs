@@ -7,13 +7,14 @@ use http::{HeaderMap, StatusCode};
 
 use super::{
     Event, NewRequest, PartialBlock, ReceiveWindow, SHUTDOWN_PING, Sender, ServerTable, Session, Shutdown, Stream,
+    flow::first_window,
 };
 use crate::http2::{
     frame::{self, BlockStart, ErrorCode, Frame, PAYLOAD_BYTES_MAX, U31_MAX, Violation, flag, kind, setting},
     hpack,
     limits::{
-        DECODED_BYTES_PER_RECEIVE, HEADER_BLOCK_BYTES_MAX, LARGE_HEADERS_BYTES_MAX, RECEIVE_WINDOW_BYTES,
-        SMALL_HEADERS_BYTES,
+        DECODED_BYTES_PER_RECEIVE, HEADER_BLOCK_BYTES_MAX, LARGE_HEADERS_BYTES_MAX, SMALL_HEADERS_BYTES,
+        WASTED_FRAMES_PER_PING,
     },
     request::{BLOCK_TOO_LARGE, HeaderList, Rejection},
 };
@@ -82,7 +83,7 @@ impl Session {
             Frame::Reset { stream } => self.reset(stream, events),
             Frame::WindowUpdate { stream: 0, increment } => self.connection_window_update(increment),
             Frame::WindowUpdate { stream, increment } => self.stream_window_update(stream, increment, events),
-            Frame::Ping(payload) => self.liveness.ping(payload, !self.streams.is_empty(), now, &mut self.output),
+            Frame::Ping(payload) => self.ping(payload, now),
             // The client acknowledges the ping after every request that it sent before it saw the first `GOAWAY`.
             Frame::PingAck(SHUTDOWN_PING) if self.shutdown == Shutdown::Announced => {
                 self.go_away(ErrorCode::NoError, "");
@@ -100,6 +101,13 @@ impl Session {
             Frame::Priority { stream, error: Some(code) } => self.stream_error(stream, code, events),
             Frame::Priority { .. } | Frame::PingAck(_) | Frame::SettingsAck | Frame::Unknown => self.flood.waste(1),
         }
+    }
+
+    fn ping(&mut self, payload: [u8; 8], now: Instant) -> Result<(), Violation> {
+        if !self.liveness.has_sent_since_ping() {
+            self.flood.waste(WASTED_FRAMES_PER_PING).map_err(|_| Violation::TOO_MANY_PINGS)?;
+        }
+        self.liveness.ping(payload, self.settings.client_ping_min(!self.streams.is_empty()), now, &mut self.output)
     }
 
     fn continuation(
@@ -157,14 +165,15 @@ impl Session {
         let BlockStart { stream: id, ends_stream, depends_on_itself } = start;
         let (expected_bytes, large_header_bytes) =
             (list.content_length(), list.bytes().saturating_sub(SMALL_HEADERS_BYTES));
-        if self.streams.len() >= self.streams_max
+        if self.streams.len() >= self.settings.streams_max() as usize
             || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX
             || matches!(self.shutdown, Shutdown::Final { .. })
         {
             return self.stream_error(id, ErrorCode::RefusedStream, events);
         }
         let lacks_body = ends_stream && expected_bytes.is_some_and(|bytes| bytes > 0);
-        let head = match list.into_head() {
+        let fits = list.bytes() <= self.settings.header_bytes_max as usize;
+        let head = match list.into_head().and_then(|head| fits.then_some(head).ok_or(Rejection::TooLarge)) {
             Ok(head) if !depends_on_itself && !lacks_body => head,
             Ok(_) | Err(Rejection::Malformed) => return self.stream_error(id, ErrorCode::Protocol, events),
             Err(Rejection::TooLarge) => {
@@ -180,7 +189,8 @@ impl Session {
             request: Some(Box::new(NewRequest { stream: id, head, body: Vec::new(), is_complete: ends_stream })),
             send_window: self.initial_send_window.into(),
             sender: Sender::Idle,
-            receive_window: ReceiveWindow::FULL,
+            receive_window: ReceiveWindow::new(first_window(&self.settings)),
+            last_read: 0,
             is_receiving: !ends_stream,
             expected_bytes,
             large_header_bytes,
@@ -212,7 +222,8 @@ impl Session {
                     self.receive_window.unread += bytes.len() as u32;
                     if !is_last {
                         // Padding uses up the window, and no reader releases it.
-                        stream.receive_window.reopen(id, RECEIVE_WINDOW_BYTES, &mut self.output);
+                        let size = first_window(&self.settings);
+                        stream.receive_window.reopen(id, size, size, &mut self.output);
                     }
                     match &mut stream.request {
                         Some(request) => {
@@ -227,6 +238,9 @@ impl Session {
             None if self.recent_resets.contains(&id) => {}
             // This is no flood: the server may have refused more calls with data under way than it remembers.
             None => self.put_reset(id, ErrorCode::StreamClosed),
+        }
+        for id in self.streams_to_shed() {
+            self.stream_error(id, ErrorCode::EnhanceYourCalm, events)?;
         }
         self.release_connection(0);
         Ok(())

@@ -1,10 +1,16 @@
+mod application; // windows and pings under the rules for applications
 mod errors; // connection errors, stream errors and floods
 mod properties; // any frames, cut anywhere
 
 use http::{HeaderMap, StatusCode};
 
 use super::*;
-use crate::http2::{KEEPALIVE_INTERVAL, Violation, liveness::BDP_SAMPLE_BYTES, test_frames::*};
+use crate::http2::{
+    HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL, Violation,
+    limits::{RECEIVE_WINDOW_BYTES, UNREAD_BYTES_MAX},
+    liveness::BDP_SAMPLE_BYTES,
+    test_frames::*,
+};
 
 const STREAMS_MAX: u32 = 100;
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,43 @@
+//! The limit on the age of a connection. Source: gRFC A9.
+use std::{
+    hash::{BuildHasher, RandomState},
+    pin::Pin,
+    task::Context,
+    time::Duration,
+};
+
+use proconsul_types::Stop;
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::GrpcServerSettings;
+
+/// Stops a connection gracefully at its age, and at once after the grace period.
+pub(super) struct AgeLimit {
+    timer: Pin<Box<Sleep>>,
+    grace: Option<Duration>,
+    is_old: bool,
+}
+
+impl AgeLimit {
+    pub(super) fn new(settings: &GrpcServerSettings) -> Option<Box<Self>> {
+        let age = settings.age_max?;
+        let thousandths = 900 + (RandomState::new().hash_one(0) % 201) as u32;
+        Some(Box::new(Self {
+            timer: Box::pin(sleep(age * thousandths / 1000)),
+            grace: settings.age_grace,
+            is_old: false,
+        }))
+    }
+
+    /// Returns the stop that is due, and wakes the task for the next one.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Stop {
+        if !self.is_old {
+            if self.timer.as_mut().poll(cx).is_pending() {
+                return Stop::No;
+            }
+            self.is_old = true;
+            self.timer.as_mut().reset(Instant::now() + self.grace.unwrap_or_default());
+        }
+        if self.grace.is_some() && self.timer.as_mut().poll(cx).is_ready() { Stop::Now } else { Stop::Drain }
+    }
+}

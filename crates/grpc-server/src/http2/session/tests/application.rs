@@ -1,0 +1,62 @@
+use super::*;
+use crate::http2::limits::APPLICATION_UNREAD_BYTES_MAX;
+
+fn peer_with(settings: GrpcServerSettings) -> Peer {
+    let mut peer = Peer::silent();
+    peer.session = Session::with_settings(Arc::new(settings), peer.now);
+    peer.send(&hello(&[]));
+    peer.frames();
+    peer
+}
+
+/// Returns the number of pings, up to 2,000, that an idle connection survives.
+fn pings_survived(settings: GrpcServerSettings, interval: Duration) -> usize {
+    let mut peer = peer_with(settings);
+    let survives = |_: &u32| {
+        peer.now += interval;
+        peer.try_send(&frame(PING, 0, 0, &[1; 8])).is_ok()
+    };
+    (0..2000).take_while(survives).count()
+}
+
+#[test]
+fn only_a_flood_of_pings_closes_a_connection_unless_a_rule_is_set() {
+    let default = GrpcServerSettings::default;
+    assert_eq!(pings_survived(default(), TIMEOUT), 2000);
+    assert_eq!(pings_survived(default(), Duration::from_millis(5)), 2000);
+    assert_eq!(pings_survived(default(), Duration::ZERO), 999);
+    assert_eq!(pings_survived(default().min_client_ping_interval(TIMEOUT), TIMEOUT), 2000);
+    assert_eq!(pings_survived(default().min_client_ping_interval(TIMEOUT * 2), TIMEOUT), 3);
+    assert_eq!(pings_survived(default().permit_pings_without_calls(false), TIMEOUT), 3);
+}
+
+#[test]
+fn the_keepalive_follows_its_setting() {
+    let mut peer = peer_with(GrpcServerSettings::default().keepalive(TIMEOUT * 7, TIMEOUT * 4));
+    let began = peer.now;
+    assert_eq!((peer.wait_for_timeout(), peer.now - began), (Ok(()), TIMEOUT * 7));
+    assert_eq!((peer.wait_for_timeout(), peer.now - began), (Err(KeepaliveTimeout), TIMEOUT * 11));
+}
+
+#[test]
+fn a_window_grows_once_its_handler_reads() {
+    let mut peer = peer_with(GrpcServerSettings::default().stream_window(500_000));
+    peer.open(1);
+    peer.send(&frame(DATA, 0, 1, &[0; 13_107]).repeat(5));
+    assert_eq!(peer.frames(), []);
+    peer.session.release(1, 65_535);
+    assert_eq!(peer.frames(), split(&window_update(1, 500_000)));
+}
+
+#[test]
+fn beyond_the_limit_of_unread_bytes_the_newest_queued_calls_are_reset() {
+    let mut peer = peer_with(GrpcServerSettings::default());
+    let newest = APPLICATION_UNREAD_BYTES_MAX / INITIAL_WINDOW_BYTES * 2 + 1;
+    for stream in (1..=newest).step_by(2) {
+        peer.open(stream);
+        peer.send(&frame(DATA, 0, stream, &[0; 13_107]).repeat(5));
+    }
+    let was_reset = |stream: u32| peer.events.contains(&format!("reset {stream}"));
+    assert!(was_reset(newest - 2) && !was_reset(1));
+    assert!(peer.session.receive_window.unread < APPLICATION_UNREAD_BYTES_MAX);
+}

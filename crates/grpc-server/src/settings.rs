@@ -1,0 +1,166 @@
+//! Settings of gRPC connections: Consul's fixed rules, and the defaults for the services of other programs.
+use std::time::Duration;
+
+use proconsul_types::GrpcListener;
+
+use crate::{
+    CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_STREAMS_MAX, HEADER_LIST_BYTES_MAX,
+    INTERNAL_STREAMS_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, UNFINISHED_BYTES_MAX,
+    http2::{INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX},
+};
+
+/// Shortest keepalive interval and connection age, so that no setting floods clients with pings or reconnections.
+const PERIOD_MIN: Duration = Duration::from_millis(100);
+/// A century. Longer times mean "never" too, and could overflow the clock.
+const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+/// Settings of a server's gRPC connections. A value outside its stated range is moved to the nearest end of that range.
+///
+/// ```
+/// # use proconsul_grpc_server::GrpcServerSettings;
+/// use std::time::Duration;
+///
+/// let settings = GrpcServerSettings::default()
+///     .keepalive(Duration::from_secs(60), Duration::from_secs(10))
+///     .min_client_ping_interval(Duration::from_secs(10))
+///     .permit_pings_without_calls(false)
+///     .stream_window(4 << 20)
+///     .connection_window(16 << 20)
+///     .max_concurrent_streams(1000)
+///     .max_request_message_size(1 << 20)
+///     .max_header_list_size(16 << 10)
+///     .max_connection_age(Duration::from_secs(1800))
+///     .max_connection_age_grace(Duration::from_secs(60));
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct GrpcServerSettings {
+    pub(crate) rules: Rules,
+    pub(crate) keepalive_interval: Duration,
+    pub(crate) keepalive_timeout: Duration,
+    client_ping_min: Duration,
+    permits_idle_pings: bool,
+    pub(crate) stream_window: u32,
+    pub(crate) connection_window: u32,
+    /// `None`: the listener's default.
+    streams_max: Option<u32>,
+    /// `None`: only the decoder of each service has a limit.
+    pub(crate) message_bytes_max: Option<usize>,
+    pub(crate) header_bytes_max: u32,
+    pub(crate) age_max: Option<Duration>,
+    pub(crate) age_grace: Option<Duration>,
+}
+
+/// Whose services a surface has. [`Surface::for_application`](crate::Surface::for_application) lists the differences.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rules {
+    Consul,
+    Application,
+}
+
+impl Default for GrpcServerSettings {
+    fn default() -> Self {
+        Self {
+            rules: Rules::Application,
+            keepalive_interval: KEEPALIVE_INTERVAL,
+            keepalive_timeout: EXTERNAL_KEEPALIVE_TIMEOUT,
+            client_ping_min: Duration::ZERO,
+            permits_idle_pings: true,
+            stream_window: RECEIVE_WINDOW_BYTES,
+            connection_window: RECEIVE_WINDOW_BYTES,
+            streams_max: None,
+            message_bytes_max: None,
+            header_bytes_max: HEADER_LIST_BYTES_MAX,
+            age_max: None,
+            age_grace: None,
+        }
+    }
+}
+
+impl GrpcServerSettings {
+    /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`. The defaults are
+    /// 30 s and 20 s, and each is at least 100 ms. An interval of `Duration::MAX` turns the pings off.
+    pub fn keepalive(self, interval: Duration, timeout: Duration) -> Self {
+        let [keepalive_interval, keepalive_timeout] =
+            [interval, timeout].map(|time| time.clamp(PERIOD_MIN, PERIOD_MAX));
+        Self { keepalive_interval, keepalive_timeout, ..self }
+    }
+
+    /// Enforces a least time between a client's pings, as in gRFC A8: the third early ping without a response in between closes the
+    /// connection with `too_many_pings`. By default only a flood of 1,000 pings a second does.
+    pub fn min_client_ping_interval(self, interval: Duration) -> Self {
+        Self { client_ping_min: interval, ..self }
+    }
+
+    /// With `false`, a client without calls may ping only every two hours. The default is `true`.
+    pub fn permit_pings_without_calls(self, permit: bool) -> Self {
+        Self { permits_idle_pings: permit, ..self }
+    }
+
+    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Until
+    /// its handler begins to read, a call has 64 KiB. The calls of a connection share 128 MiB, so many calls have smaller windows.
+    pub fn stream_window(self, bytes: u32) -> Self {
+        Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), ..self }
+    }
+
+    /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 1 MiB by default. Bytes that have arrived do
+    /// not count, so an unread request stops no other.
+    pub fn connection_window(self, bytes: u32) -> Self {
+        Self { connection_window: bytes.clamp(INITIAL_WINDOW_BYTES + 1, WINDOW_BYTES_MAX), ..self }
+    }
+
+    /// Sets the number of concurrent calls of one connection: 1 to 65,536. The default is 65,536, and 2,048 on the external listener.
+    pub fn max_concurrent_streams(self, streams: u32) -> Self {
+        Self { streams_max: Some(streams.clamp(1, INTERNAL_STREAMS_MAX)), ..self }
+    }
+
+    /// Rejects a request message of more bytes on the wire with `RESOURCE_EXHAUSTED`, for all services: up to 256 MiB. Each generated
+    /// service also has its own limit of 4 MiB, which only its `max_decoding_message_size` raises. Messages in `grpc-web-text` cannot be
+    /// measured, so this setting rejects them.
+    pub fn max_request_message_size(self, bytes: usize) -> Self {
+        Self { message_bytes_max: Some(bytes.min(UNFINISHED_BYTES_MAX)), ..self }
+    }
+
+    /// Sets the size of a request's headers and metadata, in bytes: from 1 KiB to the default, 1 MiB.
+    pub fn max_header_list_size(self, bytes: u32) -> Self {
+        Self { header_bytes_max: bytes.clamp(1024, HEADER_LIST_BYTES_MAX), ..self }
+    }
+
+    /// Tells a client to connect again after this time, which is at least 100 ms. Calls in progress go on. Each connection's time varies
+    /// by 10 %, so that clients do not all return at once. By default a connection may be of any age.
+    pub fn max_connection_age(self, age: Duration) -> Self {
+        Self { age_max: Some(age.clamp(PERIOD_MIN, PERIOD_MAX)), ..self }
+    }
+
+    /// Closes a connection this long after its [age](Self::max_connection_age), with the calls that remain. By default they may finish.
+    pub fn max_connection_age_grace(self, grace: Duration) -> Self {
+        Self { age_grace: Some(grace.min(PERIOD_MAX)), ..self }
+    }
+
+    /// Returns Consul's settings for a listener.
+    pub(crate) fn of_consul(listener: GrpcListener) -> Self {
+        let is_external = listener == GrpcListener::External;
+        Self {
+            rules: Rules::Consul,
+            keepalive_timeout: if is_external { EXTERNAL_KEEPALIVE_TIMEOUT } else { KEEPALIVE_TIMEOUT },
+            client_ping_min: CLIENT_PING_MIN,
+            permits_idle_pings: false,
+            ..Self::default().on(listener)
+        }
+    }
+
+    /// Fills in the defaults that depend on the listener.
+    pub(crate) fn on(self, listener: GrpcListener) -> Self {
+        let external = (listener == GrpcListener::External).then_some(EXTERNAL_STREAMS_MAX);
+        Self { streams_max: self.streams_max.or(external), ..self }
+    }
+
+    pub(crate) fn streams_max(&self) -> u32 {
+        self.streams_max.unwrap_or(INTERNAL_STREAMS_MAX)
+    }
+
+    /// Returns the least time between two pings of a client.
+    pub(crate) fn client_ping_min(&self, has_calls: bool) -> Duration {
+        if has_calls || self.permits_idle_pings { self.client_ping_min } else { CLIENT_PING_MIN_AT_REST }
+    }
+}
