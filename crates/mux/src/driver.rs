@@ -1,7 +1,7 @@
 //! Accepts connections, detects the route of each, and passes it to its handler.
 mod accept; // accept loop
-#[cfg(feature = "tls")]
-mod auto_flush; // flushes a dialled TLS session by itself
+mod application; // the port of a program other than Consul
+mod auto_flush; // flushes a buffering stream by itself
 mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
@@ -25,6 +25,7 @@ mod stream; // connection type for handlers, plain or TLS
 mod tls; // TLS handshakes and the reasons of failed ones
 #[cfg(feature = "tls")]
 mod tls_stream; // TLS connection that holds no buffer while idle
+mod transport; // a TCP socket, or any other byte stream
 #[cfg(not(feature = "tls"))]
 mod without_tls; // stand-ins for the types of TLS
 
@@ -56,6 +57,14 @@ pub use rewind::Rewind;
 pub use stream::Stream;
 #[cfg(not(feature = "tls"))]
 pub use without_tls::{PeerCertificate, Tls};
+#[doc(hidden)]
+pub use {
+    accept::{configure_tcp, serve_from},
+    application::Application,
+    auto_flush::AutoFlush,
+    lingering_close::close as close_lingering,
+    transport::Transport,
+};
 
 use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 
@@ -132,6 +141,12 @@ pub trait Serve: Send + Sync + 'static {
         let _unused = (index, io, entry);
         Box::pin(ready(Reason::NotServed))
     }
+
+    /// Returns the additions of an application's port; `None` for Consul's.
+    #[doc(hidden)]
+    fn application(&self) -> Option<&dyn Application> {
+        None
+    }
 }
 
 impl<T: Serve> Serve for Arc<T> {
@@ -149,6 +164,10 @@ impl<T: Serve> Serve for Arc<T> {
 
     fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         T::serve_own(self, index, io, entry)
+    }
+
+    fn application(&self) -> Option<&dyn Application> {
+        T::application(self)
     }
 }
 

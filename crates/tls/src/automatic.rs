@@ -27,6 +27,12 @@ impl Automatic {
     /// Validity in days of a certificate of [`Automatic::generate`]. It is generated anew at every start.
     pub const DAYS: u32 = 3650;
 
+    /// Adds a CA that is given as DER.
+    #[doc(hidden)]
+    pub fn add_ca(&mut self, der: &[u8]) {
+        self.cas.push(create::keys::pem(crate::files::CERTIFICATE, der));
+    }
+
     /// Generates a certificate for a server that has none, so that it can speak TLS where no client certificate is demanded. No
     /// peer can verify it: the key of its CA is dropped, and no CA is added to the trusted ones.
     ///

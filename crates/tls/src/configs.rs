@@ -20,6 +20,7 @@ use crate::{
     peer::PeerCertificate,
     pool::{Pool, has_name},
     provider,
+    verify::Clients,
 };
 
 /// Input of a generation: settings and file contents. Equal sources give equal configurations.
@@ -29,6 +30,8 @@ pub(crate) struct Source {
     pub(crate) automatic: Automatic,
     pub(crate) mesh: Mesh,
     pub(crate) curves: EcdhCurves,
+    /// Wherever a client certificate is demanded, a client may also show none.
+    pub(crate) admits_anonymous_clients: bool,
     pub(crate) internal_rpc: Arc<Material>,
     grpc: Arc<Material>,
 }
@@ -64,7 +67,15 @@ impl Source {
         settings.grpc.verify_server_hostname = false;
         let internal_rpc = Material::read(&settings.internal_rpc).map_err(|fault| fault.at(Place::InternalRpc))?;
         let grpc = Material::read(&settings.grpc).map_err(|fault| fault.at(Place::Grpc))?;
-        Ok(Self { settings, automatic, mesh, curves, internal_rpc: Arc::new(internal_rpc), grpc: Arc::new(grpc) })
+        Ok(Self {
+            settings,
+            automatic,
+            mesh,
+            curves,
+            admits_anonymous_clients: false,
+            internal_rpc: Arc::new(internal_rpc),
+            grpc: Arc::new(grpc),
+        })
     }
 }
 
@@ -136,8 +147,9 @@ impl Configs {
         let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());
         let capable = listener.combined.is_some() && shown.is_some();
+        let clients = |demand: Option<&Pool>| demand.map(|pool| Clients::shared(pool, source.admits_anonymous_clients));
         let server = |demand: Option<&Pool>, alpn: &[&'static str]| {
-            let config = |shown| incoming::config(provider.clone(), policy.min_version, shown, demand, alpn);
+            let config = |shown| incoming::config(provider.clone(), policy.min_version, shown, clients(demand), alpn);
             shown.map(config).transpose().map_err(internal)
         };
         let demanded = listener.of_clients.as_ref().filter(|_| policy.verify_incoming);
@@ -167,7 +179,13 @@ impl Configs {
         let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);
         let grpc_demanded = grpc_listener.of_clients.as_ref().filter(|_| grpc_policy.verify_incoming);
         let grpc_server = |shown, demand| {
-            incoming::config(grpc_provider.clone(), grpc_policy.min_version, shown, demand, &[incoming::GRPC_ALPN])
+            incoming::config(
+                grpc_provider.clone(),
+                grpc_policy.min_version,
+                shown,
+                clients(demand),
+                &[incoming::GRPC_ALPN],
+            )
         };
         let external_config =
             grpc_shown.map(|shown| grpc_server(shown, grpc_demanded)).transpose().map_err(external)?;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use rustls::{
     ServerConfig,
     crypto::CryptoProvider,
-    server::NoServerSessionStorage,
+    server::{NoServerSessionStorage, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, verify::Clients};
+use crate::{MinVersion, error::Fault, error_text::in_words, provider};
 
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,15 +44,15 @@ pub(crate) fn config(
     provider: Arc<CryptoProvider>,
     min: MinVersion,
     certificate: &Arc<CertifiedKey>,
-    demand: Option<&Pool>,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     alpn: &[&'static str],
 ) -> Result<Arc<ServerConfig>, Fault> {
     let refused = |error: rustls::Error| Fault::Provider(in_words(&error));
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(provider::versions(min))
         .map_err(refused)?;
-    let builder = match demand {
-        Some(pool) => builder.with_client_cert_verifier(Clients::shared(pool)),
+    let builder = match clients {
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone())));

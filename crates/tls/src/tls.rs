@@ -121,6 +121,15 @@ impl Tls {
         self.change(|source| source.curves = curves)
     }
 
+    /// Lets clients connect without a certificate from now on, and still verifies one that is shown. No port of a node uses it.
+    ///
+    /// # Errors
+    /// The provider fails; the old configurations stay in use then.
+    #[doc(hidden)]
+    pub fn admit_anonymous_clients(&self) -> Result<(), LoadError> {
+        self.change(|source| source.admits_anonymous_clients = true)
+    }
+
     /// Replaces the thresholds at which the watch of the files logs an expiry.
     pub fn set_expiry_thresholds(&self, thresholds: crate::ExpiryThresholds) {
         *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner) = thresholds;
@@ -149,7 +158,8 @@ impl Tls {
         let before = self.0.current.load();
         let (settings, automatic) = of(&before);
         let made = Source::read(settings, automatic, before.source.mesh.clone(), before.source.curves.clone())
-            .and_then(|source| {
+            .and_then(|mut source| {
+                source.admits_anonymous_clients = before.source.admits_anonymous_clients;
                 let changed = source != before.source;
                 changed.then(|| Configs::new(source)).transpose()
             });

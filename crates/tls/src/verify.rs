@@ -18,9 +18,13 @@ use crate::{
     provider::provider,
 };
 
-/// Requires a client certificate signed by a CA of the pool.
+/// Verifies that a client's certificate is signed by a CA of the pool.
 #[derive(Debug)]
-pub(crate) struct Clients(pub(crate) Pool);
+pub(crate) struct Clients {
+    pool: Pool,
+    /// A client may also show no certificate.
+    is_optional: bool,
+}
 
 /// Verifies a server's certificate. In every case the server must prove that it has the certificate's key.
 #[derive(Debug)]
@@ -37,14 +41,18 @@ pub enum ServerVerifier {
 
 impl Clients {
     /// Creates a verifier for rustls.
-    pub(crate) fn shared(pool: &Pool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(Self(pool.clone()))
+    pub(crate) fn shared(pool: &Pool, is_optional: bool) -> Arc<dyn ClientCertVerifier> {
+        Arc::new(Self { pool: pool.clone(), is_optional })
     }
 }
 
 impl ClientCertVerifier for Clients {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.is_optional
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.subjects()
+        self.pool.subjects()
     }
 
     fn verify_client_cert(
@@ -53,7 +61,7 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.0.verify(leaf, intermediates, Usage::Client, now).map(|()| ClientCertVerified::assertion())
+        self.pool.verify(leaf, intermediates, Usage::Client, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -5,21 +5,17 @@ use std::{
     net::{IpAddr, SocketAddr},
     pin::pin,
     sync::Arc,
+    task::{Context, Poll},
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use proconsul_types::{backoff::RetryBackoff, metric};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    runtime::Handle,
-    sync::watch,
-    time::sleep,
-};
+use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::sleep};
 
 use super::{
-    RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings,
+    RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings, Transport,
     dispatch::{ConnectionGuard, Dispatcher},
 };
 use crate::{ClientCounts, Reason, listen};
@@ -29,6 +25,9 @@ const BACKLOG: i32 = 1024;
 
 /// Interval of TCP keepalive probes. It is Go's default, so that half-open connections end as with Consul.
 const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// Peers without an address, as on a Unix socket, cannot be told apart. Together they have the limit of this many clients.
+const CLIENTS_WITHOUT_ADDRESS: usize = 100;
 
 /// Pause of accepting when descriptors or memory run out, doubled each time up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -49,9 +48,7 @@ impl Listener {
     /// An error of the operating system.
     pub fn bind(mut address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::from_std(listen::tcp(address, BACKLOG)?)?;
-        let options = SockRef::from(&tcp);
-        options.set_tcp_nodelay(true)?;
-        options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+        configure_tcp(&tcp)?;
         address.set_port(tcp.local_addr()?.port());
         Ok(Self { tcp, address })
     }
@@ -69,6 +66,24 @@ impl Listener {
     pub fn address(&self) -> SocketAddr {
         self.address
     }
+
+    /// Returns the socket.
+    #[doc(hidden)]
+    pub fn into_tcp(self) -> TcpListener {
+        self.tcp
+    }
+}
+
+/// Turns on `TCP_NODELAY` and, unless it is on already, TCP's keepalive.
+///
+/// # Errors
+/// An error of the operating system.
+pub fn configure_tcp<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
+    let socket = socket.into();
+    if !socket.keepalive()? {
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    }
+    socket.set_tcp_nodelay(true)
 }
 
 /// Accepts connections until `stop` is ready, then waits until the open ones have ended. The handler has to end those that it
@@ -77,6 +92,18 @@ impl Listener {
 /// Detection and handshakes run in each connection's own task. A slow handshake delays no other connection, nor the accept loop.
 pub async fn serve<H: Serve>(
     listener: Listener,
+    settings: Settings,
+    registry: Arc<Registry>,
+    handler: H,
+    stop: impl Future<Output = ()>,
+) {
+    let source = move |cx: &mut Context<'_>| listener.tcp.poll_accept(cx).map_ok(|(tcp, peer)| (tcp.into(), peer));
+    serve_from(source, settings, registry, handler, stop).await;
+}
+
+/// As [`serve`], for the connections that `source` yields with the addresses of their peers. A peer without one has `0.0.0.0:0`.
+pub async fn serve_from<H: Serve>(
+    mut source: impl FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, SocketAddr)>>,
     settings: Settings,
     registry: Arc<Registry>,
     handler: H,
@@ -100,15 +127,15 @@ pub async fn serve<H: Serve>(
         // The runtime that is entered watches the new socket. Most connections are served by the runtime of calls.
         let accept = poll_fn(|cx| {
             let _entered = lane.map(|reserve| reserve.calls.enter());
-            listener.tcp.poll_accept(cx)
+            source(cx)
         });
         let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
             accepted = accept => accepted,
         };
-        let (tcp, peer) = match accepted {
-            Ok((tcp, peer)) => (tcp, listen::canonical(peer)),
+        let (mut io, peer) = match accepted {
+            Ok((io, peer)) => (io, listen::canonical(peer)),
             Err(error) => {
                 failed.increment(1);
                 if is_of_one_connection(&error) {
@@ -126,9 +153,10 @@ pub async fn serve<H: Serve>(
         };
         backoff.reset();
         let is_server = lane.is_some_and(|reserve| reserve.is_server(peer.ip()));
-        let has_room = !reserve.is_some_and(|reserve| reserve.is_touched_by(&tcp));
+        let has_room = !reserve.zip(io.tcp()).is_some_and(|(reserve, tcp)| reserve.is_touched_by(tcp));
         let reloaded = dispatcher.registry.server_port_limit.lock().filter(|_| dispatcher.settings.only.is_none());
         let limit = reloaded.unwrap_or(dispatcher.settings.max_conns_per_client);
+        let limit = if peer.ip().is_unspecified() { limit.saturating_mul(CLIENTS_WITHOUT_ADDRESS) } else { limit };
         let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), limit));
         let slot = slot.flatten();
         let calls = lane.filter(|_| slot.is_some()).map(|reserve| &reserve.calls);
@@ -145,19 +173,19 @@ pub async fn serve<H: Serve>(
         let dispatcher = Arc::clone(&dispatcher);
         let task = match calls {
             _ if is_server => {
-                let Ok(tcp) = tcp.into_std().and_then(TcpStream::from_std) else {
+                let Ok(io) = io.register_again() else {
                     guard.end(Reason::Reset);
                     continue;
                 };
-                tokio::spawn(dispatcher.serve_server(tcp, guard, calls.cloned()))
+                tokio::spawn(dispatcher.serve_server(io, guard, calls.cloned()))
             }
-            Some(calls) => calls.spawn(dispatcher.serve_connection(tcp, guard)),
-            None => tokio::spawn(dispatcher.serve_connection(tcp, guard)),
+            Some(calls) => calls.spawn(dispatcher.serve_connection(io, guard)),
+            None => tokio::spawn(dispatcher.serve_connection(io, guard)),
         };
         entry.set_task(task.abort_handle());
     }
     dispatcher.stopping.send_replace(true);
-    drop((listener, receiver));
+    drop((source, receiver));
     alive.closed().await;
 }
 

@@ -1,4 +1,4 @@
-//! Flushes a TLS session by itself.
+//! Flushes a buffering stream, such as a TLS session, by itself.
 use std::{
     io,
     pin::Pin,
@@ -10,18 +10,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Wraps a stream that buffers written bytes until a flush. It flushes them at each read and write, so that it can be used like a
 /// socket.
 #[derive(Debug)]
-pub(super) struct AutoFlush<IO> {
+pub struct AutoFlush<IO> {
     io: IO,
     /// The stream may hold bytes that the socket has not taken.
     unflushed: bool,
 }
 
 impl<IO> AutoFlush<IO> {
-    pub(super) fn new(io: IO) -> Self {
+    /// Wraps `io`.
+    pub fn new(io: IO) -> Self {
         Self { io, unflushed: false }
     }
 
-    pub(super) fn get_ref(&self) -> &IO {
+    /// Returns the inner stream.
+    pub fn get_ref(&self) -> &IO {
         &self.io
     }
 }

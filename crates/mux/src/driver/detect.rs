@@ -12,8 +12,10 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{OwnProtocol, Printable, own};
-use crate::{FOREIGN_PROTOCOL_BYTES, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes};
+use super::{Printable, Serve, own};
+use crate::{
+    FOREIGN_PROTOCOL_BYTES, ForeignProtocol, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes,
+};
 
 /// Bytes that are read with the first byte: enough for a small request, which then needs no further read.
 const READ_AHEAD_BYTES: usize = 1024;
@@ -30,13 +32,15 @@ pub(super) enum Choice {
     Table(Verdict),
     /// The embedder's protocol at this position.
     Own(usize),
+    /// HTTP/1 on an application's port.
+    Http1,
 }
 
 /// Reads until there is a verdict. Returns it with all bytes read, the type byte included; they belong to the following protocol.
 pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
     io: &mut IO,
     on: Posture,
-    own_protocols: &[OwnProtocol],
+    handler: &impl Serve,
     deadline: Deadline,
 ) -> Result<(Choice, Bytes), Failed> {
     let mut ahead = Bytes::new();
@@ -53,14 +57,27 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
         }
         // The first read is nearly always enough.
         ahead = if ahead.is_empty() { more } else { joined(&ahead, &more) };
-        if let Some(index) = own::by_first_byte(own_protocols, &ahead) {
+        if let Some(index) = own::by_first_byte(handler.own_protocols(), &ahead) {
             let forbidden = Choice::Table(Verdict::Refuse(Reason::PlaintextForbidden));
             return Ok((if on.require_tls && !on.inside_tls { forbidden } else { Choice::Own(index) }, ahead));
+        }
+        if handler.application().is_some() {
+            match begins_http1(&ahead) {
+                Some(true) => return Ok((Choice::Http1, ahead)),
+                Some(false) => {}
+                None => continue,
+            }
         }
         if let Some(verdict) = by_first_bytes(&ahead, on) {
             return Ok((Choice::Table(verdict), ahead));
         }
     }
+}
+
+/// Returns true if these bytes begin an HTTP/1 request; `None` while its method is incomplete.
+fn begins_http1(ahead: &[u8]) -> Option<bool> {
+    let is_incomplete = ahead.iter().all(u8::is_ascii_uppercase) && ForeignProtocol::may_become(ahead);
+    (!is_incomplete).then(|| ForeignProtocol::classify(ahead) == Some(ForeignProtocol::Http1))
 }
 
 fn joined(ahead: &Bytes, more: &Bytes) -> Bytes {

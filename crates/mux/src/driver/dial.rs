@@ -228,7 +228,8 @@ fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
 
 /// Returns the type byte that starts TLS, from the table.
 #[cfg(feature = "tls")]
-fn tls_byte() -> Option<u8> {
+#[doc(hidden)]
+pub fn tls_byte() -> Option<u8> {
     crate::ROUTES.iter().find(|row| row.then == Then::StartTls(TlsPolicy::Verify)).and_then(|row| row.byte)
 }
 
@@ -285,7 +286,9 @@ async fn first_that_answers(source: Option<IpAddr>, addresses: &[SocketAddr]) ->
     Err(last)
 }
 
-async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+/// Connects from `source`, by the rules of [`dial_from`].
+#[doc(hidden)]
+pub async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if let Some(source) = source.filter(|source| !source.is_unspecified())
         && source.is_ipv4() == address.is_ipv4()

@@ -7,13 +7,14 @@ mod without_tls; // the same in a build without TLS
 use std::{future::Future, sync::Arc};
 
 use bytes::{Buf, Bytes};
-use tokio::{net::TcpStream, runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
 
 #[cfg(feature = "tls")]
 use super::handshake_queue::HandshakeQueue;
 use super::{
-    Accepted, Entry, Registry, Serve, Settings, Stream,
+    Accepted, Entry, Registry, Serve, Settings, Stream, Transport,
     accept::ClientSlot,
+    application::HTTPS_REQUIRED,
     detect::{Choice, Failed, first_bytes, read_verdict},
     hold, lingering_close,
     own::OWN_ROW,
@@ -61,6 +62,8 @@ enum Destination {
     Route(Route),
     /// The embedder's protocol at this position.
     Own(usize),
+    /// An application's service for HTTP/1.
+    Http1,
     /// No handler can serve the connection.
     Nobody,
 }
@@ -113,10 +116,10 @@ impl<H: Serve> Dispatcher<H> {
     /// its arguments twice. So an idle connection takes little more memory than its handler.
     pub(super) fn serve_connection(
         self: Arc<Self>,
-        tcp: TcpStream,
+        transport: Transport,
         guard: ConnectionGuard,
     ) -> impl Future<Output = ()> {
-        let arriving = Box::pin(Arc::clone(&self).find_route(tcp, Arc::clone(&guard.registration.entry)));
+        let arriving = Box::pin(Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)));
         async move {
             let reason = match arriving.await {
                 Ok(accepted) => self.handler.serve(accepted).await,
@@ -128,8 +131,13 @@ impl<H: Serve> Dispatcher<H> {
 
     /// Serves a connection from a server's address. Raft's stays on this runtime; any other moves to `calls`, or is refused if
     /// that is `None` because the connection came in on the reserve.
-    pub(super) async fn serve_server(self: Arc<Self>, tcp: TcpStream, guard: ConnectionGuard, calls: Option<Handle>) {
-        let found = Arc::clone(&self).find_route(tcp, Arc::clone(&guard.registration.entry)).await;
+    pub(super) async fn serve_server(
+        self: Arc<Self>,
+        transport: Transport,
+        guard: ConnectionGuard,
+        calls: Option<Handle>,
+    ) {
+        let found = Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)).await;
         match (found, calls) {
             (Err(reason), _) => guard.end(reason),
             (Ok(accepted), _) if accepted.route == Route::Raft => {
@@ -147,11 +155,11 @@ impl<H: Serve> Dispatcher<H> {
     }
 
     /// Finds a connection's route. Returns the reason if it ends before the handler of a route has it.
-    async fn find_route(self: Arc<Self>, tcp: TcpStream, entry: Arc<Entry>) -> Result<Accepted, Reason> {
+    async fn find_route(self: Arc<Self>, transport: Transport, entry: Arc<Entry>) -> Result<Accepted, Reason> {
         let entry = &entry;
         let found = tokio::select! {
             biased;
-            found = self.detect(tcp, entry) => found,
+            found = self.detect(transport, entry) => found,
             () = self.stopped() => return Err(Reason::Stopped),
         };
         let Routed { row, to, mut io } = match found {
@@ -166,6 +174,15 @@ impl<H: Serve> Dispatcher<H> {
         self.registry.set_route(entry, row);
         match to {
             Destination::Own(index) => Err(self.handler.serve_own(index, io, Arc::clone(entry)).await),
+            Destination::Http1 => Err(match self.handler.application() {
+                Some(application) if io.is_tls() || !application.requires_tls() => {
+                    application.serve_http1(io, Arc::clone(entry)).await
+                }
+                _ => {
+                    Box::pin(lingering_close::close(io, HTTPS_REQUIRED.as_bytes())).await;
+                    Reason::PlaintextForbidden
+                }
+            }),
             Destination::Route(route) if self.handler.serves(route) => {
                 if route == Route::RpcMulti {
                     io.socket_mut().defer_acks();
@@ -191,19 +208,19 @@ impl<H: Serve> Dispatcher<H> {
     }
 
     /// Detects the route of a connection.
-    async fn detect(&self, mut tcp: TcpStream, entry: &Arc<Entry>) -> Result<Routed, Refusal> {
+    async fn detect(&self, mut transport: Transport, entry: &Arc<Entry>) -> Result<Routed, Refusal> {
         match self.settings.only {
-            Some(row) if row.needs == Needs::Tls => return self.enter_tls_port(row, tcp, entry).await,
-            Some(row) => return Ok(Routed::by(row, Stream::plain(Bytes::new(), tcp, Arc::clone(entry)))),
+            Some(row) if row.needs == Needs::Tls => return self.enter_tls_port(row, transport, entry).await,
+            Some(row) => return Ok(Routed::by(row, Stream::plain(Bytes::new(), transport, Arc::clone(entry)))),
             None => {}
         }
         let deadline = self.deadline();
-        match read_verdict(&mut tcp, self.posture(), self.handler.own_protocols(), deadline).await? {
+        match read_verdict(&mut transport, self.posture(), &self.handler, deadline).await? {
             (Choice::Table(verdict @ (Verdict::StartTls(_) | Verdict::NativeTls)), ahead) => {
                 // Boxed: the handshake's state is large, and is freed when it ends.
-                Box::pin(self.start_tls(verdict, ahead, tcp, deadline, entry)).await
+                Box::pin(self.start_tls(verdict, ahead, transport, deadline, entry)).await
             }
-            (choice, ahead) => decided(choice, ahead, |ahead| Stream::plain(ahead, tcp, Arc::clone(entry))),
+            (choice, ahead) => decided(choice, ahead, |ahead| Stream::plain(ahead, transport, Arc::clone(entry))),
         }
     }
 
@@ -216,6 +233,7 @@ impl<H: Serve> Dispatcher<H> {
 fn decided(choice: Choice, mut ahead: Bytes, stream: impl FnOnce(Bytes) -> Stream) -> Result<Routed, Refusal> {
     let verdict = match choice {
         Choice::Table(verdict) => verdict,
+        Choice::Http1 => return Ok(Routed { row: &OWN_ROW, to: Destination::Http1, io: stream(ahead) }),
         Choice::Own(index) => return Ok(Routed::own(index, stream(ahead.split_off(1)))),
     };
     let row = match verdict {
@@ -256,7 +274,7 @@ async fn refuse(refusal: Refusal, entry: &Entry) -> Reason {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -283,8 +301,8 @@ mod tests {
         let guard = ConnectionGuard { registration, _slot: slot, _alive: watch::channel(()).1 };
         let (one, two) = (TcpStream::connect(address).await, TcpStream::connect(address).await);
         // The handler in this test is its argument, kept twice.
-        let at_rest = size_of_val(&Arc::clone(&dispatcher).serve_connection(one.expect("a connection"), guard));
-        let arriving = size_of_val(&dispatcher.find_route(two.expect("a connection"), entry));
+        let at_rest = size_of_val(&Arc::clone(&dispatcher).serve_connection(one.expect("a connection").into(), guard));
+        let arriving = size_of_val(&dispatcher.find_route(two.expect("a connection").into(), entry));
         let at_rest = at_rest - 2 * size_of::<Accepted>();
         assert!(at_rest <= 256, "{at_rest} bytes beside the handler's own");
         assert!(arriving <= 1024, "{arriving} bytes until the route is found");

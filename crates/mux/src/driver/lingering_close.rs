@@ -26,7 +26,7 @@ pub const FAREWELL_BYTES_MAX: usize = LINGERING_CLOSE_BYTES_MAX;
 
 /// Writes `answer`, shuts down writing, then reads and drops bytes until the client closes its side. TCP resets a connection that
 /// is closed with unread bytes, and the client could lose the answer. All within [`LINGERING_CLOSE_MAX`].
-pub(super) async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
+pub async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
     close_within(io, answer, (LINGERING_CLOSE_MAX, LINGERING_CLOSE_BYTES_MAX)).await;
 }
 

@@ -11,17 +11,16 @@ use std::{
 };
 
 use socket2::SockRef;
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::Transport;
 
 /// Size of a read above which the next read does not peek. Larger transfers are acknowledged anyway, and would be copied twice.
 const SMALL_READ_BYTES: usize = 2048;
 
 #[derive(Debug)]
 pub(super) struct Socket {
-    pub(super) tcp: TcpStream,
+    pub(super) transport: Transport,
     /// Bytes that the reader has got, and that are still in the kernel's queue.
     peeked: usize,
     defers_acks: bool,
@@ -29,13 +28,13 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(tcp: TcpStream) -> Self {
-        Self { tcp, peeked: 0, defers_acks: false, last_read_was_small: true }
+    pub(super) fn new(transport: Transport) -> Self {
+        Self { transport, peeked: 0, defers_acks: false, last_read_was_small: true }
     }
 
     /// Lets responses carry the acknowledgements from now on. It costs one more system call for each small read.
     pub(super) fn defer_acks(&mut self) {
-        self.defers_acks = true;
+        self.defers_acks = self.transport.tcp().is_some();
     }
 
     /// Takes the peeked bytes out of the kernel's queue, with the unfilled part of `into` as scratch space.
@@ -45,7 +44,7 @@ impl Socket {
     fn poll_discard(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         while self.peeked > 0 {
             let mut scratch = into.take(self.peeked + 1);
-            ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut scratch))?;
+            ready!(Pin::new(&mut self.transport).poll_read(cx, &mut scratch))?;
             let (count, next) = (scratch.filled().len(), scratch.filled().get(self.peeked).copied());
             self.peeked = if count == 0 { 0 } else { self.peeked.saturating_sub(count) };
             into.put_slice(next.as_slice());
@@ -57,15 +56,15 @@ impl Socket {
 impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.defers_acks || into.remaining() == 0 {
-            return Pin::new(&mut self.tcp).poll_read(cx, into);
+            return Pin::new(&mut self.transport).poll_read(cx, into);
         }
         let start = into.filled().len();
         ready!(self.poll_discard(cx, into))?;
         let (before, peeks) = (into.filled().len(), self.last_read_was_small);
-        let polled = match peeks {
+        let polled = match self.transport.tcp().filter(|_| peeks) {
             _ if into.remaining() == 0 => Poll::Ready(Ok(())),
-            true => self.tcp.poll_peek(cx, into).map_ok(drop),
-            false => Pin::new(&mut self.tcp).poll_read(cx, into),
+            Some(tcp) => tcp.poll_peek(cx, into).map_ok(drop),
+            None => Pin::new(&mut self.transport).poll_read(cx, into),
         };
         // A byte that has left the kernel's queue is returned in any case. After an error, the next read finds the end.
         if before == start {
@@ -81,24 +80,24 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tcp).poll_write(cx, bytes)
+        Pin::new(&mut self.transport).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_flush(cx)
+        Pin::new(&mut self.transport).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_shutdown(cx)
+        Pin::new(&mut self.transport).poll_shutdown(cx)
     }
 }
 
 /// TCP resets a connection that is closed with bytes in its queue, and the peer could lose the last response.
 impl Drop for Socket {
     fn drop(&mut self) {
-        if self.peeked > 0 {
+        if let Some(tcp) = self.transport.tcp().filter(|_| self.peeked > 0) {
             // The socket does not block, and is closed whatever happens.
-            let _ = io::copy(&mut (&*SockRef::from(&self.tcp)).take(self.peeked as u64), &mut io::sink());
+            let _ = io::copy(&mut (&*SockRef::from(&*tcp)).take(self.peeked as u64), &mut io::sink());
         }
     }
 }
@@ -107,16 +106,16 @@ impl Drop for Socket {
 mod tests {
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
+        net::{TcpListener, TcpStream},
     };
 
-    use super::{Socket, TcpStream};
+    use super::Socket;
 
     async fn pair() -> (TcpStream, Socket) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let client = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("a connection");
         client.set_nodelay(true).expect("an option");
-        let mut socket = Socket::new(listener.accept().await.expect("a connection").0);
+        let mut socket = Socket::new(listener.accept().await.expect("a connection").0.into());
         socket.defer_acks();
         (client, socket)
     }
@@ -126,9 +125,9 @@ mod tests {
         let ((mut client, mut socket), mut bytes) = (pair().await, [0; 64]);
         client.write_all(b"first").await.expect("written");
         socket.read_exact(&mut bytes[..5]).await.expect("a request");
-        assert_eq!(socket.tcp.peek(&mut bytes).await.expect("it is still queued"), 5);
+        assert_eq!(socket.transport.tcp().expect("TCP").peek(&mut bytes).await.expect("it is still queued"), 5);
         assert!(is_pending(socket.read(&mut bytes)));
-        assert!(is_pending(socket.tcp.peek(&mut bytes)));
+        assert!(is_pending(socket.transport.tcp().expect("TCP").peek(&mut bytes)));
 
         client.write_all(b"second").await.expect("written");
         socket.read_exact(&mut bytes[..6]).await.expect("a request");

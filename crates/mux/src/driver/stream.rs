@@ -1,6 +1,8 @@
 //! Connection type for handlers: plain or TLS, with replayed bytes and byte counts.
 use std::{
+    any::Any,
     io,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -18,7 +20,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 #[cfg(feature = "tls")]
 use super::tls_stream::TlsStream;
-use super::{Entry, Rewind, socket::Socket};
+use super::{Entry, Rewind, Transport, socket::Socket};
 
 /// A TLS connection. Boxed, so that a plain connection is smaller than a TLS session.
 #[cfg(feature = "tls")]
@@ -46,8 +48,8 @@ enum Io {
 
 impl Stream {
     /// Creates a plain connection with the bytes that were read ahead.
-    pub(super) fn plain(ahead: Bytes, tcp: TcpStream, entry: Arc<Entry>) -> Self {
-        Self { io: Io::Plain(Rewind::new(ahead, Socket::new(tcp))), ended: false, entry }
+    pub(super) fn plain(ahead: Bytes, transport: Transport, entry: Arc<Entry>) -> Self {
+        Self { io: Io::Plain(Rewind::new(ahead, Socket::new(transport))), ended: false, entry }
     }
 
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
@@ -70,10 +72,22 @@ impl Stream {
     /// # Errors
     /// An error of the operating system. The connection stays where it is.
     pub fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
-        let tcp = &mut self.socket_mut().tcp;
+        let Some(tcp) = self.socket_mut().transport.tcp() else { return Ok(()) };
         let _entered = runtime.enter();
         *tcp = TcpStream::from_std(SockRef::from(&*tcp).try_clone()?.into())?;
         Ok(())
+    }
+
+    /// Returns the local address of a TCP connection.
+    #[doc(hidden)]
+    pub fn local_address(&mut self) -> Option<SocketAddr> {
+        self.socket_mut().transport.tcp()?.local_addr().ok().map(crate::listen::canonical)
+    }
+
+    /// Returns the value that was passed to [`Transport::other`].
+    #[doc(hidden)]
+    pub fn attachment<T: Any>(&mut self) -> Option<&T> {
+        self.socket_mut().transport.attachment()
     }
 
     /// Returns true for a TLS connection.
@@ -126,7 +140,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let ended = self.ended;
+        let ended = self.ended && self.socket_mut().transport.tcp().is_some();
         match &mut self.io {
             Io::Plain(_) if ended => Poll::Ready(Ok(())),
             Io::Plain(io) => Pin::new(io).poll_shutdown(cx),

@@ -13,7 +13,6 @@ use bytes::{Bytes, BytesMut};
 use proconsul_tls::{PeerCertificate, Tls, check_resumed, in_words, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, ReadBuf},
-    net::TcpStream,
     time::{Instant as Deadline, timeout_at},
 };
 use tokio_rustls::rustls::{
@@ -22,7 +21,7 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    TlsFacts,
+    TlsFacts, Transport,
     detect::{Failed, first_bytes},
     handshake_queue::HandshakeQueue,
     lingering_close,
@@ -42,7 +41,7 @@ const TIMED_OUT: Failed = Failed { reason: Reason::TlsTimeout, detail: None };
 
 /// A connection on which a handshake is expected.
 pub(super) struct Handshake<'q> {
-    tcp: TcpStream,
+    transport: Transport,
     /// The bytes that were read so far.
     ahead: BytesMut,
     deadline: Deadline,
@@ -62,8 +61,13 @@ pub(super) struct Established {
 type FirstMessage = Result<Accepted, (io::Error, Vec<u8>)>;
 
 impl<'q> Handshake<'q> {
-    pub(super) fn new(tcp: TcpStream, ahead: Bytes, deadline: Deadline, queue: Option<&'q HandshakeQueue>) -> Self {
-        Self { tcp, ahead: ahead.into(), deadline, queue }
+    pub(super) fn new(
+        transport: Transport,
+        ahead: Bytes,
+        deadline: Deadline,
+        queue: Option<&'q HandshakeQueue>,
+    ) -> Self {
+        Self { transport, ahead: ahead.into(), deadline, queue }
     }
 
     /// Performs the handshake.
@@ -77,11 +81,15 @@ impl<'q> Handshake<'q> {
     /// As [`accept`](Self::accept), on a port that speaks one protocol. A client that offers only other ALPN names is served without
     /// one, because Consul agrees on no name there and such clients connect to it. A client that dials the peering name gets that name's
     /// configuration.
-    pub(super) async fn accept_any_name(self, config: Arc<ServerConfig>, tls: &Tls) -> Result<Established, Failed> {
+    pub(super) async fn accept_any_name(
+        self,
+        config: Arc<ServerConfig>,
+        tls: Option<&Tls>,
+    ) -> Result<Established, Failed> {
         let mut this = self.until_tls().await?;
         let chosen = this.first_message().await?.map(|hello| {
             let sni = server_name(&hello);
-            let mut config = tls.incoming_peering(sni.as_deref()).unwrap_or(config);
+            let mut config = tls.and_then(|tls| tls.incoming_peering(sni.as_deref())).unwrap_or(config);
             let ours = |name: &[u8]| config.alpn_protocols.iter().any(|ours| ours == name);
             let others_alone = hello.client_hello().alpn().is_some_and(|mut names| !names.any(ours));
             if others_alone {
@@ -91,7 +99,7 @@ impl<'q> Handshake<'q> {
         });
         match chosen {
             Ok((config, sni)) => this.finish(config, sni).await,
-            Err((error, alert)) => Err(refuse(Socket::new(this.tcp), &alert, &error).await),
+            Err((error, alert)) => Err(refuse(Socket::new(this.transport), &alert, &error).await),
         }
     }
 
@@ -109,7 +117,7 @@ impl<'q> Handshake<'q> {
                 },
             };
             if let Some(alert) = alert {
-                lingering_close::close(self.tcp, alert).await;
+                lingering_close::close(self.transport, alert).await;
             }
             return Err(Failed { reason, detail: first_bytes(&self.ahead) });
         }
@@ -144,7 +152,7 @@ impl<'q> Handshake<'q> {
     fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut space = [MaybeUninit::uninit(); HELLO_READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut buffer))?;
+        ready!(Pin::new(&mut self.transport).poll_read(cx, &mut buffer))?;
         self.ahead.extend_from_slice(buffer.filled());
         Poll::Ready(match buffer.filled() {
             [] => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "tls handshake eof")),
@@ -154,8 +162,8 @@ impl<'q> Handshake<'q> {
 
     /// Responds to the first message, and completes the handshake. A refused client gets an alert.
     async fn finish(self, config: Arc<ServerConfig>, sni: Option<Box<str>>) -> Result<Established, Failed> {
-        let Self { tcp, mut ahead, deadline, queue } = self;
-        let mut io = Box::new(TlsStream::new(config, Socket::new(tcp)).map_err(|error| failed(&error))?);
+        let Self { transport, mut ahead, deadline, queue } = self;
+        let mut io = Box::new(TlsStream::new(config, Socket::new(transport)).map_err(|error| failed(&error))?);
         let mut respond = || {
             io.receive_first(&mut std::mem::take(&mut ahead))?;
             // What the socket does not take now is sent by `poll_handshake`.

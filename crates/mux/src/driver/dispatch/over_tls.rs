@@ -3,14 +3,14 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use proconsul_tls::{Incoming, Tls};
-use tokio::{net::TcpStream, time::Instant as Deadline};
+use tokio::time::Instant as Deadline;
 use tokio_rustls::rustls::ServerConfig;
 
 use super::{Destination, Dispatcher, Refusal, Routed, decided};
 use crate::{
     Needs, Posture, Reason, Row, TlsPolicy, Verdict, by_alpn,
     driver::{
-        Entry, Serve, Stream,
+        Application, Entry, Serve, Stream, Transport,
         detect::read_verdict,
         own,
         tls::{Established, Handshake},
@@ -43,11 +43,19 @@ impl<H: Serve> Dispatcher<H> {
     /// Returns the facts that hold for every connection before its first byte, with the current certificates.
     pub(super) fn posture(&self) -> Posture {
         let tls = self.settings.tls.as_ref();
+        let has_own_tls = self.handler.application().is_some_and(Application::requires_tls);
         Posture {
             inside_tls: false,
-            native_tls: tls.is_some_and(Tls::mutual_tls_capable),
-            require_tls: tls.is_some_and(Tls::verify_incoming),
+            native_tls: has_own_tls || tls.is_some_and(Tls::mutual_tls_capable),
+            require_tls: has_own_tls || tls.is_some_and(Tls::verify_incoming),
             http2_preface: self.settings.http2_preface,
+        }
+    }
+
+    fn tls_config(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
+        match self.handler.application() {
+            Some(application) => application.tls_config(how),
+            None => self.settings.tls.as_ref()?.incoming(how),
         }
     }
 
@@ -57,7 +65,7 @@ impl<H: Serve> Dispatcher<H> {
         &self,
         verdict: Verdict,
         mut ahead: Bytes,
-        tcp: TcpStream,
+        transport: Transport,
         deadline: Deadline,
         entry: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
@@ -70,30 +78,31 @@ impl<H: Serve> Dispatcher<H> {
         if row.is_some() {
             ahead.advance(1);
         }
-        let Some(config) = self.settings.tls.as_ref().and_then(|tls| tls.incoming(start.incoming())) else {
-            let io = Stream::plain(ahead, tcp, Arc::clone(entry));
+        let Some(config) = self.tls_config(start.incoming()) else {
+            let io = Stream::plain(ahead, transport, Arc::clone(entry));
             return match row {
                 Some(row) => Ok(Routed { row, to: Destination::Nobody, io }),
                 // The certificate was removed since the verdict.
                 None => Err(Refusal { row, reason: Reason::NoCertificate, detail: None, io: Some(Box::new(io)) }),
             };
         };
-        self.over_tls(start, config, ahead, tcp, deadline, entry).await
+        self.over_tls(start, config, ahead, transport, deadline, entry).await
     }
 
     /// Handles a port with one route, which speaks TLS from the first byte.
     pub(super) async fn enter_tls_port(
         &self,
         row: &'static Row,
-        tcp: TcpStream,
+        transport: Transport,
         entry: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
-        let Some((config, all)) = self.settings.tls.as_ref().and_then(|tls| Some((tls.incoming(Incoming::Grpc)?, tls)))
-        else {
+        let all = self.settings.tls.as_ref();
+        let Some(config) = self.tls_config(Incoming::Grpc) else {
             return Err(Refusal { row: Some(row), reason: Reason::NoCertificate, detail: None, io: None });
         };
         let Established { io, facts, .. } =
-            Box::pin(self.handshake(tcp, Bytes::new(), self.deadline(), entry).accept_any_name(config, all)).await?;
+            Box::pin(self.handshake(transport, Bytes::new(), self.deadline(), entry).accept_any_name(config, all))
+                .await?;
         entry.set_tls(facts);
         Ok(Routed::by(row, Stream::tls(Bytes::new(), io, Arc::clone(entry))))
     }
@@ -103,25 +112,28 @@ impl<H: Serve> Dispatcher<H> {
         start: TlsStart,
         config: Arc<ServerConfig>,
         ahead: Bytes,
-        tcp: TcpStream,
+        transport: Transport,
         deadline: Deadline,
         entry: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
         let Established { mut io, facts, deadline } =
-            self.handshake(tcp, ahead, deadline, entry).accept(config).await?;
+            self.handshake(transport, ahead, deadline, entry).accept(config).await?;
         let name = facts.alpn;
         entry.set_tls(facts);
         let stream = |ahead, io| Stream::tls(ahead, io, Arc::clone(entry));
+        let own = io.state().alpn_protocol().and_then(|agreed| own::by_alpn(self.handler.own_protocols(), agreed));
+        // HTTP/1 has no row, and many of its clients offer no name.
+        let chooses_inside =
+            matches!(start, TlsStart::Alpn) && name.is_none() && own.is_none() && self.handler.application().is_some();
+        let start = if chooses_inside { TlsStart::TypeByte } else { start };
         let found = match start {
             TlsStart::TypeByte => {
                 let on = Posture { inside_tls: true, ..self.posture() };
-                let (choice, ahead) = read_verdict(&mut io, on, self.handler.own_protocols(), deadline).await?;
+                let (choice, ahead) = read_verdict(&mut io, on, &self.handler, deadline).await?;
                 decided(choice, ahead, |ahead| stream(ahead, io))?
             }
             TlsStart::Insecure(row) => Routed::by(row, stream(Bytes::new(), io)),
             TlsStart::Alpn => {
-                let own =
-                    io.state().alpn_protocol().and_then(|agreed| own::by_alpn(self.handler.own_protocols(), agreed));
                 let io = stream(Bytes::new(), io);
                 if let Some(index) = own {
                     return Ok(Routed::own(index, io));
@@ -141,9 +153,9 @@ impl<H: Serve> Dispatcher<H> {
     }
 
     /// Prepares a handshake. Servers never wait behind clients, so that a flood of handshakes cannot delay Raft.
-    fn handshake(&self, tcp: TcpStream, ahead: Bytes, deadline: Deadline, entry: &Entry) -> Handshake<'_> {
+    fn handshake(&self, transport: Transport, ahead: Bytes, deadline: Deadline, entry: &Entry) -> Handshake<'_> {
         let is_server = self.registry.reserve.as_ref().is_some_and(|reserve| reserve.is_server(entry.peer().ip()));
-        Handshake::new(tcp, ahead, deadline, (!is_server).then_some(&self.handshakes))
+        Handshake::new(transport, ahead, deadline, (!is_server).then_some(&self.handshakes))
     }
 
     /// Checks that the client may use the route: some are for servers only, if the configuration says so.

@@ -2,12 +2,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::{net::TcpStream, time::Instant as Deadline};
+use tokio::time::Instant as Deadline;
 
 use super::{Destination, Dispatcher, Refusal, Routed};
 use crate::{
     Posture, Reason, Row, Verdict,
-    driver::{Entry, Serve, Stream},
+    driver::{Entry, Serve, Stream, Transport},
     row_of_byte,
 };
 
@@ -20,18 +20,18 @@ impl<H: Serve> Dispatcher<H> {
         &self,
         _: Verdict,
         ahead: Bytes,
-        tcp: TcpStream,
+        transport: Transport,
         _: Deadline,
         entry: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
         let row = ahead.first().and_then(|byte| row_of_byte(*byte)).ok_or_else(|| no_certificate(None))?;
-        Ok(Routed { row, to: Destination::Nobody, io: Stream::plain(ahead.slice(1..), tcp, Arc::clone(entry)) })
+        Ok(Routed { row, to: Destination::Nobody, io: Stream::plain(ahead.slice(1..), transport, Arc::clone(entry)) })
     }
 
     pub(super) async fn enter_tls_port(
         &self,
         row: &'static Row,
-        _: TcpStream,
+        _: Transport,
         _: &Arc<Entry>,
     ) -> Result<Routed, Refusal> {
         Err(no_certificate(Some(row)))

@@ -1,0 +1,31 @@
+//! The port of a program other than Consul.
+use std::sync::Arc;
+
+#[cfg(feature = "tls")]
+use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
+
+use super::{Entry, ServingOwn, Stream};
+
+/// What an application's port has beyond Consul's: HTTP/1, and any TLS configuration in place of [`Settings::tls`](super::Settings::tls).
+/// After a handshake that names no route, the first bytes inside choose one.
+pub trait Application: Send + Sync {
+    /// Returns true if every connection needs TLS.
+    fn requires_tls(&self) -> bool;
+
+    /// Returns the configuration for a handshake.
+    #[cfg(feature = "tls")]
+    fn tls_config(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
+        let _unused = how;
+        None
+    }
+
+    /// Serves a connection that speaks HTTP/1.
+    fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_>;
+}
+
+/// Response to HTTP/1 in clear on a port that requires TLS.
+pub(super) const HTTPS_REQUIRED: &str = "HTTP/1.1 400 Bad Request\r\n\
+    Content-Type: text/plain; charset=utf-8\r\n\
+    Connection: close\r\n\
+    \r\n\
+    This port requires TLS: use https://.\n";
