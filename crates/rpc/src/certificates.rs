@@ -1,72 +1,176 @@
-//! Certificates for mTLS: from files, from memory, or from a CA for tests.
-use std::path::PathBuf;
+//! Certificates for TLS: from files, from memory, from a rustls configuration, or from a CA for tests.
+#[expect(dead_code, reason = "the client does not dial by `ClientTls` yet")]
+mod loaded; // the rustls configurations of a running server or client
+
+use std::{panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
 
 use proconsul_tls::{
-    Automatic, Policy, Settings, Tls,
+    Automatic, Policy, Tls,
     create::{self, CaRequest, CertRequest, Kind, Pair},
 };
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
+pub(crate) use self::loaded::ServerTls;
 use crate::BuildError;
 
-/// The CAs, the certificate and the key of a server or a client. The feature `tls`.
+/// The CAs, the certificate and the key of a server or a client, for both RPC systems. The feature `tls`.
 ///
-/// Both sides verify each other. A server accepts every certificate of the CAs. A client also requires the name `server.dc1.consul`, so that
-/// a client's certificate cannot pose as a server's. `proconsul tls cert create` writes such files.
+/// | constructor | a server | a client |
+/// |---|---|---|
+/// | [`from_files`](Self::from_files), [`from_pem`](Self::from_pem) | requires a client certificate of the CAs | requires the name `server.dc1.consul`, or the host of an `https://` URL |
+/// | [`server_files`](Self::server_files), [`server_pem`](Self::server_pem) | asks for no client certificate | |
+/// | [`ca_file`](Self::ca_file), [`ca_pem`](Self::ca_pem), [`system_roots`](Self::system_roots) | | requires the host of the server's address |
+/// | [`rustls_server`](Self::rustls_server), [`rustls_client`](Self::rustls_client) | as configured | as configured |
+///
+/// The name `server.dc1.consul` keeps a client's certificate from posing as a server's. `proconsul tls cert create` writes such files.
+/// Files are PEM. They are read when the server or client is built, and again when they change.
+///
+/// ```
+/// use proconsul_rpc::Certificates;
+///
+/// let public_server = Certificates::server_files("chain.pem", "key.pem");
+/// let its_client = Certificates::system_roots();
+///
+/// let private_server = Certificates::from_files("ca.pem", "shop.pem", "shop.key").optional_client_certificates();
+/// let anonymous_client = Certificates::ca_file("ca.pem").domain_name("shop.internal");
+/// let known_client = anonymous_client.clone().identity_files("billing.pem", "billing.key");
+/// ```
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    settings: Settings,
+    source: Source,
+    files: Policy,
     in_memory: Automatic,
+    server_name: RequiredName,
+    has_optional_clients: bool,
+    has_anonymous_external_clients: bool,
+}
+
+/// What verifies the peer. A configuration is only read, so it is safe to unwind past.
+#[derive(Clone, Debug)]
+enum Source {
+    GivenCas,
+    NoCas,
+    SystemRoots,
+    RustlsServer(Arc<AssertUnwindSafe<ServerConfig>>),
+    RustlsClient(Arc<AssertUnwindSafe<ClientConfig>>),
+}
+
+/// The name that a client requires in a server's certificate.
+#[derive(Clone, Debug)]
+enum RequiredName {
+    /// `server.dc1.consul`, or the host of a URL.
+    Default,
+    Host,
+    Given(String),
 }
 
 impl Certificates {
-    /// Names three PEM files. They are read when the server or client is built, and again when they change.
+    /// Names three files, for mTLS.
     pub fn from_files(ca: impl Into<PathBuf>, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        let files = Policy {
-            ca_file: Some(ca.into()),
-            cert_file: Some(certificate.into()),
-            key_file: Some(key.into()),
-            ..Policy::default()
-        };
-        Self::new(files, Automatic::default())
+        Self { server_name: RequiredName::Default, ..Self::ca_file(ca).identity_files(certificate, key) }
     }
 
-    /// Takes three PEM texts.
+    /// Takes three PEM texts, for mTLS.
     pub fn from_pem(ca: impl Into<String>, certificate: impl Into<String>, key: impl Into<String>) -> Self {
-        let pair = Pair { cert_pem: certificate.into(), key_pem: key.into() };
-        let in_memory = Automatic { pair: Some(pair), cas: vec![ca.into()] };
-        Self::new(Policy { use_auto_cert: true, ..Policy::default() }, in_memory)
+        Self { server_name: RequiredName::Default, ..Self::ca_pem(ca).identity_pem(certificate, key) }
     }
 
-    fn new(source: Policy, in_memory: Automatic) -> Self {
-        let internal_rpc = Policy { verify_incoming: true, verify_server_hostname: true, ..source };
-        let settings =
-            Settings { grpc: internal_rpc.clone(), internal_rpc, datacenter: "dc1".into(), ..Settings::default() };
-        Self { settings, in_memory }
+    /// Names the files of a server that asks for no client certificate.
+    pub fn server_files(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        Self::new(Source::NoCas).identity_files(certificate, key)
+    }
+
+    /// As [`server_files`](Self::server_files), with PEM texts.
+    pub fn server_pem(certificate: impl Into<String>, key: impl Into<String>) -> Self {
+        Self::new(Source::NoCas).identity_pem(certificate, key)
+    }
+
+    /// Names the file of the CAs that a client trusts.
+    pub fn ca_file(ca: impl Into<PathBuf>) -> Self {
+        Self { files: Policy { ca_file: Some(ca.into()), ..Policy::default() }, ..Self::new(Source::GivenCas) }
+    }
+
+    /// As [`ca_file`](Self::ca_file), with a PEM text.
+    pub fn ca_pem(ca: impl Into<String>) -> Self {
+        Self { in_memory: Automatic { pair: None, cas: vec![ca.into()] }, ..Self::new(Source::GivenCas) }
+    }
+
+    /// Lets a client trust the CAs of the operating system, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are read once.
+    pub fn system_roots() -> Self {
+        Self::new(Source::SystemRoots)
+    }
+
+    /// Takes a server's configuration. The port replaces its ALPN names, and accepts no early data.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, rustls::{ServerConfig, server::ResolvesServerCert}};
+    /// fn with_resolver(resolver: std::sync::Arc<dyn ResolvesServerCert>) -> ServerBuilder {
+    ///     let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(resolver);
+    ///     Server::builder().tls(Certificates::rustls_server(config))
+    /// }
+    /// ```
+    pub fn rustls_server(config: impl Into<Arc<ServerConfig>>) -> Self {
+        Self::new(Source::RustlsServer(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
+    }
+
+    /// Takes a client's configuration, and replaces its ALPN names. Its verifier gets the host of the server's address, or the
+    /// [`domain_name`](Self::domain_name).
+    pub fn rustls_client(config: impl Into<Arc<ClientConfig>>) -> Self {
+        Self::new(Source::RustlsClient(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
+    }
+
+    fn new(source: Source) -> Self {
+        Self {
+            source,
+            files: Policy::default(),
+            in_memory: Automatic::default(),
+            server_name: RequiredName::Host,
+            has_optional_clients: false,
+            has_anonymous_external_clients: false,
+        }
+    }
+
+    /// Names the files of the certificate that this side shows, and of its key.
+    #[must_use]
+    pub fn identity_files(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        self.files.cert_file = Some(certificate.into());
+        self.files.key_file = Some(key.into());
+        self.in_memory.pair = None;
+        self
+    }
+
+    /// As [`identity_files`](Self::identity_files), with PEM texts.
+    #[must_use]
+    pub fn identity_pem(mut self, certificate: impl Into<String>, key: impl Into<String>) -> Self {
+        self.files.cert_file = None;
+        self.files.key_file = None;
+        self.in_memory.pair = Some(Pair { cert_pem: certificate.into(), key_pem: key.into() });
+        self
+    }
+
+    /// Sets the DNS name or the IP address that a client requires in the certificate of every server.
+    #[must_use]
+    pub fn domain_name(self, name: impl Into<String>) -> Self {
+        Self { server_name: RequiredName::Given(name.into()), ..self }
     }
 
     /// Changes the name of the servers to `server.<datacenter>.<domain>`.
     #[must_use]
-    pub fn server_name(mut self, datacenter: impl Into<String>, domain: impl Into<String>) -> Self {
-        self.settings.datacenter = datacenter.into();
-        self.settings.domain = domain.into();
-        self
+    pub fn server_name(self, datacenter: impl Into<String>, domain: impl Into<String>) -> Self {
+        self.domain_name(proconsul_tls::names::server_name(&datacenter.into(), &domain.into()))
+    }
+
+    /// Lets clients of all listeners connect without a certificate. One that is shown must still be of the CAs. A layer then has to check
+    /// [`Context::certificate`](crate::Context::certificate) or a token.
+    #[must_use]
+    pub fn optional_client_certificates(self) -> Self {
+        Self { has_optional_clients: true, ..self }
     }
 
     /// Lets clients of the external gRPC listener connect without a certificate. A layer then has to check their tokens.
     #[must_use]
-    pub fn anonymous_external_clients(mut self) -> Self {
-        self.settings.grpc.verify_incoming = false;
-        self
-    }
-
-    pub(crate) fn datacenter(&self) -> &str {
-        &self.settings.datacenter
-    }
-
-    /// Loads the certificates, for a port that offers the ALPN names `alpn`.
-    pub(crate) fn load(self, alpn: Vec<&'static str>) -> Result<Tls, BuildError> {
-        Tls::load_with(Settings { alpn, ..self.settings }, self.in_memory)
-            .map_err(|error| BuildError::Certificates(error.fault.into()))
+    pub fn anonymous_external_clients(self) -> Self {
+        Self { has_anonymous_external_clients: true, ..self }
     }
 }
 

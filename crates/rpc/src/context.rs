@@ -1,9 +1,10 @@
 //! What a handler or a layer knows about its call.
 use std::{any::Any, borrow::Cow, fmt, net::SocketAddr, sync::Arc};
 
-use proconsul_mux::driver::Entry;
 use proconsul_types::Secret;
 use tokio::time::Instant;
+
+pub(crate) use crate::server::Caller;
 
 /// The caller and the limits of one call.
 ///
@@ -20,21 +21,6 @@ pub struct Context {
     pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
-/// The connection of a call. A connection in memory has no entry in the port's registry.
-#[derive(Clone)]
-pub(crate) struct Caller(pub(crate) Option<Arc<Entry>>);
-
-impl Caller {
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.0.as_ref().map_or(SocketAddr::from(([127, 0, 0, 1], 0)), |entry| entry.peer())
-    }
-
-    #[cfg(feature = "tls")]
-    pub(crate) fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
-        self.0.as_ref()?.tls()?.certificate.as_ref()
-    }
-}
-
 impl Context {
     /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
     pub fn method(&self) -> &str {
@@ -46,7 +32,8 @@ impl Context {
         self.is_repeatable
     }
 
-    /// Returns the remote address of the connection, whatever the request claims. In memory it is `127.0.0.1:0`.
+    /// Returns the remote address of the connection, whatever the request claims. In memory it is `127.0.0.1:0`, and on a
+    /// Unix socket `0.0.0.0:0`.
     pub fn address(&self) -> SocketAddr {
         self.caller.address()
     }

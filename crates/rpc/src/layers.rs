@@ -1,4 +1,7 @@
 //! The user's tower layers, on a server or a client. One stack of them sees the calls of both RPC systems.
+#[cfg(feature = "grpc")]
+mod grpc_response; // the status and the metadata of a response
+
 use std::{
     fmt,
     future::poll_fn,
@@ -142,7 +145,8 @@ impl Passes {
         counted.map(drop).map_err(|_| "the call has ended already".into())
     }
 
-    fn close(&self) -> usize {
+    /// Returns the number of passes, and refuses later ones.
+    pub(crate) fn close(&self) -> usize {
         self.0.swap(Self::CLOSED, SeqCst)
     }
 }

@@ -1,6 +1,6 @@
 #![doc = include_str!("../README.md")]
 #[cfg(feature = "tls")]
-mod certificates; // mTLS from files, from memory, and for tests
+mod certificates; // TLS from files, from memory, and for tests
 mod client; // the client and its builder
 mod codec; // Consul's dialect of MessagePack, and the standard one
 #[doc(hidden)]
@@ -15,6 +15,8 @@ mod method; // services as lists of methods
 mod schema; // methods with their types, and changes that break a peer
 mod server; // the server and its builder
 mod stream; // streams of requests and of replies
+#[cfg(feature = "opentelemetry")]
+mod telemetry; // one trace with the spans of OpenTelemetry
 mod watched; // values that blocking queries wait for
 
 #[cfg(feature = "tls")]
@@ -65,9 +67,20 @@ pub use proconsul_rpc_macros::service;
 /// Spans of your own, and the tracer of the process. Every server continues its callers' traces, and every client passes the current one on.
 pub use proconsul_trace as trace;
 pub use schema::{Schema, SchemaError, ServiceClient};
-pub use server::{Incoming, OwnConnection, Server, ServerBuilder};
+pub use server::{Incoming, Listener, OwnConnection, Server, ServerBuilder};
 pub use stream::{ItemSender, Streaming};
+#[cfg(feature = "opentelemetry")]
+pub use telemetry::join_opentelemetry;
+/// The version of rustls whose configurations [`Certificates`] takes.
+#[cfg(feature = "tls")]
+pub use tokio_rustls::rustls;
 pub use watched::Watched;
+#[cfg(feature = "grpc")]
+pub use {
+    proconsul_grpc_server::{GrpcServerSettings, Handler as GrpcHandler},
+    server::GrpcRoutes,
+    tonic_health::{ServingStatus, server::HealthReporter},
+};
 
 /// The code of the guide runs as tests.
 #[cfg(doctest)]

@@ -15,7 +15,7 @@ use crate::{BoxError, Context, Incoming, Next, Response};
 
 /// The error of a call beyond its caller's rate. The client gets [`CallError::NotRun`](crate::CallError::NotRun), or for gRPC the status
 /// `RESOURCE_EXHAUSTED`.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[derive(Clone, Copy, Debug, Default, thiserror::Error)]
 #[error("the caller's rate limit is exceeded: try again later")]
 #[non_exhaustive]
 pub struct RateLimited;

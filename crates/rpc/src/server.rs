@@ -1,8 +1,10 @@
 //! A running server.
 mod builder; // collects services and settings, and checks them
+mod caller; // what all calls of one connection share
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
 mod incoming; // a call as layers see it
+mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler
 mod own_connection; // a connection of the user's own protocol
 mod port; // connections, once their route is known
@@ -13,10 +15,12 @@ use proconsul_mux::driver::Registry;
 use proconsul_types::Stop;
 
 #[cfg(feature = "grpc")]
+pub use self::grpc::GrpcRoutes;
+#[cfg(feature = "grpc")]
 pub(crate) use self::grpc::{NOT_RUN_KEY, TOKEN_KEY, status_of};
 pub use self::netrpc::Requests;
-pub(crate) use self::port::Port;
-pub use self::{builder::ServerBuilder, incoming::Incoming, own_connection::OwnConnection};
+pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
+pub(crate) use self::{caller::Caller, port::Port};
 use crate::{BuildError, Client};
 
 /// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.
@@ -37,7 +41,8 @@ impl Server {
         ServerBuilder::default()
     }
 
-    /// Returns the address of the port, with the number that the operating system has chosen for port 0. A server in memory has `0.0.0.0:0`.
+    /// Returns the address of the port, with the number that the operating system has chosen for port 0. A server without a TCP
+    /// listener has `0.0.0.0:0`.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -52,7 +57,8 @@ impl Server {
         &self.registry
     }
 
-    /// Returns the state of the gRPC health service. The server and each of its gRPC services start as `SERVING`.
+    /// Returns the state of the gRPC health service. The server and each of its gRPC services start as `SERVING`, and a stop
+    /// makes them all `NOT_SERVING`.
     #[cfg(feature = "grpc")]
     pub fn health(&self) -> &tonic_health::server::HealthReporter {
         &self.port.grpc.health
@@ -66,8 +72,9 @@ impl Server {
         Client::builder().in_memory(self).build()
     }
 
-    /// Stops accepting, tells clients to go to other servers, and waits for the calls in progress. Blocking queries and gRPC streams end at
-    /// once. Whatever still runs after `grace` is cancelled.
+    /// Stops accepting, tells clients to go to other servers, and waits for the calls in progress. Streams may finish too, and
+    /// their handlers [can see the stop](crate::Context::stopping). Blocking queries end at once.
+    /// Whatever still runs after `grace` is cancelled.
     pub async fn stop(self, grace: Duration) {
         self.port.stop(Stop::Drain);
         if tokio::time::timeout(grace, self.port.ended()).await.is_err() {

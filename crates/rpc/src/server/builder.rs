@@ -1,22 +1,30 @@
 //! Collects the services and the settings of a server, checks them, and starts it.
+#[cfg(feature = "grpc")]
+mod grpc; // the methods for gRPC and plain HTTP
+
 use std::{
     fmt::{self, Display},
     future::Future,
     io,
-    net::SocketAddr,
     sync::Arc,
+    task::{self, Poll, ready},
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT,
-    driver::{self, Listener, OwnProtocol, Registry, Settings, Tls},
+    driver::{self, OwnProtocol, Registry, Settings},
 };
 use proconsul_types::Stop;
 use tokio::sync::watch;
 use tower_layer::Layer;
 
-use super::{Incoming, OwnConnection, Port, Server, netrpc::NetRpc, port::OwnHandler};
+use super::{
+    Incoming, Listener, OwnConnection, Port, Server,
+    listener::NO_ADDRESS,
+    netrpc::NetRpc,
+    port::{OwnHandler, ServerTls},
+};
 use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layers::Layers};
 
 /// The services and the settings of a server. Its defaults are the limits of proconsul's own server.
@@ -64,7 +72,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Requires mTLS on every connection of the listeners.
+    /// Requires TLS on every connection of the listeners. The certificates say whether clients need one too.
     #[cfg(feature = "tls")]
     pub fn tls(self, certificates: crate::Certificates) -> Self {
         Self { certificates: Some(certificates), ..self }
@@ -128,31 +136,56 @@ impl ServerBuilder {
         self
     }
 
-    /// Listens on `address`, which is `host:port`, and starts to serve. Port 0 is any free port.
+    /// Listens on `address`, which is `host:port` or `unix://PATH`, and starts to serve. Port 0 is any free port. The file of a Unix
+    /// socket must not exist, and is removed at the stop.
     ///
     /// # Errors
     /// [`BuildError`]: two things have one name, a protocol is reserved, the certificates cannot be used, or an address is not free.
-    pub async fn bind(mut self, address: impl Display) -> Result<Server, BuildError> {
-        let address = address.to_string();
-        let settings = Settings { tls: self.load_certificates()?, ..self.settings.clone() };
+    pub async fn bind(self, address: impl Display) -> Result<Server, BuildError> {
+        self.start_on(Listener::bind(address.to_string())).await
+    }
+
+    /// Starts to serve on a listener of your own: a TCP listener, a Unix socket, or a [stream of connections](Listener::incoming).
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    /// let server = proconsul_rpc::Server::builder().listen(listener).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`bind`](Self::bind).
+    pub async fn listen(self, listener: impl Into<Listener>) -> Result<Server, BuildError> {
+        self.start_on(std::future::ready(Ok(listener.into()))).await
+    }
+
+    /// Checks the server before it opens `listener`.
+    async fn start_on(
+        mut self,
+        listener: impl Future<Output = Result<Listener, BuildError>>,
+    ) -> Result<Server, BuildError> {
+        let settings = self.settings.clone();
+        let tls = self.load_certificates()?;
         let external_address = self.external_address.take();
         #[cfg(feature = "grpc")]
         if external_address.is_none() && !self.grpc.external.is_empty() {
             return Err(BuildError::NoExternalListener);
         }
-        let mut server = self.start(settings.tls.is_some()).await?;
+        let mut server = self.start(tls.is_some(), tls).await?;
 
-        let listener = listen(address).await?;
-        server.address = listener.address();
+        let listener = listener.await?;
+        server.address = listener.address;
         if let Some(address) = external_address {
-            let listener = listen(address).await?;
-            server.external_address = Some(listener.address());
-            let only = Some(if settings.tls.is_some() { &GRPC_TLS_PORT } else { &GRPC_PORT });
+            let listener = Listener::bind(address).await?;
+            server.external_address = Some(listener.address);
+            let only = Some(if server.port.tls.is_some() { &GRPC_TLS_PORT } else { &GRPC_PORT });
             server.accept(listener, Settings { only, ..settings.clone() });
         }
         #[cfg(feature = "tls")]
         {
-            let following = Box::pin(crate::certificates::follow_files(settings.tls.clone()));
+            let following =
+                Box::pin(crate::certificates::follow_files(server.port.tls.as_ref().and_then(ServerTls::reloadable)));
             let stopping = Box::pin(server.port.asked_to_stop(Stop::Drain));
             server.port.spawn(futures_util::future::select(following, stopping).map(drop));
         }
@@ -165,98 +198,64 @@ impl ServerBuilder {
     /// # Errors
     /// [`BuildError`]: two things have one name, or a protocol is reserved.
     pub async fn in_memory(self) -> Result<Server, BuildError> {
-        self.start(true).await
+        self.start(true, None).await
     }
 
-    async fn start(self, has_tls: bool) -> Result<Server, BuildError> {
+    async fn start(self, allows_alpn: bool, tls: Option<ServerTls>) -> Result<Server, BuildError> {
         let (own_protocols, own_handlers): (Vec<_>, Vec<_>) = self.protocols.into_iter().unzip();
-        check_protocols(&own_protocols, has_tls)?;
+        check_protocols(&own_protocols, allows_alpn)?;
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
+        #[cfg(feature = "grpc")]
+        let is_serving = Box::new(super::grpc::overall_health(&self.grpc.health));
+        #[cfg(not(feature = "grpc"))]
+        let is_serving = Box::new(|| true);
         let port = Port {
             #[cfg(feature = "grpc")]
-            grpc: super::grpc::Grpc::new(self.grpc, layers.clone()).await?,
-            netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, stop.subscribe())?,
+            grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), stop.subscribe()).await?,
+            netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, is_serving, stop.subscribe())?,
             open: Default::default(),
+            tls,
             own_protocols,
             own_handlers,
             stop,
             tasks: watch::Sender::new(()),
             joined: Default::default(),
         };
-        let address = SocketAddr::from(([0, 0, 0, 0], 0));
-        Ok(Server { port: Arc::new(port), address, external_address: None, registry: Registry::new() })
+        Ok(Server { port: Arc::new(port), address: NO_ADDRESS, external_address: None, registry: Registry::new() })
     }
 
     #[cfg(feature = "tls")]
-    fn load_certificates(&mut self) -> Result<Option<Tls>, BuildError> {
+    fn load_certificates(&mut self) -> Result<Option<ServerTls>, BuildError> {
         let own_names = self.protocols.iter().filter_map(|(protocol, _)| match protocol {
             OwnProtocol::Alpn(name) if protocol.is_free() => Some(*name),
             _ => None,
         });
-        let names = proconsul_mux::alpn_names(true).chain(own_names).collect();
-        self.certificates.take().map(|certificates| certificates.load(names)).transpose()
+        let names = proconsul_mux::alpn_names(true).chain(own_names).chain(["http/1.1"]).collect();
+        self.certificates.take().map(|certificates| certificates.for_server(names)).transpose()
     }
 
     #[cfg(not(feature = "tls"))]
-    fn load_certificates(&mut self) -> Result<Option<Tls>, BuildError> {
+    fn load_certificates(&mut self) -> Result<Option<ServerTls>, BuildError> {
         Ok(None)
     }
 }
 
-#[cfg(feature = "grpc")]
-impl ServerBuilder {
-    /// Adds a server that tonic has generated to the port. Clients reach it by type byte 8, by ALPN, or with plain HTTP/2.
-    pub fn grpc<S: proconsul_grpc_server::Handler + tonic::server::NamedService + 'static>(
-        mut self,
-        service: S,
-    ) -> Self {
-        self.grpc.internal.push((S::NAME, Arc::new(service)));
-        self
-    }
-
-    /// Adds a server that tonic has generated to the [external listener](Self::external_listener), and not to the port.
-    pub fn external_grpc<S: proconsul_grpc_server::Handler + tonic::server::NamedService + 'static>(
-        mut self,
-        service: S,
-    ) -> Self {
-        self.grpc.external.push((S::NAME, Arc::new(service)));
-        self
-    }
-
-    /// Opens a second listener at `host:port`, which has only the [external gRPC services](Self::external_grpc).
-    pub fn external_listener(self, address: impl Display) -> Self {
-        Self { external_address: Some(address.to_string()), ..self }
-    }
-
-    /// Adds an encoded `FileDescriptorSet` to reflection. Without it, reflection lists a service but cannot describe its messages.
-    pub fn descriptors(mut self, file_descriptor_set: &'static [u8]) -> Self {
-        self.grpc.descriptors.push(file_descriptor_set);
-        self
-    }
-}
-
 impl Server {
-    fn accept(&self, listener: Listener, settings: Settings) {
+    fn accept(&self, mut listener: Listener, settings: Settings) {
+        // After the last connection of a stream, the open ones are served until the stop.
+        let source = move |cx: &mut task::Context<'_>| {
+            ready!(listener.arrivals.poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready)
+        };
         let stopping = self.port.asked_to_stop(Stop::Drain);
-        self.port.spawn(driver::serve(
-            listener,
+        self.port.spawn(driver::serve_from(
+            source,
             settings,
             Arc::clone(&self.registry),
             Arc::clone(&self.port),
             stopping,
         ));
     }
-}
-
-async fn listen(address: String) -> Result<Listener, BuildError> {
-    let bound = match tokio::net::lookup_host(&address).await {
-        Ok(mut found) => {
-            found.next().ok_or_else(|| io::Error::other("the host has no address")).and_then(Listener::bind)
-        }
-        Err(error) => Err(error),
-    };
-    bound.map_err(|error| BuildError::Listen { address, error })
 }
 
 fn check_protocols(protocols: &[OwnProtocol], has_tls: bool) -> Result<(), BuildError> {

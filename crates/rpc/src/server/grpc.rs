@@ -1,21 +1,35 @@
 //! tonic's services on a server, behind the user's layers, with health and reflection.
+mod connect_info; // what tonic's `Request` tells about a connection
+mod descriptors; // the descriptors that one listener shows
+mod health; // the health service of one listener
+mod http1; // HTTP/1 connections
+mod routes; // layers that see HTTP, and the services behind them
+
 use std::{convert::Infallible, sync::Arc};
 
 use futures_util::FutureExt;
-use http::{Extensions, HeaderValue};
-use proconsul_grpc_server::{
-    BUILTIN_METHODS, Connection, Handler, MethodFilter, Peer, Surface, reflection, whole_service,
-};
+pub(crate) use proconsul_grpc_server::NOT_RUN_KEY;
+use proconsul_grpc_server::{Connection, GrpcServerSettings, Handler, Mark, Peer, Surface, reflection};
 use proconsul_router::ErrorChain;
-use proconsul_types::{GrpcListener, GrpcRow, Secret};
+use proconsul_types::{GrpcListener, Secret, Stop};
+use tokio::sync::watch;
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tonic_health::{
-    ServingStatus,
-    pb::health_server::SERVICE_NAME as HEALTH,
-    server::{HealthReporter, health_reporter},
+    pb::health_server::{HealthServer, SERVICE_NAME as HEALTH},
+    server::HealthReporter,
 };
 use tower::{load_shed::error::Overloaded, timeout::error::Elapsed};
 
+pub use self::routes::GrpcRoutes;
+pub(super) use self::{
+    connect_info::{ConnectInfo, extensions_of, remote_address},
+    health::overall_health,
+    http1::serve_http1,
+};
+use self::{
+    health::ListenerHealth,
+    routes::{HttpLayer, Routed},
+};
 use super::incoming::{Incoming, Request};
 use crate::{
     BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
@@ -27,9 +41,6 @@ use crate::{
 /// Metadata key of a call's token, as in Consul.
 pub(crate) const TOKEN_KEY: &str = "x-consul-token";
 
-/// Metadata key with which a server says that a layer has refused the call before its handler.
-pub(crate) const NOT_RUN_KEY: &str = "proconsul-not-run";
-
 pub(super) type Named = (&'static str, Arc<dyn Handler>);
 
 /// The gRPC services of a builder.
@@ -38,73 +49,94 @@ pub(super) struct Services {
     pub(super) internal: Vec<Named>,
     pub(super) external: Vec<Named>,
     pub(super) descriptors: Vec<&'static [u8]>,
+    pub(super) http_layers: Vec<HttpLayer>,
+    pub(super) plain_http: Option<Arc<dyn Handler>>,
+    pub(super) settings: GrpcServerSettings,
+    pub(super) health: HealthReporter,
 }
 
 /// The gRPC side of a server.
 pub(crate) struct Grpc {
     pub(super) internal: Arc<Surface>,
     pub(super) external: Arc<Surface>,
+    pub(super) plain_http: Option<Arc<dyn Handler>>,
     pub(super) open: OpenConnections<Connection>,
     pub(super) health: HealthReporter,
 }
 
 impl Grpc {
-    pub(super) async fn new(services: Services, layers: Option<Next<Incoming>>) -> Result<Self, BuildError> {
-        let (health, health_service) = health_reporter();
-        let health_service: Arc<dyn Handler> = Arc::new(health_service);
-        for (name, _) in services.internal.iter().chain(&services.external) {
-            health.set_service_status(name, ServingStatus::Serving).await;
-        }
-        let surface =
-            |listener, named| surface(listener, named, &services.descriptors, &health_service, layers.as_ref());
+    pub(super) async fn new(
+        services: Services,
+        layers: Option<Next<Incoming>>,
+        stop: watch::Receiver<Stop>,
+    ) -> Result<Self, BuildError> {
+        let Services { internal, external, descriptors, http_layers, plain_http, settings, health } = services;
+        let all_names = [names_of(&internal)?, names_of(&external)?].concat();
+        health::start_serving(&health, &all_names).await;
+        let http_layers = GrpcRoutes::around_services(http_layers);
+        let plain_http = plain_http.map(|handler| Arc::new(PlainHttp(handler)) as Arc<dyn Handler>);
+
+        // A service of the user takes the place of a built-in one with the same name.
+        let surface = |listener, mut services: Vec<Named>, plain_http| {
+            let mut names = names_of(&services)?;
+            let has_own_health = names.contains(&HEALTH);
+            names.extend((!has_own_health).then_some(HEALTH));
+            let shown = descriptors::of_listener(&descriptors, &names);
+            services.extend(reflection(&names, &[shown]).into_iter().filter(|(name, _)| !names.contains(name)));
+            for (_, handler) in &mut services {
+                let routed = Routed { service: Arc::clone(handler), layers: http_layers.clone() };
+                *handler = Arc::new(BehindLayers { handler: Arc::new(routed), layers: layers.clone() });
+            }
+            if !has_own_health {
+                // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
+                let hidden = all_names.iter().copied().filter(|name| !names.contains(name)).collect();
+                services
+                    .push((HEALTH, Arc::new(HealthServer::new(ListenerHealth::new(&health, hidden, stop.clone())))));
+            }
+            Ok::<_, BuildError>(Arc::new(Surface::for_application(listener, services, plain_http, settings.clone())))
+        };
         Ok(Self {
-            internal: surface(GrpcListener::Internal, services.internal)?,
-            external: surface(GrpcListener::External, services.external)?,
+            internal: surface(GrpcListener::Internal, internal, plain_http.clone())?,
+            external: surface(GrpcListener::External, external, None)?,
+            plain_http,
             open: OpenConnections::default(),
             health,
         })
     }
 }
 
-/// Builds the surface of one listener. A service of the user takes the place of a built-in one with the same name.
-fn surface(
-    listener: GrpcListener,
-    mut services: Vec<Named>,
-    descriptors: &[&'static [u8]],
-    health: &Arc<dyn Handler>,
-    layers: Option<&Next<Incoming>>,
-) -> Result<Arc<Surface>, BuildError> {
+/// Returns the names of one listener's services, unless two are the same.
+fn names_of(services: &[Named]) -> Result<Vec<&'static str>, BuildError> {
     let mut names = Vec::new();
-    for &(name, _) in &services {
+    for &(name, _) in services {
         if names.contains(&name) {
             return Err(BuildError::DuplicateService(name));
         }
         names.push(name);
     }
-    let has_own_health = names.contains(&HEALTH);
-    let is_builtin = |name: &str| BUILTIN_METHODS.iter().any(|row| row.row.service() == name);
-    let rows: Vec<_> = names.iter().filter(|name| !is_builtin(name)).map(|name| whole_service(name)).collect();
-    let mut surface = Surface::without_rate_limits(rows.into_iter().chain(&BUILTIN_METHODS), listener);
-    if !has_own_health {
-        // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
-        surface = surface.with_named(HEALTH, Arc::clone(health));
-        names.push(HEALTH);
-    }
-    services.extend(reflection(&names, descriptors).into_iter().filter(|(name, _)| !names.contains(name)));
-    for (name, handler) in services {
-        surface = surface.with_named(name, Arc::new(BehindLayers { handler, layers: layers.cloned() }));
-    }
-    Ok(Arc::new(surface))
+    Ok(names)
 }
 
-/// Lets a connection call every method, and tells the calls who the caller is.
-impl MethodFilter for Caller {
-    fn check(&self, _: &GrpcRow) -> Result<(), Status> {
-        Ok(())
+fn context_of(request: &mut http::Request<Body>) -> Context {
+    Context {
+        method: request.uri().path().to_owned().into(),
+        caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
+        is_repeatable: false,
+        deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
+        token: request.headers().get(TOKEN_KEY).and_then(|token| token.to_str().ok()).map(Secret::new),
+        metadata: crate::context::metadata_of(request.headers()),
+        values: Vec::new(),
     }
+}
 
-    fn annotate(&self, extensions: &mut Extensions) {
-        extensions.insert(self.clone());
+/// Gives the requests of the service for plain HTTP their context.
+struct PlainHttp(Arc<dyn Handler>);
+
+impl Handler for PlainHttp {
+    fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
+        let context = context_of(&mut request);
+        request.extensions_mut().insert(context);
+        self.0.call(request)
     }
 }
 
@@ -115,21 +147,14 @@ struct BehindLayers {
 
 impl Handler for BehindLayers {
     fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
-        let context = Context {
-            method: request.uri().path().to_owned().into(),
-            caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
-            is_repeatable: false,
-            deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
-            token: request.headers().get(TOKEN_KEY).and_then(|token| token.to_str().ok()).map(Secret::new),
-            metadata: crate::context::metadata_of(request.headers()),
-            values: Vec::new(),
-        };
+        let context = context_of(&mut request);
         let request = Request::Grpc(Arc::clone(&self.handler), Box::new(request));
         Box::pin(Incoming::run(self.layers.clone(), context, request).map(|result| {
             Ok(match result {
                 Ok(Response(Reply::Grpc(response))) => *response,
-                Ok(_) => Status::internal(FOREIGN_RESPONSE).into_http(),
-                Err(stopped) => refusal(stopped),
+                Ok(_) => Mark::Aborted.on(Status::internal(FOREIGN_RESPONSE).into_http()),
+                Err(Stopped { error, passes: 0 }) => Mark::NotRun.on(status_of(error).into_http()),
+                Err(Stopped { error, .. }) => Mark::Aborted.on(status_of(error).into_http()),
             })
         }))
     }
@@ -138,20 +163,7 @@ impl Handler for BehindLayers {
 /// Starts a handler, which finds its context among the request's extensions.
 pub(super) fn dispatch(handler: &dyn Handler, context: Context, mut request: http::Request<Body>) -> Calling {
     request.extensions_mut().insert(context);
-    Box::pin(handler.call(request).map(|Ok(mut response)| {
-        // The handler may have passed on the status of a call that it has made itself.
-        response.headers_mut().remove(NOT_RUN_KEY);
-        Ok(Response(Reply::Grpc(Box::new(response))))
-    }))
-}
-
-fn refusal(Stopped { error, passes }: Stopped) -> http::Response<Body> {
-    let mut response = status_of(error).into_http();
-    response.headers_mut().remove(NOT_RUN_KEY);
-    if passes == 0 {
-        response.headers_mut().insert(NOT_RUN_KEY, HeaderValue::from_static("1"));
-    }
-    response
+    Box::pin(handler.call(request).map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
 }
 
 /// Returns the status for the error of a layer.

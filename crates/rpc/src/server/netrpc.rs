@@ -5,10 +5,7 @@ mod streams; // calls with streams
 use std::{
     collections::BTreeMap,
     future::ready,
-    sync::{
-        Arc, LazyLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, LazyLock},
     task::{self, Poll},
 };
 
@@ -72,7 +69,7 @@ struct Methods {
     handlers: Vec<Arc<Method>>,
     settings: Settings,
     /// While it is false the built-in ping fails, so that clients prefer other servers.
-    is_serving: Arc<AtomicBool>,
+    is_serving: Box<dyn Fn() -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
 }
@@ -83,6 +80,7 @@ impl NetRpc {
         layers: Option<Next<Incoming>>,
         limits: Limits,
         settings: Settings,
+        is_serving: Box<dyn Fn() -> bool + Send + Sync>,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
         for (position, method) in methods.iter().enumerate() {
@@ -102,7 +100,7 @@ impl NetRpc {
         Ok(Self {
             server: Server::new((), Arc::new(registry), limits),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
-            methods: Arc::new(Methods { handlers, settings, is_serving: Arc::new(true.into()), layers, stop }),
+            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop }),
         })
     }
 
@@ -214,7 +212,7 @@ impl Dispatch {
 
 impl Methods {
     fn ping(&self) -> Result<Answer, Fault> {
-        if !self.is_serving.load(Relaxed) {
+        if !(self.is_serving)() {
             return Err(Fault::answer("rpc: not serving"));
         }
         Ok(Answer::Now(proconsul_netrpc::Reply::value(NoArgument)))

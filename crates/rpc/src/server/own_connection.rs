@@ -9,11 +9,7 @@ use std::{
 };
 
 use proconsul_mux::driver::Stream;
-use proconsul_types::Stop;
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    sync::watch,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::context::Caller;
 
@@ -21,7 +17,6 @@ use crate::context::Caller;
 pub struct OwnConnection {
     pub(super) io: Stream,
     pub(super) caller: Caller,
-    pub(super) stop: watch::Receiver<Stop>,
 }
 
 impl OwnConnection {
@@ -38,8 +33,7 @@ impl OwnConnection {
 
     /// Returns a future that is ready when the server begins to stop. The handler is cancelled when the grace period ends.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut stop = self.stop.clone();
-        async move { drop(stop.wait_for(|stop| *stop != Stop::No).await) }
+        self.caller.stopping()
     }
 }
 

@@ -14,7 +14,7 @@ use futures_util::{
 };
 use proconsul_mux::{
     Reason, Route,
-    driver::{Accepted, Entry, OwnProtocol, Serve, ServingOwn, Stream},
+    driver::{Accepted, Application, Entry, OwnProtocol, Serve, ServingOwn, Stream, close_lingering},
 };
 use proconsul_netrpc::server::Connection;
 use proconsul_types::Stop;
@@ -26,8 +26,20 @@ use crate::{
     context::Caller,
 };
 
+#[cfg(feature = "tls")]
+pub(super) type ServerTls = crate::certificates::ServerTls;
+#[cfg(not(feature = "tls"))]
+pub(super) type ServerTls = std::convert::Infallible;
+
 /// Bytes that a connection in memory holds in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
+
+/// Response to HTTP/1 of a server without a service for plain HTTP.
+const HTTP1_NOT_SERVED: &str = "HTTP/1.1 400 Bad Request\r\n\
+    Content-Type: text/plain; charset=utf-8\r\n\
+    Connection: close\r\n\
+    \r\n\
+    This is an RPC port, and gRPC needs HTTP/2. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
 
 pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
 
@@ -37,6 +49,7 @@ pub(crate) struct Port {
     pub(super) open: OpenConnections<Connection>,
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
+    pub(super) tls: Option<ServerTls>,
     pub(super) own_protocols: Vec<OwnProtocol>,
     /// In the order of `own_protocols`.
     pub(super) own_handlers: Vec<OwnHandler>,
@@ -49,11 +62,16 @@ pub(crate) struct Port {
 
 impl Port {
     pub(super) fn stop(&self, how: Stop) {
-        // The connections come first, so that a client hears of the stop before its blocking query returns.
+        // net/rpc's connections come first, so that a client hears of the stop before its blocking query returns.
         self.open.stop(how);
+        self.stop.send_replace(how);
+        // gRPC's come last, so that a health watch has `NOT_SERVING` to send before its connection ends it.
         #[cfg(feature = "grpc")]
         self.grpc.open.stop(how);
-        self.stop.send_replace(how);
+    }
+
+    pub(super) fn caller(&self, entry: &Arc<Entry>) -> Caller {
+        Caller::new(Some(Arc::clone(entry)), self.stop.subscribe())
     }
 
     /// Returns a future that is ready once the server is asked to stop at least this urgently.
@@ -80,7 +98,7 @@ impl Port {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         // The registry of the listeners numbers its connections from the low end.
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
-        let caller = Caller(None);
+        let caller = Caller::new(None, self.stop.subscribe());
         let port = Arc::clone(self);
         match route {
             Route::RpcMulti => self.spawn(async move {
@@ -90,8 +108,13 @@ impl Port {
             }),
             #[cfg(feature = "grpc")]
             Route::InternalGrpc => self.spawn(async move {
-                let connection =
-                    port.grpc.open.register(id, proconsul_grpc_server::Connection::new(caller.address(), caller));
+                let connection = port.grpc.open.register(
+                    id,
+                    proconsul_grpc_server::Connection::new(
+                        caller.address(),
+                        super::grpc::ConnectInfo::in_memory(caller),
+                    ),
+                );
                 let ended = Arc::clone(&connection).run(Arc::clone(&port.grpc.internal), far, || true).await;
                 tracing::debug!(?ended, "a connection in memory has ended");
             }),
@@ -102,11 +125,13 @@ impl Port {
 
     /// Serves every route but yamux.
     async fn serve_rare(&self, accepted: Accepted) -> Reason {
-        let caller = Caller(Some(Arc::clone(&accepted.entry)));
+        let caller = self.caller(&accepted.entry);
         #[cfg(feature = "grpc")]
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
-            return crate::connections::serve_grpc(&self.grpc.open, surface, caller, accepted).await;
+            let mut accepted = accepted;
+            let info = super::grpc::ConnectInfo::of(caller, &mut accepted.io).await;
+            return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted).await;
         }
         let Accepted { io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));
@@ -130,8 +155,12 @@ impl Serve for Port {
         }
         let Accepted { io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));
-        let session = self.netrpc.server_for(Caller(Some(Arc::clone(&entry)))).session(io, Arc::clone(&connection));
+        let session = self.netrpc.server_for(self.caller(&entry)).session(io, Arc::clone(&connection));
         Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
+    }
+
+    fn application(&self) -> Option<&dyn Application> {
+        Some(self)
     }
 
     fn own_protocols(&self) -> &[OwnProtocol] {
@@ -141,8 +170,7 @@ impl Serve for Port {
     fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(async move {
             let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
-            let connection =
-                OwnConnection { io, caller: Caller(Some(Arc::clone(&entry))), stop: self.stop.subscribe() };
+            let connection = OwnConnection { io, caller: self.caller(&entry) };
             let result = tokio::select! {
                 result = handler(connection) => result,
                 () = self.asked_to_stop(Stop::Now) => return Reason::Stopped,
@@ -152,5 +180,25 @@ impl Serve for Port {
                 Reason::Reset
             })
         })
+    }
+}
+
+impl Application for Port {
+    fn requires_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    #[cfg(feature = "tls")]
+    fn tls_config(&self, how: proconsul_tls::Incoming) -> Option<Arc<crate::rustls::ServerConfig>> {
+        self.tls.as_ref()?.config(how)
+    }
+
+    fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+        #[cfg(feature = "grpc")]
+        if let Some(handler) = &self.grpc.plain_http {
+            return Box::pin(super::grpc::serve_http1(self, &**handler, io, entry));
+        }
+        entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
+        Box::pin(close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
     }
 }

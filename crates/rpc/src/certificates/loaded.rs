@@ -1,0 +1,195 @@
+//! The rustls configurations of a running server or client.
+use std::{io, sync::Arc};
+
+use proconsul_mux::H2;
+use proconsul_tls::{Dial, Incoming, Outgoing, Policy, Settings, Tls};
+use tokio_rustls::rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
+
+use super::{Certificates, RequiredName, Source};
+use crate::{BoxError, BuildError};
+
+const DEFAULT_DATACENTER: &str = "dc1";
+const DEFAULT_SERVER_NAME: &str = "server.dc1.consul";
+
+enum Configs<C> {
+    Reloadable(Tls),
+    Fixed(Box<C>),
+}
+
+impl<C> Configs<C> {
+    fn reloadable(&self) -> Option<Tls> {
+        if let Self::Reloadable(tls) = self { Some(tls.clone()) } else { None }
+    }
+}
+
+/// The TLS of a server's listeners.
+pub(crate) struct ServerTls {
+    configs: Configs<ServerConfig>,
+    alpn: Vec<&'static str>,
+}
+
+/// The TLS of a client's connections.
+pub(crate) struct ClientTls {
+    configs: Configs<ClientConfig>,
+    server_name: RequiredName,
+}
+
+impl Certificates {
+    /// Loads the certificates of a port that offers the ALPN names `alpn`.
+    pub(crate) fn for_server(self, alpn: Vec<&'static str>) -> Result<ServerTls, BuildError> {
+        let configs = match &self.source {
+            Source::RustlsServer(config) => self.fixed(&config.0)?,
+            Source::NoCas if self.has_optional_clients => {
+                return Err(unusable(
+                    "client certificates cannot be verified without a CA: use `from_files` or `from_pem`",
+                ));
+            }
+            Source::GivenCas | Source::NoCas if self.has_identity() => {
+                let port = Policy { verify_incoming: matches!(self.source, Source::GivenCas), ..self.policy() };
+                let verify_incoming = port.verify_incoming && !self.has_anonymous_external_clients;
+                let grpc = Policy { verify_incoming, ..self.policy() };
+                self.read(Settings { internal_rpc: port, grpc, alpn: alpn.clone(), ..Settings::default() })?
+            }
+            _ => {
+                return Err(unusable(
+                    "they are a client's: give a server `from_files`, `server_files` or `rustls_server`",
+                ));
+            }
+        };
+        Ok(ServerTls { configs, alpn })
+    }
+
+    /// Loads the certificates of a client.
+    pub(crate) fn for_client(mut self) -> Result<ClientTls, BuildError> {
+        if let RequiredName::Given(name) = &self.server_name {
+            parse_name(name).map_err(unusable)?;
+        }
+        if matches!(self.source, Source::SystemRoots) {
+            rustls_native_certs::load_native_certs().certs.iter().for_each(|root| self.in_memory.add_ca(root));
+            if self.in_memory.cas.is_empty() {
+                return Err(unusable("this machine has no root certificates: install them, or use `ca_file`"));
+            }
+        }
+        let configs = match &self.source {
+            Source::RustlsClient(config) => self.fixed(&config.0)?,
+            Source::GivenCas | Source::SystemRoots => {
+                let internal_rpc = Policy { verify_server_hostname: true, ..self.policy() };
+                self.read(Settings { internal_rpc, ..Settings::default() })?
+            }
+            Source::NoCas | Source::RustlsServer(_) => {
+                return Err(unusable(
+                    "they are a server's: give a client `from_files`, `ca_file`, `system_roots` or `rustls_client`",
+                ));
+            }
+        };
+        Ok(ClientTls { configs, server_name: self.server_name })
+    }
+
+    fn has_identity(&self) -> bool {
+        self.files.cert_file.is_some() || self.in_memory.pair.is_some()
+    }
+
+    fn policy(&self) -> Policy {
+        Policy { use_auto_cert: self.in_memory.pair.is_some(), ..self.files.clone() }
+    }
+
+    fn read<C>(&self, settings: Settings) -> Result<Configs<C>, BuildError> {
+        let tls = Tls::load_with(settings, self.in_memory.clone()).map_err(|error| unusable(error.fault))?;
+        if self.has_optional_clients {
+            tls.admit_anonymous_clients().map_err(|error| unusable(error.fault))?;
+        }
+        Ok(Configs::Reloadable(tls))
+    }
+
+    fn fixed<C: Clone>(&self, config: &C) -> Result<Configs<C>, BuildError> {
+        if self.has_identity() || self.has_optional_clients || self.has_anonymous_external_clients {
+            return Err(unusable("a rustls configuration has its own identity and verifier: set them there"));
+        }
+        Ok(Configs::Fixed(Box::new(config.clone())))
+    }
+}
+
+impl ServerTls {
+    pub(crate) fn reloadable(&self) -> Option<Tls> {
+        self.configs.reloadable()
+    }
+
+    /// Returns the configuration for a handshake. Unlike Consul's port, this one has the same policy with a type byte and without.
+    pub(crate) fn config(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
+        let mut config = match (&self.configs, how) {
+            (Configs::Reloadable(tls), Incoming::Alpn) => Arc::unwrap_or_clone(tls.incoming(Incoming::TypeByte)?),
+            (Configs::Reloadable(tls), _) => return tls.incoming(how),
+            (Configs::Fixed(config), _) => ServerConfig::clone(config),
+        };
+        config.max_early_data_size = 0;
+        config.alpn_protocols = encode_alpn(match how {
+            Incoming::Alpn => &self.alpn,
+            Incoming::Grpc => &[H2],
+            Incoming::TypeByte | Incoming::Insecure => &[],
+        });
+        Some(Arc::new(config))
+    }
+}
+
+impl ClientTls {
+    pub(crate) fn reloadable(&self) -> Option<Tls> {
+        self.configs.reloadable()
+    }
+
+    /// Returns the configuration and the name for a handshake with `host` that offers the names `alpn`.
+    pub(crate) fn dial(&self, host: &str, is_url: bool, alpn: &[&str]) -> io::Result<Dial> {
+        let name = parse_name(match &self.server_name {
+            RequiredName::Default if !is_url => DEFAULT_SERVER_NAME,
+            RequiredName::Default | RequiredName::Host => host,
+            RequiredName::Given(name) => name,
+        })?;
+        let mut config = match &self.configs {
+            Configs::Reloadable(tls) => {
+                let dial = tls.outgoing(Outgoing::TypeByte { dc: DEFAULT_DATACENTER }).map_err(io::Error::other)?;
+                Arc::unwrap_or_clone(dial.ok_or_else(|| io::Error::other("there is no CA"))?.config)
+            }
+            Configs::Fixed(config) => ClientConfig::clone(config),
+        };
+        config.alpn_protocols = encode_alpn(alpn);
+        Ok(Dial { config: Arc::new(config), name })
+    }
+}
+
+fn parse_name(name: &str) -> io::Result<ServerName<'static>> {
+    let invalid = |_| {
+        io::Error::other(format!(
+            "no certificate can have the name {name:?}: give `domain_name` a DNS name or an IP address"
+        ))
+    };
+    ServerName::try_from(name.to_owned()).map_err(invalid)
+}
+
+fn encode_alpn(names: &[&str]) -> Vec<Vec<u8>> {
+    names.iter().map(|name| name.as_bytes().to_vec()).collect()
+}
+
+fn unusable(cause: impl Into<BoxError>) -> BuildError {
+    BuildError::Certificates(cause.into())
+}
+
+/// The client's connections are Consul's, which know a server only as `server.<datacenter>.<domain>`.
+impl Certificates {
+    fn consul_name(&self) -> Option<(&str, &str)> {
+        match &self.server_name {
+            RequiredName::Default => Some((DEFAULT_DATACENTER, "")),
+            RequiredName::Given(name) => name.strip_prefix("server.")?.split_once('.'),
+            RequiredName::Host => None,
+        }
+    }
+
+    pub(crate) fn datacenter(&self) -> &str {
+        self.consul_name().unwrap_or_default().0
+    }
+
+    pub(crate) fn load(self, alpn: Vec<&'static str>) -> Result<Tls, BuildError> {
+        let domain = self.consul_name().ok_or_else(|| unusable("a client needs `server_name`"))?.1.to_owned();
+        let internal_rpc = Policy { verify_server_hostname: true, ..self.policy() };
+        Tls::load_with(Settings { internal_rpc, domain, alpn, ..Settings::default() }, self.in_memory)
+            .map_err(|error| unusable(error.fault))
+    }
+}

@@ -1,0 +1,56 @@
+//! The status and the metadata of a gRPC response, as layers see them.
+use http::HeaderMap;
+use http_body_util::BodyExt;
+use tonic::{Status, body::Body};
+
+use super::{Reply, Response};
+
+impl Response {
+    /// Returns the status of a gRPC call that has ended without a message, as a failed unary call does. It is `None` while messages
+    /// follow, and for net/rpc, whose errors reach a layer as errors.
+    pub fn status(&self) -> Option<Status> {
+        Status::from_header_map(self.metadata()?)
+    }
+
+    /// Returns the metadata in the head of a gRPC response, and `None` for net/rpc.
+    pub fn metadata(&self) -> Option<&HeaderMap> {
+        if let Reply::Grpc(response) = &self.0 { Some(response.headers()) } else { None }
+    }
+
+    /// As [`metadata`](Self::metadata), for a layer that adds to it.
+    pub fn metadata_mut(&mut self) -> Option<&mut HeaderMap> {
+        if let Reply::Grpc(response) = &mut self.0 { Some(response.headers_mut()) } else { None }
+    }
+
+    /// Calls `inspect` with the final status of a gRPC call, and the trailers that carry it. `inspect` is only dropped if the call is
+    /// cancelled first, as at its deadline, and for net/rpc.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Response, Server};
+    ///
+    /// let builder = Server::builder().layer(tower::util::MapResponseLayer::new(|response: Response| {
+    ///     response.on_status(|status, trailers| {
+    ///         println!("{:?}", status.code());
+    ///         trailers.insert("region", http::HeaderValue::from_static("eu"));
+    ///     })
+    /// }));
+    /// ```
+    #[must_use]
+    pub fn on_status(mut self, inspect: impl FnOnce(&Status, &mut HeaderMap) + Send + 'static) -> Self {
+        let Reply::Grpc(response) = &mut self.0 else { return self };
+        if let Some(status) = Status::from_header_map(response.headers()) {
+            inspect(&status, response.headers_mut());
+            return self;
+        }
+        let mut inspect = Some(inspect);
+        *response.body_mut() = Body::new(std::mem::take(response.body_mut()).map_frame(move |mut frame| {
+            if let Some(trailers) = frame.trailers_mut()
+                && let Some((status, inspect)) = Status::from_header_map(trailers).zip(inspect.take())
+            {
+                inspect(&status, trailers);
+            }
+            frame
+        }));
+        self
+    }
+}

@@ -1,0 +1,57 @@
+//! The extensions from which tonic's `Request` takes `remote_addr`, `local_addr` and `peer_certs`.
+use std::net::SocketAddr;
+
+use http::Extensions;
+use proconsul_grpc_server::MethodFilter;
+use proconsul_mux::driver::Stream;
+use proconsul_types::GrpcRow;
+use tonic::{
+    Status,
+    transport::server::{Connected, TcpConnectInfo},
+};
+
+use crate::context::Caller;
+
+/// The extensions that every request of one connection gets.
+pub(crate) struct ConnectInfo(Extensions);
+
+impl ConnectInfo {
+    pub(crate) async fn of(caller: Caller, io: &mut Stream) -> Self {
+        let mut extensions = io.attachment::<Extensions>().cloned().unwrap_or_default();
+        if let Some(local) = io.local_address() {
+            extensions.insert(TcpConnectInfo { local_addr: Some(local), remote_addr: Some(caller.address()) });
+        }
+        extensions.insert(caller);
+        Self(extensions)
+    }
+
+    pub(crate) fn in_memory(caller: Caller) -> Self {
+        let mut extensions = Extensions::new();
+        extensions.insert(TcpConnectInfo { local_addr: Some(caller.address()), remote_addr: Some(caller.address()) });
+        extensions.insert(caller);
+        Self(extensions)
+    }
+}
+
+/// Lets a connection call every method.
+impl MethodFilter for ConnectInfo {
+    fn check(&self, _: &GrpcRow) -> Result<(), Status> {
+        Ok(())
+    }
+
+    fn annotate(&self, extensions: &mut Extensions) {
+        extensions.extend(self.0.clone());
+    }
+}
+
+/// Returns the extensions for a connection of the user's listener.
+pub(crate) fn extensions_of(io: &impl Connected) -> Extensions {
+    let mut extensions = Extensions::new();
+    extensions.insert(io.connect_info());
+    extensions
+}
+
+/// Returns the address that `Request::remote_addr` finds in these extensions.
+pub(crate) fn remote_address(extensions: &Extensions) -> Option<SocketAddr> {
+    tonic::Request::from_parts(Default::default(), extensions.clone(), ()).remote_addr()
+}

@@ -1,0 +1,182 @@
+//! Sources of a server's connections.
+use std::{any::Any, fmt, io, net::SocketAddr};
+
+use futures_util::{
+    Stream, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use proconsul_mux::driver::{self, Transport, configure_tcp};
+#[cfg(unix)]
+use tokio::net::UnixListener;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::{BoxError, BuildError};
+
+/// Stands for the address of a listener or a peer that has no IP address. It is no loopback address, which a layer might trust.
+pub(super) const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
+
+/// A connection, and the address of its peer.
+type Arrival = (Transport, SocketAddr);
+
+/// The source of a server's connections, for [`ServerBuilder::listen`](crate::ServerBuilder::listen). tokio's `TcpListener` and
+/// `UnixListener` convert to it.
+///
+/// Every kind has both RPC systems, the server's TLS and its limits. Peers without an IP address appear as `0.0.0.0:0`, and together may
+/// have the [connections](crate::ServerBuilder::connections_per_client) of 100 clients.
+pub struct Listener {
+    pub(super) address: SocketAddr,
+    pub(super) arrivals: BoxStream<'static, io::Result<Arrival>>,
+}
+
+impl Listener {
+    /// Takes a stream of connections. An error of the stream is logged, and pauses accepting for up to a second. After its end, the open
+    /// connections are still served. Only a `TcpStream` has a known peer.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// use proconsul_rpc::{Listener, Server};
+    ///
+    /// let (_near, far) = tokio::io::duplex(4096);
+    /// let connections = futures_util::stream::iter([std::io::Result::Ok(far)]);
+    /// let server = Server::builder().listen(Listener::incoming(connections)).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn incoming<IO, E>(connections: impl Stream<Item = Result<IO, E>> + Send + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        E: Into<BoxError>,
+    {
+        Self::new(connections.map_ok(|io| {
+            let tcp = <dyn Any>::downcast_ref::<TcpStream>(&io);
+            let peer = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
+            #[cfg(feature = "grpc")]
+            let attachment = tcp.map(super::grpc::extensions_of).unwrap_or_default();
+            #[cfg(not(feature = "grpc"))]
+            let attachment = ();
+            (Transport::other(io, attachment), peer)
+        }))
+    }
+
+    /// As [`incoming`](Self::incoming), for a stream that tonic's `serve_with_incoming` takes. Each gRPC request has the `ConnectInfo` of
+    /// its connection as an extension.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let connections = tonic::transport::server::TcpIncoming::bind("127.0.0.1:0".parse()?)?;
+    /// let listener = proconsul_rpc::Listener::connected(connections);
+    /// # Ok(()) }
+    /// ```
+    #[cfg(feature = "grpc")]
+    pub fn connected<IO, E>(connections: impl Stream<Item = Result<IO, E>> + Send + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + tonic::transport::server::Connected + Send + Unpin + 'static,
+        E: Into<BoxError>,
+    {
+        Self::new(connections.map_ok(|io| {
+            let extensions = super::grpc::extensions_of(&io);
+            let peer = super::grpc::remote_address(&extensions).unwrap_or(NO_ADDRESS);
+            (Transport::other(io, extensions), peer)
+        }))
+    }
+
+    fn new<E: Into<BoxError>>(arrivals: impl Stream<Item = Result<Arrival, E>> + Send + 'static) -> Self {
+        let as_io_error = |error: E| error.into().downcast().map_or_else(io::Error::other, |error| *error);
+        Self { address: NO_ADDRESS, arrivals: arrivals.map_err(as_io_error).fuse().boxed() }
+    }
+
+    /// Opens `host:port` or `unix://PATH`.
+    pub(super) async fn bind(address: String) -> Result<Self, BuildError> {
+        let bound = async {
+            #[cfg(unix)]
+            if let Some(path) = unix_path(&address) {
+                let listener = UnixListener::bind(path)?;
+                return Ok(Self::unix(listener, Some(SocketFile::at(path)?)));
+            }
+            let found = tokio::net::lookup_host(&address).await?.next();
+            let listener = driver::Listener::bind(found.ok_or_else(|| io::Error::other("the host has no address"))?)?;
+            Ok(Self { address: listener.address(), ..listener.into_tcp().into() })
+        };
+        bound.await.map_err(|error| BuildError::Listen { address, error })
+    }
+
+    #[cfg(unix)]
+    fn unix(listener: UnixListener, file: Option<SocketFile>) -> Self {
+        let connections = stream::poll_fn(move |cx| {
+            let _lives_with_the_listener = &file;
+            listener.poll_accept(cx).map_ok(|(io, _)| io).map(Some)
+        });
+        #[cfg(feature = "grpc")]
+        return Self::connected(connections);
+        #[cfg(not(feature = "grpc"))]
+        Self::incoming(connections)
+    }
+}
+
+/// Turns on `TCP_NODELAY`, and TCP's keepalive unless the listener has its own.
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Self {
+        if let Err(error) = configure_tcp(&listener) {
+            tracing::warn!(%error, "the TCP options of a listener cannot be set");
+        }
+        let address = listener.local_addr().unwrap_or(NO_ADDRESS);
+        let arrivals = stream::poll_fn(move |cx| listener.poll_accept(cx).map(Some)).map_ok(|(tcp, peer)| {
+            // A connection that was queued already has not inherited the option. If the socket has failed, its first read says so.
+            let _ = tcp.set_nodelay(true);
+            (tcp.into(), peer)
+        });
+        Self { address, ..Self::new(arrivals) }
+    }
+}
+
+#[cfg(unix)]
+impl From<UnixListener> for Listener {
+    fn from(listener: UnixListener) -> Self {
+        Self::unix(listener, None)
+    }
+}
+
+/// Returns the path of `unix://PATH` or `unix:PATH`.
+pub(crate) fn unix_path(address: &str) -> Option<&str> {
+    // `unix:8300` is a host with its port.
+    let path = address.strip_prefix("unix:").filter(|rest| rest.parse::<u16>().is_err())?;
+    Some(path.strip_prefix("//").unwrap_or(path))
+}
+
+/// The file of a socket that the server has created. A drop removes it, unless another server has replaced it.
+#[cfg(unix)]
+struct SocketFile {
+    path: std::path::PathBuf,
+    identity: (u64, std::time::SystemTime),
+}
+
+#[cfg(unix)]
+impl SocketFile {
+    fn at(path: &str) -> io::Result<Self> {
+        Ok(Self { path: std::path::absolute(path)?, identity: Self::identity(path.as_ref())? })
+    }
+
+    fn identity(path: &std::path::Path) -> io::Result<(u64, std::time::SystemTime)> {
+        let file = path.symlink_metadata()?;
+        Ok((std::os::unix::fs::MetadataExt::ino(&file), file.modified()?))
+    }
+}
+
+#[cfg(unix)]
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        if Self::identity(&self.path).is_ok_and(|identity| identity == self.identity)
+            && let Err(error) = std::fs::remove_file(&self.path)
+        {
+            tracing::warn!(path = %self.path.display(), %error, "the file of a socket cannot be removed");
+        }
+    }
+}
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listener").field("address", &self.address).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,37 @@
+//! Joins the traces of calls with the spans of OpenTelemetry.
+use std::any::Any;
+
+use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
+use proconsul_trace::{Bridge, Context, TraceParent};
+
+/// Makes one trace of this process's calls and its OpenTelemetry spans, such as those of `tracing-opentelemetry`. The feature
+/// `opentelemetry`, for version 0.33 of that crate.
+///
+/// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
+/// holds for both RPC systems, and needs neither an interceptor nor a propagator.
+///
+/// ```
+/// proconsul_rpc::join_opentelemetry();
+/// ```
+pub fn join_opentelemetry() {
+    Bridge { enter, current }.install();
+}
+
+fn enter(context: &Context) -> Box<dyn Any> {
+    let parent = context.parent();
+    let state = context.state().and_then(|state| state.parse().ok()).unwrap_or_default();
+    let span =
+        SpanContext::new(parent.trace_id.into(), parent.span_id.into(), TraceFlags::new(parent.flags()), true, state);
+    Box::new(opentelemetry::Context::current().with_remote_span_context(span).attach())
+}
+
+fn current() -> Option<Context> {
+    opentelemetry::Context::map_current(|current| {
+        let span = current.span();
+        let span = span.span_context();
+        let trace_id = u128::from_be_bytes(span.trace_id().to_bytes());
+        let parent =
+            TraceParent::new(trace_id, u64::from_be_bytes(span.span_id().to_bytes()), span.trace_flags().to_u8())?;
+        Some(Context::remote(parent, false).with_state([span.trace_state().header()]))
+    })
+}
