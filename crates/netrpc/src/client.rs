@@ -175,7 +175,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { body.len() } else { 0 });
             let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
             let token = token.map(|token| token.reveal().as_bytes());
-            write_header_with_additions(&mut request, method, seq, timeout, additions(caller, token, extras));
+            write_header_with_additions(
+                &mut request,
+                method,
+                seq,
+                timeout,
+                additions(caller, token, extras, proconsul_trace::Context::current().as_ref()),
+            );
             if is_copied {
                 request.extend_from_slice(body);
                 self.io.write_all(&request).await?;
@@ -247,13 +253,18 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
 }
 
 /// Returns the additions of a request's header, with the trace that the current task works for.
-fn additions<'a>(caller: Option<SocketAddr>, token: Option<&'a [u8]>, extras: Option<&'a Extras>) -> Written<'a> {
-    let trace = proconsul_trace::Context::current();
-    let traceparent = trace.as_ref().map(|trace| trace.parent().to_bytes());
+fn additions<'a>(
+    caller: Option<SocketAddr>,
+    token: Option<&'a [u8]>,
+    extras: Option<&'a Extras>,
+    trace: Option<&'a proconsul_trace::Context>,
+) -> Written<'a> {
+    let traceparent = trace.map(|trace| trace.parent().to_bytes());
     Written {
         caller,
         token,
         traceparent,
+        tracestate: trace.and_then(|trace| trace.state()),
         wants_hops: trace.is_some_and(|trace| trace.hops().is_some()),
         metadata: extras.map_or(&[], |extras| &extras.metadata),
         form: extras.map(|extras| extras.form).unwrap_or_default(),

@@ -41,6 +41,8 @@ struct NamedFields {
     token: GoStr,
     /// A W3C `traceparent`. A value of any other type is ignored.
     traceparent: Value,
+    /// The W3C `tracestate` that belongs to it.
+    tracestate: Value,
     /// True if the caller wants the spans of its call in the response's header.
     hops: Value,
     /// See [`Extras`](crate::Extras).
@@ -66,6 +68,7 @@ pub(crate) struct Additions {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
+    pub(crate) tracestate: Option<Box<str>>,
     pub(crate) wants_hops: bool,
     pub(crate) metadata: Vec<(String, String)>,
     pub(crate) form: Form,
@@ -115,7 +118,18 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
         decoder.decode::<NamedFields>()
     };
     match decoded {
-        Ok(NamedFields { usual, timeout, caller, token, traceparent, hops, metadata, arguments, streams }) => {
+        Ok(NamedFields {
+            usual,
+            timeout,
+            caller,
+            token,
+            traceparent,
+            tracestate,
+            hops,
+            metadata,
+            arguments,
+            streams,
+        }) => {
             let header = RequestHeader {
                 method: Cow::Owned(usual.service_method.as_bytes().to_vec()),
                 seq: RequestSeq(usual.seq),
@@ -125,6 +139,7 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
                 caller: address(&caller),
                 token: Some(token).filter(|token| !token.as_bytes().is_empty()),
                 traceparent: traceparent.as_str().and_then(|text| text.as_bytes().try_into().ok()),
+                tracestate: tracestate.as_str().and_then(|text| str::from_utf8(text.as_bytes()).ok()).map(Box::from),
                 wants_hops: hops == Value::Bool(true),
                 metadata: typed::<BTreeMap<_, _>>(&metadata).into_iter().flatten().collect(),
                 form: Form {
@@ -144,6 +159,7 @@ const USUAL_METHOD: &[u8] = b"\xadServiceMethod";
 const TIMEOUT_KEY: &[u8] = b"\xa7Timeout";
 const CALLER_KEY: &[u8] = b"\xa6Caller";
 const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
+const TRACESTATE_KEY: &[u8] = b"\xaaTracestate";
 const TOKEN_KEY: &[u8] = b"\xa5Token";
 /// The key, and the head of its list.
 const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
@@ -244,6 +260,7 @@ pub(crate) struct Written<'a> {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<&'a [u8]>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
+    pub(crate) tracestate: Option<&'a str>,
     pub(crate) wants_hops: bool,
     pub(crate) metadata: &'a [(String, String)],
     pub(crate) form: Form,
@@ -255,13 +272,14 @@ pub(crate) fn write_header_with_additions(
     method: &str,
     seq: RequestSeq,
     timeout: Option<Duration>,
-    Written { caller, token, traceparent, wants_hops, metadata, form }: Written<'_>,
+    Written { caller, token, traceparent, tracestate, wants_hops, metadata, form }: Written<'_>,
 ) {
     let optional = [
         timeout.is_some(),
         caller.is_some(),
         token.is_some(),
         traceparent.is_some(),
+        tracestate.is_some(),
         wants_hops,
         form.arguments.is_some(),
         form.streams != 0,
@@ -287,6 +305,10 @@ pub(crate) fn write_header_with_additions(
     if let Some(traceparent) = traceparent {
         out.extend_from_slice(TRACEPARENT_KEY);
         write_raw(out, &traceparent);
+    }
+    if let Some(tracestate) = tracestate {
+        out.extend_from_slice(TRACESTATE_KEY);
+        write_raw(out, tracestate.as_bytes());
     }
     if wants_hops {
         out.extend_from_slice(HOPS_KEY);
@@ -467,13 +489,14 @@ mod tests {
     #[test]
     fn every_combination_of_additions_is_read_back_however_it_is_cut() {
         let metadata = [("tenant".to_owned(), "a".to_owned())];
-        for bits in 0..256 {
+        for bits in 0..512 {
             let has = |bit: u8| bits >> bit & 1 == 1;
             let timeout = has(0).then_some(Duration::from_secs(1));
             let written = Written {
                 caller: has(1).then(|| ([10, 0, 0, 7], 9).into()),
                 token: has(2).then_some(b"t"),
                 traceparent: has(3).then_some([b'0'; TRACEPARENT_BYTES]),
+                tracestate: (has(3) && has(8)).then_some("a=1"),
                 wants_hops: has(3) && has(4),
                 metadata: if has(5) { &metadata } else { &[] },
                 form: Form { arguments: has(6).then_some(Arity { all: 2, required: 1 }), streams: has(7).into() },
@@ -484,11 +507,12 @@ mod tests {
             // A body that begins like a key is not a part of the header.
             out.extend_from_slice(b"\xa6Caller\xa71.1.1.1");
             let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
-            let Written { caller, token, traceparent, wants_hops, metadata, form } = written;
+            let Written { caller, token, traceparent, tracestate, wants_hops, metadata, form } = written;
             let expected = Additions {
                 caller,
                 token: token.map(GoStr::from),
                 traceparent,
+                tracestate: tracestate.map(Box::from),
                 wants_hops,
                 metadata: metadata.to_vec(),
                 form,

@@ -210,7 +210,8 @@ where
     /// Makes the caller's trace the current one, if its header names a valid one.
     fn enter_trace(&mut self, additions: &Additions, stream: Option<u32>, seq: RequestSeq) -> Option<Entered> {
         let parent = TraceParent::parse(additions.traceparent.as_ref()?)?;
-        let context = proconsul_trace::Context::remote(parent, additions.wants_hops);
+        let context =
+            proconsul_trace::Context::remote(parent, additions.wants_hops).with_state(additions.tracestate.as_deref());
         if let Some(hops) = context.hops() {
             self.asked_hops.insert((stream, seq), Arc::clone(hops));
         }
