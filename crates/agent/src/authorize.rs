@@ -1,6 +1,7 @@
 //! Decides whether an intention allows a connection, for applications that speak the mesh's mTLS themselves.
 use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_ca::{Identity, SpiffeId};
+use proconsul_entries::guards::needs_token;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
@@ -114,8 +115,11 @@ fn decide(matched: Option<&Intention>, acl: AclFacts) -> Decision {
             },
         };
     };
-    // Permissions apply to single HTTP requests, so they cannot allow a whole connection.
+    // Permissions and tokens apply to single HTTP requests, so they cannot allow a whole connection.
     let (layer, authorized, detail) = match intention.permissions.as_ref().map_or(0, Vec::len) {
+        0 if intention.action == IntentionAction::Allow && needs_token(intention) => {
+            (7, false, "JWT required".to_owned())
+        }
         0 => (
             4,
             intention.action == IntentionAction::Allow,

@@ -4,6 +4,8 @@ pub mod api_gateways; // routes bound to API gateways
 pub mod central; // central proxy settings, resolved and merged into instances
 #[doc(hidden)]
 pub mod extensions; // arguments of Envoy extensions
+#[doc(hidden)]
+pub mod guards; // settings that admit a request only after a check
 pub mod intentions; // intentions as callers see them, and decisions by them
 pub mod loose; // untyped values into structures
 mod normalize; // stored form of an entry

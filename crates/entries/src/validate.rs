@@ -28,8 +28,14 @@ const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
 /// Checks a [normalized](crate::normalize()) entry.
 ///
 /// # Errors
-/// Consul's text for the fault, or a regular expression exceeds [`REGEX_STEPS_MAX`](crate::REGEX_STEPS_MAX).
+/// Consul's text for the fault, the entry has a guard that no proxy enforces, or a regular expression exceeds [`REGEX_STEPS_MAX`](crate::REGEX_STEPS_MAX).
 pub fn validate(entry: &ConfigEntry) -> Verdict {
+    if let Some(guard) = crate::guards::of_entry(entry) {
+        return Err(refusal!(
+            "cannot store {guard}: proconsul does not enforce it at an API gateway. Remove it, and guard the service in its \
+             sidecar, with JWT in its intentions or the extension builtin/ext-authz"
+        ));
+    }
     match entry {
         ConfigEntry::ProxyDefaults(entry) => defaults::of_proxies(entry),
         ConfigEntry::ServiceDefaults(entry) => defaults::of_service(entry),

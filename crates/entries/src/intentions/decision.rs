@@ -9,7 +9,7 @@ use proconsul_structs::{
 };
 
 use super::WILDCARD;
-use crate::refusal::items;
+use crate::{guards::needs_token, refusal::items};
 
 /// Key of the metadata that names the tool which manages an intention.
 const EXTERNAL_SOURCE: &[u8] = b"external-source";
@@ -55,9 +55,11 @@ impl<'a> Decisions<'a> {
         let Some((_, intention)) = covering.min_by_key(|(position, _)| position) else {
             return IntentionDecisionSummary { allowed: default_allow, default_allow, ..Default::default() };
         };
-        let has_permissions = !items(&intention.permissions).is_empty();
+        let allows = intention.action == IntentionAction::Allow;
+        // A token is a condition on the HTTP request, as a permission is.
+        let has_permissions = !items(&intention.permissions).is_empty() || (allows && needs_token(intention));
         IntentionDecisionSummary {
-            allowed: if has_permissions { allow_permissions } else { intention.action == IntentionAction::Allow },
+            allowed: if has_permissions { allow_permissions } else { allows },
             has_permissions,
             external_source: intention
                 .meta

@@ -173,6 +173,9 @@ fn invalid_newer_fields_are_refused() {
             "enforcing_consecutive_gateway_failure must be a percentage",
         ),
         (services(json!([{"Name": "a", "Limits": {"Most": 1}}])), "invalid config key"),
+        (json!({"Kind": "api-gateway", "Name": "edge", "ExtAuthz": {"Enabled": true}}), "cannot store ExtAuthz"),
+        (route("shop", "", &json!({"Filters": {"ExtAuthz": {"Enabled": true}}})), "store Rules[0].Filters.ExtAuthz"),
+        (services(json!([{"Name": "a", "Filters": {"ExtProc": [{"Mode": "override"}]}}])), "does not enforce it"),
     ] {
         let text = server.put("config", &entry);
         assert!(text.contains(words), "{entry}: {text}");
