@@ -78,6 +78,8 @@ struct State {
     alias_targets: aliases::AliasTargets,
     /// By check ID.
     runners: BTreeMap<GoStr, Runner>,
+    /// Unix time of the last result, in seconds, by check ID. An initial status counts as a result at the first registration.
+    result_times: BTreeMap<GoStr, u64>,
     /// By service ID. Dropping a guard stops its watch.
     central_watches: BTreeMap<GoStr, DropGuard>,
 }
@@ -103,6 +105,7 @@ impl Agent {
                 sync_log: report::SyncLog::default(),
                 alias_targets: aliases::AliasTargets::default(),
                 runners: BTreeMap::new(),
+                result_times: BTreeMap::new(),
                 central_watches: BTreeMap::new(),
             }),
             changes: watch::Sender::new(()),
@@ -150,8 +153,7 @@ impl Agent {
             cleanup = storage.remove_obsolete(files, &loaded).map_err(|error| LoadError(error.to_string()))?;
         }
         ttl_states.retain(|saved| loaded.checks.get(&saved.check_id).is_some_and(|entry| entry.is_ttl()));
-        let load_statuses = |storage: &Storage| storage.load_statuses(unix_time(), self.settings().check_state_max_age);
-        let statuses = storage.filter(|_| self.keeps_statuses()).map(load_statuses);
+        let statuses = storage.filter(|_| self.keeps_statuses()).map(Storage::load_statuses);
         self.apply_with(
             &loaded.changes_since(registrations),
             &loaded,

@@ -9,7 +9,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{Token, check::CRITICAL};
 use tokio::sync::{OwnedMutexGuard, watch};
 
-use super::{Agent, Inner, State, now, restart::Restored};
+use super::{Agent, Inner, State, now, restart::Restored, unix_time};
 use crate::{
     RegistrationError::{self, Failed},
     checks::{CheckSink, CheckSpec, LocalHealth, Report},
@@ -187,7 +187,10 @@ impl Agent {
             state.runners.remove(&change.id);
             match &change.new {
                 Some(entry) => self.start_check(&mut state, entry, first_run_within),
-                None => self.stop_awaiting(&change.id),
+                None => {
+                    state.result_times.remove(&change.id);
+                    self.stop_awaiting(&change.id);
+                }
             }
         }
         drop(state);
@@ -218,8 +221,10 @@ impl Agent {
         let token =
             if entry.token.is_anonymous() { self.host().token(TokenKind::Default) } else { entry.token.clone() };
         // A check with an initial status keeps that for a random part of its interval, as in Consul.
-        let has_initial_status =
-            entry.check.status != CRITICAL && state.local.check(id).is_some_and(|it| it.output.is_empty());
+        let has_initial_status = entry.check.status != CRITICAL && !state.result_times.contains_key(id);
+        if has_initial_status {
+            state.result_times.insert(id.clone(), unix_time());
+        }
         spec.first_run_within = first_run_within.filter(|_| !has_initial_status);
         spec.token = token.reveal().clone();
         let client = (entry.source == Source::Api).then(|| entry.token.clone());
@@ -304,6 +309,7 @@ impl CheckSink for Sink {
         }
         let status = GoStr::from_static(report.status.as_str());
         let update = state.local.update_check(report.check_id, &status, report.output, now());
+        state.result_times.insert(report.check_id.clone(), unix_time());
         drop(state);
         agent.stop_awaiting(report.check_id);
         agent.announce(update);

@@ -3,6 +3,9 @@
 //! In Consul a check is critical from the start until its first run, up to one interval later. Here a check begins with its saved status
 //! if that is recent, and runs at once. A check without a saved status, as after a switch from Consul, runs at once too, and the first
 //! sync with the catalog waits a moment for its result.
+//!
+//! A status is as old as the result that gave it, however often it is saved and restored. Once it is too old, the check begins as
+//! critical, also if its definition has an initial status. So restarts cannot keep a service passing whose check never finishes.
 use std::{collections::BTreeSet, time::Duration};
 
 use proconsul_msgpack::GoStr;
@@ -38,8 +41,13 @@ pub(super) type AwaitedChecks = watch::Sender<BTreeSet<GoStr>>;
 impl Agent {
     /// Applies the saved statuses, and returns the time within which the checks of the start run for the first time.
     pub(super) fn restore(&self, state: &mut State, Restored { ttl_states, statuses }: Restored) -> Option<Duration> {
-        for saved in ttl_states.into_iter().filter(|saved| unix_time() < saved.expires) {
-            state.local.update_check(&saved.check_id, &saved.status, saved.output, now());
+        for saved in ttl_states {
+            let id = &saved.check_id;
+            if unix_time() < saved.expires {
+                state.local.update_check(id, &saved.status, saved.output, now());
+            } else if statuses.is_some() && state.local.check(id).is_some_and(|check| check.status != CRITICAL) {
+                state.local.update_check(id, &CRITICAL.into(), "TTL expired".into(), now());
+            }
         }
         let statuses = statuses?;
         let find = |(check, definition): (&HealthCheck, &CheckType)| {
@@ -48,10 +56,22 @@ impl Agent {
         let checks: Vec<_> = state.local.run_checks().map(find).collect();
         let spread = FIRST_RUN_SPREAD * u32::try_from(checks.len()).unwrap_or(u32::MAX);
         for (id, saved, is_critical) in checks {
-            if let Some((status, output)) = saved {
-                state.local.update_check(&id, &status, output, now());
-                metrics::counter!(metric::AGENT_CHECKS_RESTORED.name).increment(1);
-            } else if is_critical {
+            state.result_times.extend(saved.as_ref().map(|saved| (id.clone(), saved.result_at)));
+            let is_awaited = match saved {
+                Some(saved) if saved.is_recent(unix_time(), self.settings().check_state_max_age) => {
+                    state.local.update_check(&id, &saved.status, saved.output, now());
+                    metrics::counter!(metric::AGENT_CHECKS_RESTORED.name).increment(1);
+                    false
+                }
+                Some(outdated) => {
+                    state.local.update_check(&id, &CRITICAL.into(), GoStr::EMPTY, now());
+                    // The check is saved as critical from now on, so only one start waits for it. Otherwise an agent that restarts
+                    // within the wait would never correct the catalog.
+                    outdated.status != CRITICAL
+                }
+                None => is_critical,
+            };
+            if is_awaited {
                 self.0.awaited_checks.send_modify(|awaited| awaited.extend([id]));
             }
         }
@@ -98,8 +118,10 @@ impl Agent {
         let mut had_checks = std::sync::Arc::clone(&self.0.has_saved_statuses).lock_owned().await;
         let statuses = {
             let state = self.0.state.lock();
-            let awaited = self.0.awaited_checks.borrow();
-            Statuses::new(state.local.run_checks().filter(|(check, _)| !awaited.contains(&check.check_id)), unix_time())
+            let checks = state.local.run_checks().map(|(check, definition)| {
+                (check, definition, state.result_times.get(&check.check_id).copied().unwrap_or(0))
+            });
+            Statuses::new(checks, unix_time())
         };
         let has_checks = !statuses.is_empty();
         if has_checks || *had_checks {

@@ -12,6 +12,7 @@ use crate::{checks::Status, host::test_stub::StubHost, registrations::tests::par
 
 mod costs; // small requests that could cause much work
 mod disk; // a disk that fails or hangs
+mod restarts; // the age of saved statuses
 
 /// How the servers respond.
 #[derive(Clone, Default)]

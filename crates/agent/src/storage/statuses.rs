@@ -1,6 +1,6 @@
 //! The file `check-statuses.json`: the recent status of every check but the TTL checks, for the next start.
 //!
-//! The file is a hint. It is written without a sync, and a start ignores it if it is damaged, old or from before a reboot.
+//! The file is a hint. It is written without a sync, and a start ignores it if it is damaged or from before a reboot.
 use std::{
     collections::BTreeMap,
     fs,
@@ -30,43 +30,64 @@ pub(crate) struct Statuses {
     boot: String,
     /// Status and output by [`fingerprint`].
     checks: BTreeMap<String, (String, String)>,
+    /// Unix time of the result that gave each status, in seconds, by [`fingerprint`]. Release 0.1.3 wrote only `saved_at`.
+    #[serde(default)]
+    result_at: BTreeMap<String, u64>,
+}
+
+/// The saved status of one check.
+#[derive(Debug, PartialEq)]
+pub(crate) struct SavedStatus {
+    pub(crate) status: GoStr,
+    pub(crate) output: GoStr,
+    /// Unix time of the check's last result, in seconds.
+    pub(crate) result_at: u64,
+}
+
+impl SavedStatus {
+    /// A time in the future counts as old, as the clock has been set back since.
+    pub(crate) fn is_recent(&self, now: u64, age_max: Duration) -> bool {
+        now.checked_sub(self.result_at).is_some_and(|age| age <= age_max.as_secs())
+    }
 }
 
 impl Statuses {
-    pub(crate) fn new<'a>(checks: impl Iterator<Item = (&'a HealthCheck, &'a CheckType)>, now: u64) -> Self {
+    /// Takes each check with its definition and the time of its last result.
+    pub(crate) fn new<'a>(checks: impl Iterator<Item = (&'a HealthCheck, &'a CheckType, u64)>, now: u64) -> Self {
+        let mut statuses = Self { saved_at: now, boot: boot_id(), ..Self::default() };
         let mut room = OUTPUT_BYTES_MAX;
-        let save = |(check, definition): (&HealthCheck, &CheckType)| {
+        for (check, definition, result_at) in checks {
             let rest = room.checked_sub(check.output.len());
             room = rest.unwrap_or(room);
             let output = rest.map(|_| check.output.to_string()).unwrap_or_default();
-            (fingerprint(check, definition), (check.status.to_string(), output))
-        };
-        Self { saved_at: now, boot: boot_id(), checks: checks.map(save).collect() }
+            let key = fingerprint(check, definition);
+            statuses.result_at.insert(key.clone(), result_at);
+            statuses.checks.insert(key, (check.status.to_string(), output));
+        }
+        statuses
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.checks.is_empty()
     }
 
-    /// Returns the status and the output of a check that had the same ID, service and target.
-    pub(crate) fn get(&self, check: &HealthCheck, definition: &CheckType) -> Option<(GoStr, GoStr)> {
-        let (status, output) = self.checks.get(&fingerprint(check, definition))?;
-        [PASSING, WARNING, CRITICAL]
-            .contains(&status.as_str())
-            .then(|| (status.as_str().into(), output.as_str().into()))
-    }
-
-    /// A time in the future counts as old, as the clock has been set back since.
-    fn is_recent(&self, now: u64, age_max: Duration) -> bool {
-        self.boot == boot_id() && now.checked_sub(self.saved_at).is_some_and(|age| age <= age_max.as_secs())
+    /// Returns the status of a check that had the same ID, service and target, whatever its age.
+    pub(crate) fn get(&self, check: &HealthCheck, definition: &CheckType) -> Option<SavedStatus> {
+        let key = fingerprint(check, definition);
+        let (status, output) = self.checks.get(&key)?;
+        [PASSING, WARNING, CRITICAL].contains(&status.as_str()).then(|| SavedStatus {
+            status: status.as_str().into(),
+            output: output.as_str().into(),
+            result_at: self.result_at.get(&key).copied().unwrap_or(self.saved_at),
+        })
     }
 }
 
 impl Storage {
-    /// Returns the saved statuses if they can be trusted, or else none.
-    pub(crate) fn load_statuses(&self, now: u64, age_max: Duration) -> Statuses {
+    /// Returns the statuses that were saved since the machine has booted.
+    pub(crate) fn load_statuses(&self) -> Statuses {
         let bytes = super::read(&self.data_dir.join(FILE)).unwrap_or_default();
-        serde_json::from_slice(&bytes).ok().filter(|saved: &Statuses| saved.is_recent(now, age_max)).unwrap_or_default()
+        serde_json::from_slice(&bytes).ok().filter(|saved: &Statuses| saved.boot == boot_id()).unwrap_or_default()
     }
 
     /// Replaces the saved statuses. It blocks. After a failure the older statuses are removed if that is possible, as they may be wrong.
@@ -114,13 +135,20 @@ mod tests {
         let check =
             HealthCheck { check_id: "c".into(), status: PASSING.into(), output: "fine".into(), ..Default::default() };
         let at = |tcp: &str| CheckType { tcp: tcp.into(), ..CheckType::default() };
-        let saved = Statuses::new([(&check, &at("a:1"))].into_iter(), 1000);
-        let restored = |now, target| storage.load_statuses(now, Duration::from_secs(60)).get(&check, &at(target));
+        let saved = Statuses::new([(&check, &at("a:1"), 1000)].into_iter(), 1030);
+        let restored = |now, target| {
+            let saved = storage.load_statuses().get(&check, &at(target))?;
+            saved.is_recent(now, Duration::from_secs(60)).then_some((saved.status, saved.output))
+        };
         assert_eq!(restored(1000, "a:1"), None, "no file");
 
         storage.save_statuses(&saved).unwrap();
         assert_eq!(restored(1060, "a:1"), Some((PASSING.into(), "fine".into())));
         assert_eq!([restored(1061, "a:1"), restored(999, "a:1"), restored(1000, "a:2")], [None, None, None]);
+
+        let released = serde_json::json!({"SavedAt": 1030, "Boot": saved.boot, "Checks": saved.checks});
+        fs::write(directory.path().join(FILE), released.to_string()).unwrap();
+        assert_eq!([1090, 1091].map(|now| restored(now, "a:1").is_some()), [true, false], "the form of 0.1.3");
 
         storage.save_statuses(&Statuses { boot: "another".into(), ..saved }).unwrap();
         assert_eq!(restored(1000, "a:1"), None);

@@ -10,7 +10,7 @@ use crate::{NODE_MAINTENANCE_ID, RegistrationError};
 
 type Outcome = Result<(), RegistrationError>;
 
-async fn start(data_dir: &TempDir) -> Agent {
+pub(super) async fn start(data_dir: &TempDir) -> Agent {
     let settings = Settings { data_dir: Some(data_dir.path().into()), ..Settings::default() };
     Agent::start(settings, SharedBackend::new(Fake::default()), Arc::new(StubHost::named("node"))).await.unwrap()
 }
