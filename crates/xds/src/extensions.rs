@@ -18,7 +18,10 @@ mod versions; // constraints on the versions of Envoy and Consul
 
 use std::time::Instant;
 
-use proconsul_entries::extensions::{Arguments, arguments};
+use proconsul_entries::{
+    extensions::{Arguments, arguments},
+    guards::is_required_callout,
+};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{proxy::EnvoyExtension, service::ServiceKind};
 use proconsul_types::metric::{self, Metric};
@@ -66,6 +69,8 @@ impl Scope<'_> {
         warnings: &Warnings,
     ) -> Result<(), TranslateError> {
         let own = own.iter().filter(|_| matches!(self.kind, ServiceKind::ConnectProxy | ServiceKind::ApiGateway));
+        // An API gateway denies all traffic in place of such an extension. An error would keep that denial from it.
+        let own = own.filter(|it| self.kind != ServiceKind::ApiGateway || !is_required_callout(it, "api-gateway"));
         let of_upstreams = self.upstreams.iter().flat_map(|upstream| {
             upstream.extensions.iter().filter(|it| it.name == LAMBDA).map(move |it| (it, Some(upstream)))
         });

@@ -5,6 +5,7 @@
 //! registration and equal permissions form a group, which gathers and translates once for all its proxies. A stream follows its proxy
 //! through a [`ProxyWatch`].
 mod address; // the address at which an instance is dialled
+mod alternatives; // other forms of a listener that Envoy has rejected
 mod fallback; // current intentions and certificates while a change cannot be translated
 mod fetch; // the ways in which a query is made
 pub(crate) mod gateways; // what the four kinds of gateways need
@@ -28,7 +29,7 @@ mod upstreams; // discovery chains and the instances behind them
 mod watcher; // the entry to the watching
 
 pub(crate) use address::{best_address, with_hostnames};
-pub(crate) use fallback::Alternatives;
+pub(crate) use alternatives::{Alternative, Alternatives};
 pub(crate) use probe::ProxyProbe;
 pub(crate) use proxy_watch::ProxyWatch;
 pub(crate) use queries::InstanceQuery;

@@ -1,12 +1,13 @@
-//! Keeps intentions and certificates current while a proxy's own settings cannot be translated, or are rejected by Envoy.
+//! Keeps intentions and certificates current while a proxy's own settings cannot be translated.
 //!
 //! The last snapshot that could be translated is translated again, with the intentions and certificates of the latest snapshot.
 use std::{collections::BTreeSet, sync::Arc};
 
-use proconsul_structs::{connect_ca::IssuedCert, proxy::ConnectProxyConfig, service::NodeService};
+use proconsul_entries::guards::is_required_callout;
+use proconsul_structs::{connect_ca::IssuedCert, proxy::ConnectProxyConfig};
 
 use super::{Kind, Snapshot, group::Published};
-use crate::{ResourceType, Resources, translate::translate};
+use crate::{ResourceType, translate::translate};
 
 /// A snapshot whose translation failed.
 pub(super) struct Untranslated {
@@ -28,13 +29,20 @@ impl Untranslated {
             (Kind::Sidecar(needs), Kind::Sidecar(latest)) => {
                 let needs = Arc::make_mut(needs);
                 needs.intentions = Arc::clone(&latest.intentions);
+                needs.denies_all = false;
                 needs.inbound_bundles = Arc::clone(&latest.inbound_bundles);
                 (&mut needs.leaf, &latest.leaf)
             }
             (Kind::IngressGateway(needs), Kind::IngressGateway(latest)) => {
                 (&mut Arc::make_mut(needs).leaf, &latest.leaf)
             }
-            (Kind::ApiGateway(needs), Kind::ApiGateway(latest)) => (&mut Arc::make_mut(needs).leaf, &latest.leaf),
+            (Kind::ApiGateway(needs), Kind::ApiGateway(latest)) => {
+                let needs = Arc::make_mut(needs);
+                // The old listeners and routes have no place for a new guard, so it covers all of them.
+                let added = latest.partial_guards().difference(&needs.partial_guards()).next().cloned();
+                needs.guard = latest.guard.clone().or(added);
+                (&mut needs.leaf, &latest.leaf)
+            }
             // The other gateways leave out what they cannot translate.
             _ => return None,
         };
@@ -42,7 +50,9 @@ impl Untranslated {
             return None;
         }
         *leaf = Arc::clone(latest_leaf);
+        let denial = deny_without_authorization(&mut snapshot, &latest.proxy);
         let mut translation = translate(&snapshot).ok()?;
+        translation.warnings.extend(denial);
         translation.shared = translation.shared.sharing_with(&last.translation.shared);
         Some(Arc::new(Published { translation, snapshot, leaves: self.leaves.clone() }))
     }
@@ -59,39 +69,20 @@ impl Untranslated {
     }
 }
 
-/// Other configurations for a proxy that has rejected a listener. They have the current intentions and certificates.
-#[derive(Default)]
-pub(crate) struct Alternatives {
-    /// The best comes first.
-    pub(crate) configurations: Vec<Resources>,
-    /// The proxy has extensions or escape hatches. They may guard the service, so no alternative simply leaves them out.
-    pub(crate) has_custom_filters: bool,
-}
-
-impl Alternatives {
-    /// Translates a snapshot with the settings that the proxy `accepted` last, and without access logs.
-    pub(super) fn of(snapshot: &Snapshot, accepted: Option<&ConnectProxyConfig>, instance: &NodeService) -> Self {
-        let current = &*snapshot.proxy;
-        let earlier = accepted.map(|accepted| ConnectProxyConfig {
-            config: accepted.config.clone(),
-            access_logs: accepted.access_logs.clone(),
-            envoy_extensions: accepted.envoy_extensions.clone(),
-            ..current.clone()
-        });
-        let without_logs = ConnectProxyConfig { access_logs: Default::default(), ..current.clone() };
-        let settings = earlier.into_iter().chain([without_logs]).filter(|settings| settings != current);
-        let translations =
-            settings.filter_map(|settings| translate(&Snapshot { proxy: Arc::new(settings), ..snapshot.clone() }).ok());
-        let has_hatch = current.config.iter().flatten().any(|(key, _)| {
-            ["envoy_public_listener_json", "envoy_listener_tracing_json"]
-                .iter()
-                .any(|hatch| key.eq_ignore_ascii_case(hatch.as_bytes()))
-        });
-        Self {
-            configurations: translations
-                .map(|translation| translation.for_instance(&instance.address, instance.port))
-                .collect(),
-            has_custom_filters: has_hatch || current.envoy_extensions.iter().flatten().next().is_some(),
-        }
+/// Makes a proxy deny all callers if `fallback` lacks a required authorization that the `wanted` settings have, and returns the reason.
+/// An earlier version of the extension still guards the service, so a faulty edit of an extension denies nothing.
+pub(super) fn deny_without_authorization(fallback: &mut Snapshot, wanted: &ConnectProxyConfig) -> Option<String> {
+    let proxy_type = fallback.kind.service_kind().to_string();
+    let count = |settings: &ConnectProxyConfig| {
+        settings.envoy_extensions.iter().flatten().filter(|it| is_required_callout(it, &proxy_type)).count()
+    };
+    if count(&fallback.proxy) >= count(wanted) {
+        return None;
     }
+    match &mut fallback.kind {
+        Kind::Sidecar(needs) => Arc::make_mut(needs).denies_all = true,
+        Kind::ApiGateway(needs) => Arc::make_mut(needs).guard = Some("a required extension".to_owned()),
+        _ => return None,
+    }
+    Some("every caller is denied, because a required extension for external authorization is not in effect".to_owned())
 }

@@ -159,7 +159,8 @@ pub(super) async fn explain(proxy: &Proxy) -> Value {
         json!({ "uri": uri.to_string(), "serial": leaf.serial_number.to_string(), "valid_before": leaf.valid_before.to_string() })
     });
     let group = seen.group.as_deref();
-    let published = group.and_then(|group| group.output.lock().published.clone());
+    let published = group.and_then(|group| group.output.lock().published.clone()).or_else(|| seen.fallback.clone());
+    let warnings = seen.denials.iter().chain(published.iter().flat_map(|published| &published.translation.warnings));
     json!({
         "id": proxy.request.id.to_string(),
         "node": proxy.request.node.to_string(),
@@ -168,7 +169,7 @@ pub(super) async fn explain(proxy: &Proxy) -> Value {
         "registered_in": group.map(|group| if group.registration.is_local { "agent" } else { "catalog" }),
         "shared_by": group.map_or(0, |group| group.members.lock().len()),
         "cause": cause,
-        "warnings": published.map(|published| published.translation.warnings.clone()).unwrap_or_default(),
+        "warnings": warnings.collect::<Vec<_>>(),
         "leaves": leaves.collect::<Vec<_>>(),
         "resources": resources.collect::<Vec<_>>(),
         "sources_error": sources.error,

@@ -16,7 +16,8 @@ use tonic::{Code, Status};
 
 use super::{
     ProxyProbe, ProxyRequest, Registration,
-    fallback::{Alternatives, Untranslated},
+    alternatives::{Alternatives, blames},
+    fallback::Untranslated,
     group::{GroupKey, GroupState, Membership, Output, Published, Split, off_connection_threads},
     principal::LentToken,
     registration::{self, Found, Lookup},
@@ -47,6 +48,10 @@ pub(super) struct Seen {
     pub(super) obstacle: Option<&'static str>,
     pub(super) group: Option<Arc<GroupState>>,
     pub(super) delivered: Option<Delivered>,
+    /// The configuration of an earlier group, with which the proxy runs while its group has none.
+    pub(super) fallback: Option<Arc<Published>>,
+    /// What the substitutes for rejected listeners deny, and why.
+    pub(super) denials: Vec<String>,
 }
 
 /// The configuration that [`ProxyWatch::next`] returned last.
@@ -189,12 +194,23 @@ impl ProxyWatch {
         self.accepted = self.last.as_ref().map(|last| Arc::clone(&last.snapshot.proxy));
     }
 
+    /// Returns the JWT providers that Envoy's reason for a NACK points to.
+    pub(crate) fn blamed_providers(&self, reason: &str) -> Vec<GoStr> {
+        let providers = self.last.iter().flat_map(|last| last.snapshot.jwt_providers.values());
+        providers.filter(|provider| blames(reason, provider)).map(|provider| provider.name.clone()).collect()
+    }
+
+    /// Records for `explain proxy` what the substitutes for rejected listeners deny.
+    pub(crate) fn report_denials(&self, denials: Vec<String>) {
+        self.proxy.seen.lock().denials = denials;
+    }
+
     /// Returns the alternatives to the configuration that [`next`](Self::next) returned last.
-    pub(crate) async fn alternatives(&self) -> Alternatives {
+    pub(crate) async fn alternatives(&self, blamed: BTreeSet<GoStr>) -> Alternatives {
         let (Some(joined), Some(last)) = (&self.joined, self.last.clone()) else { return Alternatives::default() };
         let instance = Arc::clone(&joined.found.service);
         let accepted = self.accepted.clone();
-        off_connection_threads(move || Alternatives::of(&last.snapshot, accepted.as_deref(), &instance)).await
+        off_connection_threads(move || Alternatives::of(&last.snapshot, accepted.as_deref(), &blamed, &instance)).await
     }
 
     /// Returns the names of the listeners that enforce no intentions, if the proxy is a sidecar whose configuration cannot be translated.
@@ -329,7 +345,9 @@ impl ProxyWatch {
     fn take(&mut self, output: Output, rights: &Rights) -> Result<Option<Resources>, Status> {
         let Some(joined) = &mut self.joined else { return Ok(None) };
         joined.refreshed.take_if(|_| output.published.is_some());
-        let Some(published) = output.published.or_else(|| joined.refreshed.as_ref()?.1.clone()) else {
+        let fallback = joined.refreshed.as_ref().and_then(|(_, refreshed)| refreshed.clone());
+        self.proxy.seen.lock().fallback.clone_from(&fallback);
+        let Some(published) = output.published.or(fallback) else {
             let is_first = self.proxy.seen.lock().delivered.is_none();
             return output
                 .failure

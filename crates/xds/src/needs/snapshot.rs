@@ -113,6 +113,8 @@ pub(crate) struct Sidecar {
     pub(crate) leaf: Arc<IssuedCert>,
     /// The intentions towards the service.
     pub(crate) intentions: Intentions,
+    /// A required guard is not in effect, so the public listener admits nobody. Only a fallback sets it.
+    pub(crate) denies_all: bool,
     /// The trust bundles of the peers to which the service is exported.
     pub(crate) inbound_bundles: TrustBundles,
     /// The services that the sidecar dials.

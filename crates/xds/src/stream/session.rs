@@ -199,7 +199,10 @@ impl Session {
         let mut facts = self.record.facts.lock();
         (facts.resources, facts.exchange) = (Some(resources.clone()), Exchange::Unanswered);
         self.delta.set_resources(resources);
-        self.substitutes = None;
+        drop(facts);
+        if let Some(watch) = self.substitutes.take().and(self.watch.as_ref()) {
+            watch.report_denials(Vec::new());
+        }
         Ok(())
     }
 
@@ -232,26 +235,32 @@ impl Session {
             self.identify(identity)?;
         }
         if let Received::Nack(kind) = received {
-            self.shared.streams.report_nack(&self.record, kind, reason);
+            self.shared.streams.report_nack(&self.record, kind, reason.clone());
         }
-        self.substitute(received).await;
+        self.substitute(received, &reason).await;
         Ok(matches!(received, Received::Ack(_)).then(Instant::now))
     }
 
     /// Offers other forms of the listeners that the proxy has rejected.
-    async fn substitute(&mut self, received: Received) {
+    async fn substitute(&mut self, received: Received, reason: &str) {
         let is_substituting = self.is_substituting();
         let (Some(watch), Some(current)) = (&mut self.watch, self.delta.resources()) else { return };
         let offer = match received {
             Received::Nack(ResourceType::Listener) if self.delta.rejected_listeners().next().is_some() => {
-                if self.substitutes.is_none() {
-                    self.substitutes =
-                        Some(Box::new(Substitutes::new(current.clone(), Box::pin(watch.alternatives()).await)));
+                let is_first = self.substitutes.is_none();
+                let substitutes = self.substitutes.get_or_insert_with(|| Box::new(Substitutes::new(current.clone())));
+                if substitutes.blame(watch.blamed_providers(reason)) || is_first {
+                    substitutes.alternatives = Box::pin(watch.alternatives(substitutes.blamed.clone())).await;
                 }
-                self.substitutes.as_mut().map(|substitutes| substitutes.after(self.delta.rejected_listeners()))
+                let offer = substitutes.after(self.delta.rejected_listeners());
+                watch.report_denials(offer.denials);
+                Some(offer.resources)
             }
             // A listener may have been rejected only because its cluster was missing.
-            Received::Ack(ResourceType::Cluster) => self.substitutes.take().map(|substitutes| substitutes.wanted),
+            Received::Ack(ResourceType::Cluster) => self.substitutes.take().map(|substitutes| {
+                watch.report_denials(Vec::new());
+                substitutes.wanted
+            }),
             Received::Ack(ResourceType::Listener | ResourceType::Route)
                 if !is_substituting && self.delta.holds_listeners() =>
             {

@@ -4,7 +4,7 @@
 //! RBAC filter compares the issuer and the claims.
 mod key_sets; // where a provider's keys come from, and the clusters of remote key sets
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use key_sets::clusters;
 use proconsul_envoy::{
@@ -26,7 +26,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Shared,
     config_entry::JwtProvider,
-    intention::{Intention, IntentionJwtRequirement},
+    intention::{Intention, IntentionJwtProvider, IntentionJwtRequirement},
 };
 
 use super::{
@@ -89,14 +89,23 @@ pub(super) fn claims_bytes(requirement: Option<&IntentionJwtRequirement>, provid
     bytes
 }
 
+/// Returns the providers that an intention's permissions and its entry name.
+pub(super) fn named_by(intention: &Intention) -> impl Iterator<Item = &IntentionJwtProvider> {
+    let of_permissions = intention.permissions.iter().flatten().filter_map(|permission| permission.jwt.as_ref());
+    of_permissions.chain(&intention.jwt).flat_map(|requirement| requirement.providers.iter().flatten())
+}
+
+/// Returns the names of the providers that have their keys in the [`filter`].
+pub(super) fn usable<'a>(intentions: &'a [Shared<Intention>], entries: &Providers) -> BTreeSet<&'a GoStr> {
+    let mut names: BTreeSet<_> = intentions.iter().flat_map(|it| named_by(it)).map(|wanted| &wanted.name).collect();
+    names.retain(|name| find(entries, name).and_then(provider).is_ok());
+    names
+}
+
 /// Returns the filter for the providers that the intentions name; `None`: they name no provider.
 pub(super) fn filter(intentions: &[Shared<Intention>], entries: &Providers, warnings: &Warnings) -> Option<HttpFilter> {
-    let requirements = intentions.iter().flat_map(|intention| {
-        let of_permissions = intention.permissions.iter().flatten().filter_map(|permission| permission.jwt.as_ref());
-        of_permissions.chain(&intention.jwt)
-    });
     let (mut providers, mut attempts) = (BTreeMap::new(), Vec::new());
-    for wanted in requirements.flat_map(|requirement| requirement.providers.iter().flatten()) {
+    for wanted in intentions.iter().flat_map(|intention| named_by(intention)) {
         let name = wanted.name.to_string();
         if providers.contains_key(&name) {
             continue;

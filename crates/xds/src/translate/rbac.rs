@@ -15,6 +15,7 @@ use std::{
 };
 
 pub(crate) use connection_manager::{caller_metadata_filter, connection_manager_of, normalize_requests};
+use proconsul_entries::guards::needs_token;
 use proconsul_envoy::{
     hcm::HttpFilter,
     http_filters,
@@ -51,6 +52,8 @@ pub(crate) struct Authorization<'a> {
     keeps_xfcc: bool,
     /// The proxy has deprecated conditions on `metadata`.
     sources_metadata: bool,
+    /// The [JWT filter](Self::jwt_filter) precedes the HTTP filter.
+    verifies_tokens: bool,
 }
 
 /// An intention that can take effect.
@@ -78,7 +81,13 @@ impl<'a> Authorization<'a> {
             mesh,
             keeps_xfcc: !mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|it| it.sanitize_x_forwarded_client_cert),
             sources_metadata: deprecated::gets_successors(snapshot.envoy_version),
+            verifies_tokens: false,
         }
+    }
+
+    /// Says that the listener has the [JWT filter](Self::jwt_filter). Otherwise whatever depends on a token is denied.
+    pub(crate) fn verifying_tokens(self) -> Self {
+        Self { verifies_tokens: true, ..self }
     }
 
     /// Says whether the connection manager keeps `x-forwarded-client-cert`. The `mesh` entry decides unless this is called.
@@ -86,11 +95,19 @@ impl<'a> Authorization<'a> {
         Self { keeps_xfcc, ..self }
     }
 
-    /// Reports the intentions of an HTTP service that a default policy of `allow` gives another effect than their author expects.
+    /// Reports the intentions of an HTTP service that have another effect than their author expects.
     pub(crate) fn warn(&self, warnings: &Warnings) {
+        for intention in self.intentions.iter().filter(|it| !self.verifies_tokens && jwt::named_by(it).next().is_some())
+        {
+            warnings.add(format!(
+                "what the intentions for {:?} allow only with a JWT is denied, because only a sidecar's generated public \
+                 listener verifies tokens",
+                intention.destination_name
+            ));
+        }
         for intention in self.intentions.iter().filter(|_| self.default_allow) {
             let service = &intention.destination_name;
-            if needs_token(intention) {
+            if self.verifies_tokens && needs_token(intention) {
                 warnings.add(format!(
                     "the intentions for {service:?} ask for a JWT, but the default policy allows every request that no \
                      intention denies: set default_intention_policy to \"deny\""
@@ -105,18 +122,21 @@ impl<'a> Authorization<'a> {
         }
     }
 
-    /// Returns the first filter of a TCP filter chain. An intention with HTTP permissions denies the connection.
-    pub(crate) fn network_filter(&self) -> Filter {
+    /// Returns the first filter of a TCP filter chain. An intention with HTTP permissions or a JWT denies the connection.
+    pub(crate) fn network_filter(&self, warnings: &Warnings) -> Filter {
+        for intention in self.intentions.iter().filter(|it| needs_token(it) || has_permissions(it)) {
+            let guard = if needs_token(intention) { "a JWT" } else { "Permissions" };
+            warnings.add(format!(
+                "the intentions for {:?} that have {guard} deny every connection, because the listener forwards TCP and sees \
+                 no requests: give the service and its proxy an HTTP protocol",
+                intention.destination_name
+            ));
+        }
         let callers = Callers::new(self, false);
-        let allows = |rule: &Rule<'_>| !has_permissions(rule.intention) && is_allow(&rule.intention.action);
-        let listed = self.rules(&callers).into_iter().filter(|rule| allows(rule) != self.default_allow);
+        let listed =
+            self.rules(&callers).into_iter().filter(|rule| allows_everything(rule.intention) != self.default_allow);
         let principals = listed.map(|rule| callers.principal(&rule.source, &rule.exceptions)).collect();
-        let config = network_filters::rbac::v3::Rbac {
-            stat_prefix: "connect_authz".into(),
-            rules: Some(self.policies(principals, Vec::new())),
-            ..Default::default()
-        };
-        network_filter("envoy.filters.network.rbac", pack(&config))
+        connection_filter(self.policies(principals, Vec::new()))
     }
 
     /// Returns the HTTP filter that decides each request. It follows the [JWT filter](Self::jwt_filter).
@@ -125,7 +145,7 @@ impl<'a> Authorization<'a> {
     pub(crate) fn http_filter(&self, warnings: &Warnings) -> HttpFilter {
         let rules = Some(self.http_rules(warnings).unwrap_or_else(|cause| {
             warnings.add(format!("every request is denied, because {cause}"));
-            Rbac { action: Action::Allow.into(), ..Default::default() }
+            allowing_nobody()
         }));
         http_filter("envoy.filters.http.rbac", pack(&http_filters::rbac::v3::Rbac { rules, ..Default::default() }))
     }
@@ -145,18 +165,22 @@ impl<'a> Authorization<'a> {
         let callers = Callers::new(self, true);
         let (mut whole_sources, mut by_request, mut position) = (Vec::new(), Vec::new(), 0);
         let rules = self.rules(&callers);
-        let has_denial = rules.iter().any(|rule| denies_something(rule.intention));
+        let denies_without_token = !self.verifies_tokens || rules.iter().any(|rule| denies_something(rule.intention));
+        let verified =
+            if self.verifies_tokens { jwt::usable(self.intentions, self.jwt_providers) } else { BTreeSet::new() };
         for Rule { intention, source, exceptions } in rules {
             let tokens = jwt::claims(intention.jwt.as_ref(), self.jwt_providers)?;
             let caller = || callers.principal(&source, &exceptions);
             // Under a default of `allow` the filter lists denials, and a caller must not escape one by leaving out its token. So a
             // denial holds with any token or none, and an intention exempts a caller from other denials only with the token.
             let principal = || if self.default_allow { caller() } else { principals::with_token(caller(), &tokens) };
-            if self.default_allow && has_denial && (has_permissions(intention) || is_allow(&intention.action)) {
+            if self.default_allow && denies_without_token && (has_permissions(intention) || is_allow(&intention.action))
+            {
                 whole_sources.extend(principals::without_token(caller(), &tokens));
             }
             if has_permissions(intention) {
-                let permissions = permissions::listed(intention, self.default_allow, self.jwt_providers, warnings)?;
+                let permissions =
+                    permissions::listed(intention, self.default_allow, self.jwt_providers, &verified, warnings)?;
                 if permissions.is_empty() {
                     continue;
                 }
@@ -224,6 +248,24 @@ impl<'a> Authorization<'a> {
     }
 }
 
+/// Returns a network filter that closes every connection.
+pub(crate) fn denying_filter() -> Filter {
+    connection_filter(allowing_nobody())
+}
+
+fn allowing_nobody() -> Rbac {
+    Rbac { action: Action::Allow.into(), ..Default::default() }
+}
+
+fn connection_filter(rules: Rbac) -> Filter {
+    let config = network_filters::rbac::v3::Rbac {
+        stat_prefix: "connect_authz".into(),
+        rules: Some(rules),
+        ..Default::default()
+    };
+    network_filter("envoy.filters.network.rbac", pack(&config))
+}
+
 fn has_permissions(intention: &Intention) -> bool {
     intention.permissions.as_ref().is_some_and(|permissions| !permissions.is_empty())
 }
@@ -237,10 +279,6 @@ fn denies_something(intention: &Intention) -> bool {
         None | Some([]) => !is_allow(&intention.action),
         Some(permissions) => permissions.iter().any(|permission| !is_allow(&permission.action)),
     }
-}
-
-fn needs_token(intention: &Intention) -> bool {
-    intention.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten()).next().is_some()
 }
 
 fn allows_everything(intention: &Intention) -> bool {

@@ -1,5 +1,6 @@
 //! A real Envoy, from the `PATH`. Without one these tests say that they skip, or fail if `PROCONSUL_REQUIRE_ENVOY` is set.
 mod accepted; // Envoy accepts what is sent for generated entries and instances
+mod guards; // what cannot be enforced denies
 mod guide; // the commands of docs/envoy.md
 mod traffic; // denials and gateways
 
@@ -135,6 +136,12 @@ fn application(status: u16) -> u16 {
 /// Waits until a request gets this status.
 #[track_caller]
 fn responds(address: SocketAddr, status: u16) {
-    let call = || http::request(address, "GET", "/", &[], b"").map(|response| response.status);
+    responds_to(&[], address, status);
+}
+
+/// Waits until a request with these headers gets this status.
+#[track_caller]
+fn responds_to(headers: &[&str], address: SocketAddr, status: u16) {
+    let call = || http::request(address, "GET", "/", headers, b"").map(|response| response.status);
     until(&format!("status {status}"), call, |got| got.as_ref().ok() == Some(&status)).unwrap();
 }

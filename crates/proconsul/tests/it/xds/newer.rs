@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 /// Calls `change` for every object, inner ones first.
-fn each_object(value: &mut Value, change: &mut dyn FnMut(&mut Value)) {
+pub(super) fn each_object(value: &mut Value, change: &mut dyn FnMut(&mut Value)) {
     match value {
         Value::Object(fields) => {
             fields.values_mut().for_each(|field| each_object(field, change));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    newer::{resolve_secrets, use_successors},
+    newer::{each_object, resolve_secrets, use_successors},
     normal::{Labels, compare},
     proxy::Proxy,
     server::Server,
@@ -79,6 +79,8 @@ fn scenarios() -> Vec<Value> {
     let text = with_valid_values(&close_forwarded_certificate_hole(&text));
     let mut scenarios: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     scenarios.iter_mut().filter(|scenario| scenario["name"] == "intentions/jwt-local").for_each(close_jwt_hole);
+    scenarios.iter_mut().filter(|it| it["name"] == "intentions/l7-headers").for_each(close_missing_header_hole);
+    scenarios.iter_mut().for_each(close_waiting_listener_hole);
     scenarios.iter_mut().for_each(adapt_stage);
     // Consul closes the stream for this fault of an upstream. `bad_input` shows that proconsul serves the other upstreams.
     scenarios.retain(|scenario| scenario["name"] != "extension/lambda-invalid-arn");
@@ -124,6 +126,24 @@ fn close_jwt_hole(scenario: &mut Value) {
     let [others, token] = [0, 1].map(|at| principals[0]["andIds"]["ids"][at].clone());
     let cart = &others["andIds"]["ids"][1]["notId"];
     *principals = json!([{"andIds": {"ids": [cart, {"notId": token}]}}, others]);
+}
+
+/// Rewrites the inverted conditions of a recorded denial. In Consul a request without the header escapes the denial.
+fn close_missing_header_hole(scenario: &mut Value) {
+    each_object(scenario, &mut |matcher| {
+        if matcher["invertMatch"] == true {
+            matcher["treatMissingHeaderAsEmpty"] = true.into();
+        }
+    });
+}
+
+/// Rewrites remote key sets without a timeout. In Consul a listener with a new denial waits for as long as their server hangs.
+fn close_waiting_listener_hole(scenario: &mut Value) {
+    each_object(scenario, &mut |keys| {
+        if keys["asyncFetch"].is_object() && keys["httpUri"]["timeout"] == "0s" {
+            keys["asyncFetch"]["fastListener"] = true.into();
+        }
+    });
 }
 
 /// Replaces three values that Envoy rejects: an empty key set gets a key, an authorization service gets a timeout, and an ejection

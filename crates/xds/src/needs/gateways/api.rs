@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use proconsul_entries::guards;
 use proconsul_msgpack::{GoStr, Rest};
 use proconsul_structs::{
     List, Shared,
@@ -38,6 +39,23 @@ pub(crate) struct ApiGateway {
     pub(crate) leaf: Arc<IssuedCert>,
     /// The discovery chains of the listeners' services.
     pub(crate) upstreams: Upstreams,
+    /// A guard that covers the whole gateway, and cannot be enforced.
+    pub(crate) guard: Option<String>,
+}
+
+impl ApiGateway {
+    /// Describes the guards of single listeners and rules, none of which can be enforced.
+    pub(crate) fn partial_guards(&self) -> BTreeSet<String> {
+        let of_listeners = self.listeners.iter().filter_map(|ApiListener { listener, .. }| {
+            Some(format!("{} of the listener {:?}", guards::of_listener(listener)?, listener.name))
+        });
+        let of_rules = self.listeners.iter().flat_map(|bound| &bound.http_routes).flat_map(|route| {
+            route.rules.iter().flatten().enumerate().filter_map(move |(position, rule)| {
+                Some(format!("Rules[{position}].{} of the http-route {:?}", guards::of_rule(rule)?, route.name))
+            })
+        });
+        of_listeners.chain(of_rules).collect()
+    }
 }
 
 /// A listener of an API gateway.
@@ -96,7 +114,7 @@ pub(super) fn gather(reader: &mut Reader<'_>, name: &GoStr) -> Option<ApiGateway
         gateway.listeners.push(found);
     }
     let leaf = reader.leaf(name, dns_names(&gateway, reader.environment()))?;
-    Some(ApiGateway { leaf, ..gateway })
+    Some(ApiGateway { leaf, guard: guards::of_gateway(&entry), ..gateway })
 }
 
 /// Returns the DNS names of the gateway's leaf: the names that DNS answers with the gateway, and the hosts of listeners and routes.
@@ -156,7 +174,10 @@ impl ApiListener {
                     let services = route.rules.iter().flatten().flat_map(|rule| rule.services.iter().flatten());
                     let known = self.services.len();
                     self.services.extend(services.map(|service| add(&service.name, &service.rest)));
-                    if self.services.len() > known {
+                    // Without a guarded route, another route could get its requests.
+                    if self.services.len() > known
+                        || route.rules.iter().flatten().any(|rule| guards::of_rule(rule).is_some())
+                    {
                         self.http_routes.push(route);
                     }
                 }

@@ -4,6 +4,7 @@ use std::{
     net::IpAddr,
 };
 
+use proconsul_entries::guards;
 use proconsul_envoy::{
     core::{ApiVersion, ConfigSource, config_source::ConfigSourceSpecifier},
     listener::{Filter, FilterChain},
@@ -19,7 +20,7 @@ use super::{
     api_tls::ListenerTls,
     config::GatewaySettings,
     edge::{EdgePort, STAT_PREFIX},
-    http_routes::virtual_hosts,
+    http_routes::{denying, virtual_hosts},
     ingress::sds_context,
 };
 use crate::{
@@ -27,6 +28,7 @@ use crate::{
     translate::{
         Context, Messages, TranslateError,
         listeners::{filter_chain, matching_sni},
+        routes::{any_host, route_for_all},
         settings::Protocol,
         tls::{certificate, join_pems},
         values::{file, inline, items},
@@ -42,7 +44,9 @@ pub(super) fn translate(
     let over_http2 = needs.listeners.iter().filter(|bound| speaks_http2(&bound.listener));
     let over_http2: BTreeSet<_> = over_http2.flat_map(|bound| &bound.services).collect();
     let mut with_clusters = BTreeSet::new();
+    let is_gateway_guarded = report_guards(context, needs);
     for bound in &needs.listeners {
+        let is_guarded = is_gateway_guarded || guards::of_listener(&bound.listener).is_some();
         let protocol = Protocol::named(&GoStr::from(&bound.listener.protocol));
         let port = EdgePort { context, settings, upstreams: &needs.upstreams, port: bound.listener.port, protocol };
         for service in bound.services.iter().filter(|service| with_clusters.insert(*service)) {
@@ -59,19 +63,25 @@ pub(super) fn translate(
         if protocol.is_http() {
             let route_name = port.port.to_string();
             let headers = HeaderSettings::read(context, &bound.listener);
-            let hosts = virtual_hosts(&port, bound)?;
+            // A denial in the routes also holds for open connections, and while Envoy rejects the listener.
+            let hosts = match is_guarded {
+                true => vec![any_host(&route_name, vec![denying(route_for_all(Default::default()))])],
+                false => virtual_hosts(&port, bound)?,
+            };
             // Envoy waits for a listener's routes, so they are sent even if all of them were left out for their certificates.
             if !hosts.is_empty() || bound.http_routes.is_empty() {
                 out.routes.push(headers.in_routes(context.route_configuration(&route_name, hosts)));
             }
-            let normalizes = asks_for_normalization(context);
+            // Otherwise `/public/../admin` would pass the denial of a guarded `/admin`.
+            let mut rules = bound.http_routes.iter().flat_map(|route| items(&route.rules));
+            let normalizes = asks_for_normalization(context) || rules.any(|rule| guards::of_rule(rule).is_some());
             let filter = |certificate: Option<&str>| {
                 let filter = port.http_filter(certificate.unwrap_or(&route_name), &route_name, normalizes)?;
                 Ok(headers.in_filter(filter))
             };
             let name = bound.listener.protocol.to_string();
             port.add_listeners(&name, &filter_chains(&port, needs, bound, tls, &filter)?, inspects_tls, out);
-        } else if let Some(service) = bound.services.first() {
+        } else if let Some(service) = bound.services.first().filter(|_| !is_guarded) {
             let Some((stat_name, cluster)) = port.tcp_target(service) else { continue };
             let filter = |certificate: Option<&str>| {
                 let (prefix, name) = certificate.map_or(("upstream.", stat_name.as_str()), |name| (STAT_PREFIX, name));
@@ -91,6 +101,22 @@ pub(super) fn translate(
         Secret { name: name.to_string(), r#type: Some(secret::Type::TlsCertificate(files)) }
     }));
     Ok(())
+}
+
+/// Reports the guards that cannot be enforced. Returns true if one of them covers the whole gateway.
+fn report_guards(context: &Context<'_>, needs: &ApiGateway) -> bool {
+    let mut extensions = items(&context.snapshot.proxy.envoy_extensions).iter();
+    let extension = extensions.find(|it| guards::is_required_callout(it, "api-gateway")).map(|it| it.name.to_string());
+    let of_gateway = needs.guard.clone().or(extension);
+    if let Some(guard) = &of_gateway {
+        context.warnings.add(format!("all traffic is denied, because the gateway cannot enforce {guard}: remove it"));
+    }
+    for guard in needs.partial_guards() {
+        context
+            .warnings
+            .add(format!("what {guard} guards is denied, because the gateway cannot enforce it: remove it"));
+    }
+    of_gateway.is_some()
 }
 
 /// Returns true if the `mesh` entry has a `RequestNormalization`. Consul 1.21 never normalizes in an API gateway, so without that

@@ -5,8 +5,10 @@
 //! entry that was bound first wins.
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use proconsul_entries::guards;
 use proconsul_envoy::route::{
-    Route, RouteAction, VirtualHost, WeightedCluster, route_action::ClusterSpecifier, weighted_cluster::ClusterWeight,
+    DirectResponseAction, Route, RouteAction, VirtualHost, WeightedCluster, route::Action,
+    route_action::ClusterSpecifier, weighted_cluster::ClusterWeight,
 };
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
@@ -131,7 +133,14 @@ fn route(
         ..Default::default()
     };
     let matching = Some(ServiceRouteMatch { http: Some(router_match(matching)), ..Default::default() });
-    Ok(router_route(&ServiceRoute { matching, destination: Some(destination), ..Default::default() }, action))
+    let route = router_route(&ServiceRoute { matching, destination: Some(destination), ..Default::default() }, action);
+    Ok(if guards::of_rule(rule).is_some() { denying(route) } else { route })
+}
+
+/// Returns a route that responds with 403 to the requests of `route`. Leaving the route out would hand them to a later route.
+pub(super) fn denying(route: Route) -> Route {
+    let action = Some(Action::DirectResponse(DirectResponseAction { status: 403, ..Default::default() }));
+    Route { r#match: route.r#match, action, ..Default::default() }
 }
 
 /// The action that leads to a service. Its splitter and resolver apply, but its router does not. A service that the gateway's token may

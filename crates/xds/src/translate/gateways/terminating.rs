@@ -198,7 +198,7 @@ impl Linked<'_> {
                 context.forwards_client_certificates().then_some(ForwardClientCertDetails::AppendForward);
             proxying.normalizes_requests = authorization.needs_normalization();
         } else {
-            filters.push(authorization.network_filter());
+            filters.push(authorization.network_filter(&context.warnings));
             proxying.routing = Routing::Cluster(sni.to_owned());
         }
         filters.push(context.proxy_filter(proxying)?);

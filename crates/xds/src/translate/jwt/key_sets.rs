@@ -28,6 +28,9 @@ use crate::translate::{
     values::{duration, file, http_uri, inline, milliseconds, non_empty},
 };
 
+/// Longest time for which a new listener may wait for remote keys, in milliseconds. Until then the old intentions stay in force.
+const KEYS_WAIT_MS_MAX: i64 = 2000;
+
 /// Returns a sidecar's clusters for the providers with a remote key set, whether or not an intention names them.
 pub(crate) fn clusters(providers: &Providers, warnings: &Warnings) -> Vec<Cluster> {
     let cluster_of = |provider: &JwtProvider| {
@@ -108,10 +111,14 @@ fn interval(span: proconsul_structs::GoDuration) -> Option<Duration> {
 
 fn fetched(provider: &GoStr, remote: &RemoteJwks) -> jwt_authn::RemoteJwks {
     let timeout = milliseconds(remote.request_timeout_ms);
+    // A timeout of 0 means none. In a listener that does not wait, a request with a token waits for the keys.
+    let is_wait_short = (1..=KEYS_WAIT_MS_MAX).contains(&remote.request_timeout_ms)
+        && remote.retry_policy.as_ref().is_none_or(|retries| retries.num_retries <= 0);
+    let fast_listener = remote.fetch_asynchronously || !is_wait_short;
     jwt_authn::RemoteJwks {
         http_uri: Some(http_uri(remote.uri.to_string(), cluster_name(provider), Some(timeout))),
         cache_duration: interval(remote.cache_duration),
-        async_fetch: Some(JwksAsyncFetch { fast_listener: remote.fetch_asynchronously, ..Default::default() }),
+        async_fetch: Some(JwksAsyncFetch { fast_listener, ..Default::default() }),
         retry_policy: remote.retry_policy.as_ref().map(|retries| RetryPolicy {
             num_retries: Some(u32::try_from(retries.num_retries.max(0)).unwrap_or(u32::MAX)),
             retry_back_off: retries.retry_policy_back_off.as_ref().and_then(|back_off| {

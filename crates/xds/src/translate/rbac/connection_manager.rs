@@ -98,7 +98,7 @@ impl Authorization<'_> {
     /// TLS, also to the default chain.
     ///
     /// It is the HTTP filter if `is_http` and every chain has an HTTP connection manager. Otherwise it is the network filter, which
-    /// denies the sources of L7 intentions.
+    /// denies the sources of intentions with permissions or a JWT.
     pub(crate) fn enforce_in_custom_listener(&self, listener: &mut Listener, is_http: bool, warnings: &Warnings) {
         let mut chains: Vec<_> = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain).collect();
         if is_http {
@@ -124,7 +124,7 @@ impl Authorization<'_> {
                     .into(),
             );
         }
-        let rbac = self.network_filter();
+        let rbac = self.network_filter(warnings);
         chains.into_iter().for_each(|chain| chain.filters.insert(0, rbac.clone()));
     }
 }

@@ -1,5 +1,5 @@
 //! The HTTP requests that the permissions of an L7 intention select.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proconsul_envoy::{
     matcher::{PathMatcher, path_matcher, string_matcher::MatchPattern},
@@ -13,7 +13,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Shared,
     config_entry::JwtProvider,
-    intention::{Intention, IntentionHttpHeaderPermission, IntentionHttpPermission},
+    intention::{Intention, IntentionHttpHeaderPermission, IntentionHttpPermission, IntentionPermission},
 };
 
 use super::is_allow;
@@ -38,18 +38,24 @@ struct Step {
 }
 
 /// Returns the permissions whose action differs from the default, each without the requests that earlier permissions decide.
+/// `verified` has the providers whose tokens the listener can verify.
 pub(super) fn listed(
     intention: &Intention,
     default_allow: bool,
     providers: &BTreeMap<GoStr, Shared<JwtProvider>>,
+    verified: &BTreeSet<&GoStr>,
     warnings: &Warnings,
 ) -> Result<Vec<Permission>, TranslateError> {
     let mut steps = Vec::new();
     for (position, permission) in intention.permissions.iter().flatten().enumerate() {
-        let tokens = jwt::claims(permission.jwt.as_ref(), providers)?;
-        let conditions = permission.http.as_ref().map(conditions).unwrap_or_default();
-        let (valid, invalid): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_valid);
+        let mut tokens = jwt::claims(permission.jwt.as_ref(), providers)?;
+        let (valid, invalid): (Vec<_>, Vec<_>) = conditions(permission).into_iter().partition(is_valid);
         let allows = is_allow(&permission.action);
+        let mut named = permission.jwt.iter().flat_map(|jwt| jwt.providers.iter().flatten());
+        if !allows && named.any(|provider| !verified.contains(&provider.name)) {
+            // No request could meet the condition, so the denial holds without it.
+            tokens.clear();
+        }
         if !invalid.is_empty() {
             let effect = if allows { "allows nothing" } else { "denies without that condition" };
             warnings.add(format!(
@@ -76,8 +82,7 @@ pub(super) fn estimated_bytes(intention: &Intention, providers: &BTreeMap<GoStr,
         flat = flat.div_ceil(2);
     }
     let sizes = permissions.iter().map(|permission| {
-        let conditions = permission.http.as_ref().map(conditions).unwrap_or_default();
-        let own: usize = conditions.iter().map(|rule| size_of::<Permission>() + rule.encoded_len()).sum();
+        let own: usize = conditions(permission).iter().map(|rule| size_of::<Permission>() + rule.encoded_len()).sum();
         size_of::<Permission>() + own + jwt::claims_bytes(permission.jwt.as_ref(), providers)
     });
     sizes.sum::<usize>().saturating_mul(flat / 2 + 2) + 2 * jwt::claims_bytes(intention.jwt.as_ref(), providers)
@@ -127,16 +132,36 @@ fn is_valid(condition: &Rule) -> bool {
     match condition {
         Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(path)) }) => is_string_matcher(path),
         Rule::Header(header) => is_header_matcher(header),
+        Rule::NotRule(negated) => negated.rule.as_ref().is_none_or(is_valid),
         _ => true,
     }
 }
 
-fn conditions(http: &IntentionHttpPermission) -> Vec<Rule> {
+fn conditions(permission: &IntentionPermission) -> Vec<Rule> {
+    let Some(http) = &permission.http else { return Vec::new() };
     let path = path(http).map(|path| PathMatcher { rule: Some(path_matcher::Rule::Path(string_matcher(path))) });
     let methods: Vec<_> = http.methods.iter().flatten().map(GoStr::to_str_lossy).collect();
     let methods = (!methods.is_empty()).then(|| header_matching(":method", methods.join("|")));
     let headers = http.header.iter().flatten().filter_map(header).chain(methods);
-    path.map(Rule::UrlPath).into_iter().chain(headers.map(Rule::Header)).collect()
+    let headers = headers.map(|it| if is_allow(&permission.action) { Rule::Header(it) } else { denied_header(it) });
+    path.map(Rule::UrlPath).into_iter().chain(headers).collect()
+}
+
+/// Returns the condition of a denial on a header.
+///
+/// In Envoy, a comparison with a missing header fails even if it is inverted. A caller would escape "deny unless `role` is `admin`" by
+/// sending no `role`. An allowing permission keeps Envoy's rule, by which it allows less.
+fn denied_header(header: HeaderMatcher) -> Rule {
+    match &header.header_match_specifier {
+        Some(HeaderMatchSpecifier::StringMatch(value)) if header.invert_match => match value.match_pattern {
+            // Only a regular expression can match the empty text.
+            Some(MatchPattern::SafeRegex(_)) => {
+                Rule::NotRule(Box::new(of(Rule::Header(HeaderMatcher { invert_match: false, ..header }))))
+            }
+            _ => Rule::Header(HeaderMatcher { treat_missing_header_as_empty: true, ..header }),
+        },
+        _ => Rule::Header(header),
+    }
 }
 
 fn header(header: &IntentionHttpHeaderPermission) -> Option<HeaderMatcher> {

@@ -37,6 +37,7 @@ struct Service {
     default_allow: bool,
     peers: Vec<PeeringTrustBundle>,
     removes_xfcc: bool,
+    lacks_jwt_filter: bool,
     envoy_version: Option<[u32; 3]>,
 }
 
@@ -60,11 +61,14 @@ impl Service {
             mesh: None,
             keeps_xfcc: !self.removes_xfcc,
             sources_metadata: deprecated::gets_successors(self.envoy_version),
+            verifies_tokens: !self.lacks_jwt_filter,
         })
     }
 
     fn accepts_connection(&self, request: &Request) -> bool {
-        let Some(filter::ConfigType::TypedConfig(any)) = self.with(|it| it.network_filter()).config_type else {
+        let Some(filter::ConfigType::TypedConfig(any)) =
+            self.with(|it| it.network_filter(&Warnings::default())).config_type
+        else {
             panic!()
         };
         request.passes(&unpack::<network_filters::rbac::v3::Rbac>(&any).unwrap().rules.unwrap())
@@ -318,6 +322,33 @@ fn each_envoy_gets_the_rules_on_claims_in_a_field_that_it_does_not_deprecate() {
                 assert_eq!(service.accepts(&request), has_token, "{envoy_version:?} {default_allow}");
             }
         }
+    }
+}
+
+#[test]
+fn a_listener_that_verifies_no_token_denies_the_callers_that_need_one() {
+    for default_allow in [false, true] {
+        for (source, destination) in [("web", "db"), ("*", "db"), ("web", "*"), ("*", "*")] {
+            let guarded = Intention { jwt: token_of("sso"), ..intention(source, destination, true) };
+            let intentions = [intention("cart", "db", true), guarded];
+            let service = Service { lacks_jwt_filter: true, ..Service::new(default_allow, intentions) };
+            for (caller, is_allowed) in [("web", false), ("cart", true)] {
+                let request = Request::from(OWN, caller);
+                let decisions = [service.accepts_connection(&request), service.accepts(&request)];
+                assert_eq!(decisions, [is_allowed; 2], "{default_allow} {source} {destination} {caller}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_denial_for_a_token_of_a_provider_without_keys_holds_for_every_request() {
+    let mut guarded = by_paths("web", &[("/admin", false), ("/", true)]);
+    guarded.permissions.as_mut().unwrap()[0].jwt = token_of("sso");
+    for default_allow in [false, true] {
+        let service = Service::new(default_allow, [guarded.clone()]);
+        let decisions = ["/admin", "/"].map(|path| service.accepts(&Request { path, ..Request::from(OWN, "web") }));
+        assert_eq!(decisions, [false, true], "{default_allow}");
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
         listeners::{exact_balance, filter_chain, network_filter, original_destination},
         names::{LOCAL_APP_CLUSTER, PUBLIC_LISTENER},
         proxying::{Proxying, Routing},
-        rbac::{Authorization, caller_metadata_filter},
+        rbac::{Authorization, caller_metadata_filter, denying_filter},
         routes::{route_for_all, to_cluster},
         settings::Protocol,
         values::{milliseconds, pipe_address, socket_address},
@@ -52,6 +52,10 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
     }
     if is_generated {
         admit_plaintext(context, &mut listener);
+    }
+    if needs.denies_all {
+        let chains = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain);
+        chains.for_each(|chain| chain.filters.insert(0, denying_filter()));
     }
     out.listeners.push(listener);
 
@@ -101,7 +105,11 @@ fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> 
     let filters = if settings.protocol.is_http() {
         [None, limit, Some(connection_manager(context, authorization)?)]
     } else {
-        [Some(authorization.network_filter()), limit, Some(context.tcp_proxy("", PUBLIC_LISTENER, LOCAL_APP_CLUSTER))]
+        [
+            Some(authorization.network_filter(&context.warnings)),
+            limit,
+            Some(context.tcp_proxy("", PUBLIC_LISTENER, LOCAL_APP_CLUSTER)),
+        ]
     };
     listener.filter_chains = vec![filter_chain(None, filters.into_iter().flatten().collect(), None)];
     listener.connection_balance_config = exact_balance(settings.balances_inbound_exactly);
@@ -111,7 +119,7 @@ fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> 
 fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) -> Result<Filter, TranslateError> {
     let settings = &context.settings;
     let forwards_certificates = context.forwards_client_certificates() && settings.protocol != Protocol::Grpc;
-    let authorization = authorization.keeping_xfcc(forwards_certificates);
+    let authorization = authorization.keeping_xfcc(forwards_certificates).verifying_tokens();
     authorization.warn(&context.warnings);
     let http_filters = [
         authorization.jwt_filter(&context.warnings),

@@ -7,18 +7,18 @@ use serde_json::{Value, json};
 use super::{Envoy, Server, application, is_installed, register, responds, server};
 use crate::support::{PROMPTLY, ReservedPort};
 
-fn http_server() -> Server {
+pub(super) fn http_server() -> Server {
     let server = server();
     server.write_entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
     server
 }
 
-fn upstream(name: &str, port: &ReservedPort) -> Value {
+pub(super) fn upstream(name: &str, port: &ReservedPort) -> Value {
     json!({"DestinationName": name, "LocalBindPort": port.address.port()})
 }
 
 /// Starts a sidecar whose clusters stay warming for as long as they lack endpoints.
-fn sidecar(server: &Server, service: &str, upstreams: &[Value]) -> Envoy {
+pub(super) fn sidecar(server: &Server, service: &str, upstreams: &[Value]) -> Envoy {
     let proxy = json!({
         "DestinationServiceName": service,
         "LocalServicePort": application(200),

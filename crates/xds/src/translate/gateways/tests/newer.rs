@@ -5,6 +5,7 @@ use proconsul_envoy::{
     core::{config_source::ConfigSourceSpecifier, transport_socket},
     hcm::{HttpConnectionManager, http_connection_manager::ServerHeaderTransformation},
     listener::{FilterChain, filter::ConfigType},
+    route::route::Action,
     tls::{DownstreamTlsContext, UpstreamTlsContext},
     unpack,
 };
@@ -167,4 +168,44 @@ fn clusters_get_the_outgoing_curves_that_envoy_knows() {
     let Some(transport_socket::ConfigType::TypedConfig(config)) = socket.config_type else { panic!("no TLS") };
     let common = unpack::<UpstreamTlsContext>(&config).unwrap().common_tls_context.unwrap();
     assert_eq!(common.tls_params.unwrap().ecdh_curves, ["P-384", "X25519"]);
+}
+
+/// Returns for each route whether it denies, after a check that the warnings name `guard`.
+#[track_caller]
+fn denials(snapshot: &Snapshot, guard: &str) -> Vec<bool> {
+    let warnings = crate::translate::translate(snapshot).unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.contains(guard) && it.contains("is denied")), "{warnings:?}");
+    let routes = translated(snapshot).routes.into_iter().flat_map(|it| it.virtual_hosts).flat_map(|host| host.routes);
+    routes.map(|route| matches!(route.action, Some(Action::DirectResponse(it)) if it.status == 403)).collect()
+}
+
+#[test]
+fn a_stored_guard_of_a_rule_denies_only_the_requests_of_that_rule() {
+    let rule = json!({
+        "Matches": [{"Path": {"Match": "prefix", "Value": "/admin"}}],
+        "Services": [{"Name": "shop", "Filters": {"ExtProc": [{"Mode": "override"}]}}],
+    });
+    let snapshot = gateway(&json!({"Protocol": "http"}), &[route(&[], &Value::Null), json!({"Rules": [rule]})], |_| {});
+    assert_eq!(denials(&snapshot, "Rules[0].Services[0].Filters.ExtProc"), [true, false]);
+    assert_eq!(manager(&translated(&snapshot).listeners[0].filter_chains[0]).normalize_path, Some(true));
+}
+
+#[test]
+fn a_stored_guard_of_a_gateway_or_listener_denies_requests_and_connections() {
+    let routes = [route(&["a", "b"], &Value::Null)];
+    for (protocol, expected) in [("http", &[true][..]), ("tcp", &[])] {
+        let plain = json!({"Protocol": protocol});
+        let with_jwt = json!({"Protocol": protocol, "Default": {"JWT": {"Providers": [{"Name": "sso"}]}}});
+        let mut extended = gateway(&plain, &routes, |_| {});
+        Arc::make_mut(&mut extended.proxy).envoy_extensions =
+            wire(&json!([{"Name": "builtin/ext-authz", "Required": true, "Arguments": {"ProxyType": "api-gateway"}}]));
+        for (snapshot, guard) in [
+            (gateway(&plain, &routes, |needs| needs.guard = Some("ExtAuthz".into())), "ExtAuthz"),
+            (gateway(&with_jwt, &routes, |_| {}), "Default.JWT"),
+            (extended, "builtin/ext-authz"),
+        ] {
+            assert_eq!(denials(&snapshot, guard), expected);
+            assert_eq!(translated(&snapshot).listeners.is_empty(), protocol == "tcp");
+        }
+    }
 }
